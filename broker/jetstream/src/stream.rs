@@ -245,11 +245,11 @@ impl StreamMachine {
         self.transform = config
             .subject_transform
             .as_ref()
-            .and_then(|rewrite| Transform::new(&rewrite.src, &rewrite.dest).ok());
+            .and_then(|rewrite| Transform::stored(&rewrite.src, &rewrite.dest).ok());
         self.republish = config
             .republish
             .as_ref()
-            .and_then(|republish| Transform::new(&republish.src, &republish.dest).ok());
+            .and_then(|republish| Transform::stored(&republish.src, &republish.dest).ok());
     }
 }
 

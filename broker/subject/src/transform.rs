@@ -10,6 +10,9 @@ use crate::{is_valid_subscribe, matches, tokens};
 use function::Function;
 pub use renaming::Renaming;
 
+/// Longest destination. Each of its functions can repeat a whole token, so it bounds how far a subject grows.
+const DESTINATION_BYTES_MAX: usize = 4096;
+
 /// A rewrite from one subject space to another.
 #[derive(Clone, Debug)]
 pub struct Transform {
@@ -25,6 +28,8 @@ pub struct Transform {
 pub enum TransformError {
     #[error("invalid subject")]
     BadSubject,
+    #[error("invalid mapping destination: longer than {DESTINATION_BYTES_MAX} bytes")]
+    TooLong,
     #[error("invalid mapping destination: {reason} in {token}")]
     Destination { token: String, reason: &'static str },
 }
@@ -33,6 +38,24 @@ impl Transform {
     /// A transform of subjects that match `source` (empty for all) into `destination` (empty for
     /// no change).
     pub fn new(source: &str, destination: &str) -> Result<Transform, TransformError> {
+        if destination.len() > DESTINATION_BYTES_MAX {
+            return Err(TransformError::TooLong);
+        }
+        let transform = Transform::stored(source, destination)?;
+        match transform
+            .destination
+            .iter()
+            .flatten()
+            .any(Function::writes_whitespace)
+        {
+            true => Err(TransformError::BadSubject),
+            false => Ok(transform),
+        }
+    }
+
+    /// [`Transform::new`] for the configuration of an existing stream. Earlier versions accepted long destinations, and
+    /// whitespace after an unclosed `{{`. Replicas of every version must store the same subjects, also on replay.
+    pub fn stored(source: &str, destination: &str) -> Result<Transform, TransformError> {
         let source = if source.is_empty() { ">" } else { source };
         if !is_valid_subscribe(source.as_bytes()) {
             return Err(TransformError::BadSubject);
@@ -87,7 +110,7 @@ fn functions(
 ) -> Result<Vec<Function>, TransformError> {
     let open = |subject: &str| subject == ">" || subject.ends_with(".>");
     let tokens = || destination.split('.');
-    // White space is allowed inside the arguments of a function, nowhere else.
+    // The arguments of a function may have whitespace.
     let bad = |token: &str| {
         token.is_empty() || (!token.starts_with("{{") && token.contains(char::is_whitespace))
     };
@@ -173,6 +196,10 @@ mod tests {
         for (source, destination) in [
             ("foo.*", "bar.*"),
             ("foo.>", "bar"),
+            ("foo", "{{a b"),
+            ("foo", "bar.{{a\r\nb}"),
+            ("foo.*", "{{wildcard(1)}} b"),
+            ("foo", &"a".repeat(DESTINATION_BYTES_MAX + 1)),
             ("foo", "bar.>"),
             ("foo..a", "bar"),
             ("foo.*", "bar.$2"),
@@ -188,5 +215,11 @@ mod tests {
                 "{source} to {destination}"
             );
         }
+    }
+
+    #[test]
+    fn a_stored_transform_rewrites_as_it_always_did() {
+        let transform = Transform::stored("foo", "{{a b").unwrap();
+        assert_eq!(transform.apply(b"foo", 0).unwrap(), b"{{a b");
     }
 }

@@ -87,7 +87,7 @@ impl StreamSource {
     pub fn transforms(&self) -> Result<Vec<Transform>, TransformError> {
         let rewrites = self.subject_transforms.iter();
         rewrites
-            .map(|rewrite| Transform::new(&rewrite.src, &rewrite.dest))
+            .map(|rewrite| Transform::stored(&rewrite.src, &rewrite.dest))
             .collect()
     }
 }

@@ -83,6 +83,10 @@ impl Function {
         }
     }
 
+    pub(super) fn writes_whitespace(&self) -> bool {
+        matches!(self, Function::Literal(text) if text.contains(char::is_whitespace))
+    }
+
     /// Whether it depends on nothing but its own place.
     pub(super) fn is_plain(&self) -> bool {
         matches!(self, Function::Literal(_) | Function::Rest)

@@ -1,6 +1,6 @@
 //! Renamings: transforms that lose nothing, and so can be undone.
 
-use super::{Transform, TransformError, function};
+use super::{Function, Transform, TransformError, function};
 
 /// Another name for every subject of a filter, and the way back.
 #[derive(Clone, Debug)]
@@ -14,7 +14,13 @@ impl Renaming {
     /// or `{{wildcard(1)}}`, each of them once; plain `*` stand for them in their order.
     pub fn new(from: &str, to: &str) -> Result<Renaming, TransformError> {
         let (there, pattern, original) = resolve(from, to)?;
-        let back = Transform::new(&pattern, &original)?;
+        let mut back = Transform::new(&pattern, &original)?;
+        // A token of `from` that looks like a function is text. Evaluated, it would lead outside what was exported.
+        for (function, token) in back.destination.iter_mut().flatten().zip(from.split('.')) {
+            if !matches!(token, "*" | ">") {
+                *function = Function::Literal(token.to_owned());
+            }
+        }
         Ok(Renaming { there, back })
     }
 
@@ -121,6 +127,7 @@ mod tests {
             ("a.*.*", "b.*.*", "a.1.2", "b.1.2"),
             ("map.*.*", "mapped.$2.$1", "map.*.1", "mapped.1.*"),
             ("pre.>", "p.>", "pre.>", "p.>"),
+            ("{{split(1,-)}}.*", "b.*", "{{split(1,-)}}.x-y", "b.x-y"),
         ];
         for (from, to, old, new) in cases {
             let renaming = Renaming::new(from, to).unwrap();

@@ -71,13 +71,11 @@ fn check_mirror(
         ApiError::mirror_invalid_transform_destination,
         ApiError::MIRROR_OVERLAPPING_SUBJECT_FILTERS,
     )?;
-    if mirror.external.is_none() {
-        if !is_valid_name(&mirror.name) {
-            return Err(ApiError::MIRROR_INVALID_STREAM_NAME);
-        }
-        if has_smaller_messages(config, mirror, context) {
-            return Err(ApiError::MIRROR_MAX_MESSAGE_SIZE_TOO_BIG);
-        }
+    if !is_valid_name(&mirror.name) {
+        return Err(ApiError::MIRROR_INVALID_STREAM_NAME);
+    }
+    if mirror.external.is_none() && has_smaller_messages(config, mirror, context) {
+        return Err(ApiError::MIRROR_MAX_MESSAGE_SIZE_TOO_BIG);
     }
     if !is_valid_filter(&mirror.filter_subject) {
         let filter = &mirror.filter_subject;
@@ -96,13 +94,11 @@ fn check_source(
     if config.allow_msg_schedules {
         return Err(ApiError::SOURCE_WITH_MSG_SCHEDULES);
     }
-    if source.external.is_none() {
-        if !is_valid_name(&source.name) {
-            return Err(ApiError::SOURCE_INVALID_STREAM_NAME);
-        }
-        if has_smaller_messages(config, source, context) {
-            return Err(ApiError::SOURCE_MAX_MESSAGE_SIZE_TOO_BIG);
-        }
+    if !is_valid_name(&source.name) {
+        return Err(ApiError::SOURCE_INVALID_STREAM_NAME);
+    }
+    if source.external.is_none() && has_smaller_messages(config, source, context) {
+        return Err(ApiError::SOURCE_MAX_MESSAGE_SIZE_TOO_BIG);
     }
     if !source.filter_subject.is_empty() && !source.subject_transforms.is_empty() {
         return Err(ApiError::SOURCE_MULTIPLE_FILTERS_NOT_ALLOWED);
@@ -208,7 +204,7 @@ fn check_external(
     };
     let (api, deliver) = (&external.api, &external.deliver);
     if !deliver.is_empty() {
-        if !subject::is_literal(deliver.as_bytes()) {
+        if !subject::is_valid_publish(deliver.as_bytes()) {
             return Err(ApiError::stream_invalid_external_delivery_subj(deliver));
         }
         check_delivery(deliver, config, context)?;
