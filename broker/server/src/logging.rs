@@ -231,7 +231,7 @@ where
                 false => level.into(),
             };
             header.write(&mut out, severity, now(false))?;
-            return writeln!(out, "{}{}", fields.message, fields.rest);
+            return writeln!(out, "{fields}");
         }
         let label = match level {
             _ if fields.fatal => ("FTL", 31),
@@ -249,7 +249,7 @@ where
             true => write!(out, "[\x1b[{}m{}\x1b[0m] ", label.1, label.0)?,
             false => write!(out, "[{}] ", label.0)?,
         }
-        writeln!(out, "{}{}", fields.message, fields.rest)
+        writeln!(out, "{fields}")
     }
 }
 
@@ -277,6 +277,20 @@ struct Fields {
     fatal: bool,
 }
 
+/// Events quote clients, so control characters are escaped: an event is one line. Only the report of a fatal error,
+/// which may list several problems of the configuration, keeps its line breaks.
+impl fmt::Display for Fields {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut text = self.message.chars().chain(self.rest.chars());
+        text.try_for_each(
+            |letter| match letter.is_control() && letter != '\t' && !self.fatal {
+                true => write!(f, "{}", letter.escape_default()),
+                false => f.write_char(letter),
+            },
+        )
+    }
+}
+
 impl Visit for Fields {
     fn record_bool(&mut self, field: &Field, value: bool) {
         match field.name() {
@@ -298,5 +312,20 @@ impl Visit for Fields {
             "message" => write!(self.message, "{value:?}"),
             name => write!(self.rest, " {name}={value:?}"),
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_of_a_client_cannot_forge_a_log_line() {
+        let fields = Fields {
+            message: "a\r\n[INF] b".to_owned(),
+            rest: " name=\x1b[2Jü".to_owned(),
+            fatal: false,
+        };
+        assert_eq!(fields.to_string(), r"a\r\n[INF] b name=\u{1b}[2Jü");
     }
 }
