@@ -48,7 +48,7 @@ pub use direct::direct_get;
 pub use leaders::{cluster_info, raft_group_name};
 pub use offline::MAX_WAITING as MAX_REFUSALS;
 pub use streams::{announce, local_stream_infos, stream_info};
-pub use waiting::Waiting;
+pub use waiting::{RequestKey, Waiting};
 
 pub(crate) use early::Room as EarlyRoom;
 pub(crate) use early::ask_next_leader;
@@ -335,7 +335,7 @@ async fn dispatch(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outco
     let of_system = job.account == engine.system_account();
     let is_allowed = match of_system {
         true => request.verb.is_system_only(),
-        false => engine.allowance(&job.account).is_some(),
+        false => !request.verb.is_system_only() && engine.allowance(&job.account).is_some(),
     };
     if !is_allowed {
         let answers = match of_system {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use crate::advisory;
-use crate::api::Job;
+use crate::api::{Job, RequestKey};
 use crate::engine::Engine;
 use crate::meta::ReplyTo;
 use crate::peer::Question;
@@ -41,32 +41,33 @@ pub fn is_wanted(engine: &Engine, account: &str) -> bool {
 
 /// Who asks, also if it is a client of another server.
 pub async fn client(engine: &Engine, job: &Job) -> Value {
-    let shared = wire::headers::get(&job.headers, wire::headers::REQUEST_INFO);
+    let shared = wire::headers::request_info(&job.headers, job.reply.as_bytes());
     if let Some(Ok(info)) = shared.map(serde_json::from_slice) {
         return info;
     }
     let client = match job.connection {
-        0 => client_elsewhere(engine, &job.reply).await,
+        0 => client_elsewhere(engine, job).await,
         connection => engine.env().bus.client(connection),
     };
-    match client {
-        Value::Null => json!({ "acc": job.account }),
-        known => known,
+    // What is known of another account's client is that account's to share.
+    match client["acc"] == *job.account {
+        true => client,
+        false => json!({ "acc": job.account }),
     }
 }
 
 /// The client of this server that wants an answer there; null if none does.
-pub fn client_here(engine: &Engine, reply: &str) -> Value {
-    let connection = engine.shared.requests.asker(reply);
+pub fn client_here(engine: &Engine, reply: &str, request: &RequestKey) -> Value {
+    let connection = engine.shared.requests.asker(reply, request);
     connection.map_or(Value::Null, |connection| {
         engine.env().bus.client(connection)
     })
 }
 
-async fn client_elsewhere(engine: &Engine, reply: &str) -> Value {
+async fn client_elsewhere(engine: &Engine, job: &Job) -> Value {
     let peers: Vec<NodeId> = engine.shared.peers_up.lock().iter().copied().collect();
-    let reply = reply.to_owned();
-    let question = Question::Asker { reply }.encode();
+    let (reply, request) = (job.reply.clone(), RequestKey::of(job));
+    let question = Question::Asker { reply, request }.encode();
     let (found, mut answers) = mpsc::channel(1);
     for peer in peers {
         let call = engine

@@ -88,6 +88,11 @@ pub trait Handler: Send + Sync {
     fn deliver(&self, message: &Incoming<'_>);
     /// Somebody asks what would become of this message, see [`Incoming::trace`]. It must have no effect.
     fn rehearse(&self, _: &Incoming<'_>) {}
+    /// Whether it gets what consumers send, under the stored subject. No permission is checked for that subject or for
+    /// the one it is sent to, so a handler that executes requests must not.
+    fn reads_consumers(&self) -> bool {
+        false
+    }
 }
 
 /// What JetStream needs from the connected world.

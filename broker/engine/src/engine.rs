@@ -314,8 +314,8 @@ impl Engine {
                 let asset = self.asset_of_group(group);
                 serde_json::to_vec(&asset.map(|asset| asset.awaits_backup()))
             }
-            Question::Asker { reply } => {
-                serde_json::to_vec(&crate::audit::client_here(self, &reply))
+            Question::Asker { reply, request } => {
+                serde_json::to_vec(&crate::audit::client_here(self, &reply, &request))
             }
             Question::Request { request } => serde_json::to_vec(&api::take_passed(self, &request)),
             Question::Message { group, seq } => {

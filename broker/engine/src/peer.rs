@@ -82,7 +82,12 @@ pub enum Question {
     AwaitsBackup { group: u64 },
     /// Which client of the asked server wants an answer to a request of the API there, as servers describe
     /// clients; null if none does.
-    Asker { reply: String },
+    Asker {
+        reply: String,
+        /// Absent from older servers, which are told of nobody.
+        #[serde(default)]
+        request: crate::api::RequestKey,
+    },
     /// To the leader that answers it: a request of the API that came to the asking server when it led no more.
     Request { request: PassedRequest },
     /// A stored message, to repair a damaged copy.

@@ -53,11 +53,11 @@ fn publish_to(config: StreamConfig, mut input: &[u8]) {
         let action = match op {
             Op::Pub(message) => publish(
                 Publish {
-                    subject: Bytes::copy_from_slice(message.subject),
+                    subject: Bytes::copy_from_slice(&message.subject),
                     headers: Bytes::copy_from_slice(message.headers()),
                     payload: Bytes::copy_from_slice(message.payload()),
                 },
-                message.reply.unwrap_or_default(),
+                message.reply.as_deref().unwrap_or_default(),
             ),
             Op::Ping => {
                 let next_ns = machine.next_expiry_ns();

@@ -12,9 +12,10 @@ use std::sync::{Arc, atomic::Ordering};
 use identity::Permissions;
 use subject::{MatchCache, Matches};
 use wire::{
-    CloseReason, ConnectOptions, Error,
+    CloseReason, ConnectOptions, Error, Field,
     client::{Op, Parsed, Publish},
     encode,
+    headers::Builder,
 };
 
 use self::login::Refusal;
@@ -28,7 +29,7 @@ use crate::{
     drive::{Next, Protocol},
     hub::Hub,
     info::Door,
-    protocol_log,
+    protocol_log, reserved,
     snapshot::snapshot,
     subscription::{NewSub, Sub, Target},
     trace,
@@ -211,6 +212,7 @@ impl Session {
     fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
         match op {
             Op::Pub(publish) => self.publish(&publish)?,
+            Op::InvalidPub => self.complain(&Error::InvalidPublishSubject),
             Op::Sub {
                 subject,
                 queue,
@@ -277,31 +279,31 @@ impl Session {
     #[inline]
     fn pass_on<F: Followed>(&mut self, publish: &Publish<'_>, followed: F) {
         let Some(account) = &self.account else { return };
-        if self.pedantic && !subject::is_valid_publish(publish.subject) {
+        if self.pedantic && !subject::is_valid_publish(&publish.subject) {
             self.complain(&Error::InvalidPublishSubject);
         }
         // Permissions are about the subject that a message really goes to.
-        let is_checked = self.restricted || reply::is_special(publish.subject);
+        let is_checked = self.restricted || reserved::is_subject(&publish.subject);
         let elsewhere = match is_checked {
-            true => account.mapped(publish.subject),
+            true => account.mapped(&publish.subject),
             false => None,
         };
-        let subject = elsewhere.as_deref().unwrap_or(publish.subject);
+        let subject = elsewhere.as_deref().unwrap_or(&publish.subject);
         if is_checked && !self.may_publish(subject) {
             if let Some(trace) = followed.trace() {
                 trace.refused(follow::denied(subject));
             }
             return;
         }
-        if let Some(reply) = publish.reply
-            && reply::is_reserved(reply)
+        if let Some(reply) = publish.reply.as_deref()
+            && reserved::is_reply(reply)
         {
             self.refuse_reply(reply, followed.trace());
             return;
         }
         self.ok();
         let message = Message {
-            shown: publish.subject,
+            shown: None,
             account,
             subject: publish.subject,
             reply: publish.reply,
@@ -318,21 +320,21 @@ impl Session {
             return;
         }
         let generation = account.generation();
-        let matches = match self.cache.get(generation, publish.subject) {
+        let matches = match self.cache.get(generation, &publish.subject) {
             Some(matches) => matches,
             None => {
                 // Mappings and matches are read together: a mapping that is set later makes the
                 // remembered match invalid. Subjects that are mapped away are never remembered.
-                let found = account.with_list(|list| match account.mapped(publish.subject) {
+                let found = account.with_list(|list| match account.mapped(&publish.subject) {
                     Some(elsewhere) => Err(elsewhere),
-                    None => Ok(self.cache.fill(list, publish.subject)),
+                    None => Ok(self.cache.fill(list, &publish.subject)),
                 });
                 match found {
                     Ok(matches) => matches,
                     Err(elsewhere) => {
                         // A mapping may have come since the permissions were asked.
                         let subject = match self.restricted {
-                            true => publish.subject,
+                            true => publish.subject.as_bytes(),
                             false => &elsewhere,
                         };
                         self.publish_mapped(&message, subject, followed);
@@ -350,13 +352,19 @@ impl Session {
     #[cold]
     fn publish_mapped<F: Followed>(&self, message: &Message<'_>, subject: &[u8], followed: F) {
         if let Some(trace) = followed.trace()
-            && subject != message.subject
+            && *subject != *message.subject
         {
             trace.mapped(subject);
         }
+        // A mapping function may leave nothing of the subject.
+        let Some(subject) = Field::new(subject) else {
+            if self.no_responders {
+                self.nobody_answers(message);
+            }
+            return;
+        };
         let message = Message {
             subject,
-            shown: subject,
             ..*message
         };
         let delivered = deliver::deliver_uncached(&message, followed);
@@ -382,20 +390,19 @@ impl Session {
     #[cold]
     fn nobody_answers(&self, message: &Message<'_>) {
         let Some(reply) = message.reply else { return };
-        let mut header = Vec::with_capacity(SHORT_BYTES);
-        header.extend_from_slice(b"NATS/1.0 503\r\nNats-Subject: ");
-        header.extend_from_slice(message.subject);
-        header.extend_from_slice(b"\r\n\r\n");
+        let header = Builder::with_status(503, "")
+            .add("Nats-Subject", &*message.subject)
+            .build();
         let mut matches = Matches::default();
-        message.account.match_into(reply, &mut matches);
+        message.account.match_into(&reply, &mut matches);
         let own = matches.plain().iter().find(|sub| match &sub.target {
             Target::Client(target) => Arc::ptr_eq(target, &self.connection),
             _ => false,
         });
-        if let Some(sub) = own {
-            let size = SHORT_BYTES + reply.len() + sub.sid().len() + header.len();
+        if let Some(sid) = own.and_then(|sub| Field::new(sub.sid())) {
+            let size = SHORT_BYTES + reply.len() + sid.len() + header.len();
             self.connection.send(size, |out| {
-                encode::hmsg(out, reply, sub.sid(), None, header.len(), &header);
+                encode::hmsg(out, reply, sid, None, header.len(), &header);
             });
         }
     }
@@ -404,7 +411,7 @@ impl Session {
         let Some(account) = self.account.clone() else {
             return Ok(());
         };
-        if let Err(error) = self.check_subscribe(&account, subject, queue) {
+        if let Err(error) = self.check_subscribe(&account, subject, queue, sid) {
             self.complain(&error);
             return Ok(());
         }
@@ -436,6 +443,7 @@ impl Session {
         account: &Account,
         subject: &[u8],
         queue: Option<&[u8]>,
+        sid: &[u8],
     ) -> Result<(), Error> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if queue == Some(RESERVED_QUEUE) || !self.permissions.can_subscribe(subject, queue) {
@@ -453,7 +461,8 @@ impl Session {
         if self.connection.subs.lock().len() >= self.subscriptions_allowed(account) {
             return Err(Error::MaxSubscriptions);
         }
-        if !subject::is_valid_subscribe(subject) {
+        let is_field = |text| Field::new(text).is_some();
+        if !(subject::is_valid_subscribe(subject) && queue.is_none_or(is_field) && is_field(sid)) {
             return Err(Error::InvalidSubject);
         }
         Ok(())

@@ -9,7 +9,7 @@ use std::{cell::RefCell, sync::Arc, time::Instant};
 
 use smallvec::SmallVec;
 use subject::Matches;
-use wire::{CloseReason, encode};
+use wire::{CloseReason, Field, encode};
 
 use crate::{
     account::Account,
@@ -17,9 +17,10 @@ use crate::{
     connection::{Connection, traits},
     delivery::{Delivery, Origin, OriginKind},
     outbound::{Outbound, Writer},
+    reserved,
     sharing::{self, Way},
     subscription::{Counted, Sub, Target},
-    trace::{Missed, Trace},
+    trace::{self, Missed, Trace},
 };
 
 /// Room for verb, sizes and separators of one encoded message besides its variable parts.
@@ -37,16 +38,27 @@ pub(crate) const PASSES_MAX: u8 = 4;
 pub(crate) struct Message<'a> {
     pub account: &'a Arc<Account>,
     /// Decides who gets it.
-    pub subject: &'a [u8],
-    /// The subject receivers are shown; nearly always the one above.
-    pub shown: &'a [u8],
-    pub reply: Option<&'a [u8]>,
+    pub subject: Field<'a>,
+    /// What receivers are shown instead: the subject that a consumer's delivery was stored under.
+    pub shown: Option<Field<'a>>,
+    pub reply: Option<Field<'a>>,
     pub header_len: usize,
     /// Header block and payload.
     pub body: &'a [u8],
     pub origin: Origin,
     /// By which services it has come from another account.
     pub way: Option<&'a Way<'a>>,
+}
+
+impl Message<'_> {
+    #[inline]
+    pub fn is_from_consumer(&self) -> bool {
+        self.shown.is_some()
+            || self
+                .reply
+                .as_deref()
+                .is_some_and(reserved::is_consumer_reply)
+    }
 }
 
 /// Whether a message is followed on its way. Nearly none is: for the others this is [`Unseen`], with which everything
@@ -97,7 +109,7 @@ pub(crate) fn deliver<F: Followed>(
         match &sub.target {
             Target::Client(target) => delivered |= to_client(message, sub, target, followed),
             Target::Handler(_) => delivered |= to_handler(message, sub, followed),
-            Target::Route(_) if sub.denies(message.subject) => {}
+            Target::Route(_) if sub.denies(&message.subject) => {}
             Target::Route(route) => add_remote(&mut remote, route, None),
             Target::Service(_) | Target::Shadow(_) => {
                 delivered |= to_other_account(message, sub, followed.trace());
@@ -117,7 +129,7 @@ pub(crate) fn deliver<F: Followed>(
 pub(crate) fn deliver_uncached<F: Followed>(message: &Message<'_>, followed: F) -> bool {
     // Taken, not borrowed: a handler may publish from inside its delivery.
     let mut matches = MATCHES.take();
-    message.account.match_into(message.subject, &mut matches);
+    message.account.match_into(&message.subject, &mut matches);
     let delivered = deliver(message, &matches, followed);
     matches.clear();
     MATCHES.set(matches);
@@ -179,14 +191,15 @@ fn to_handler<F: Followed>(message: &Message<'_>, sub: &Sub, followed: F) -> boo
     let Target::Handler(handler) = &sub.target else {
         return false;
     };
-    if sub.is_closed() {
+    let reply = message.reply.as_deref().unwrap_or_default();
+    if sub.is_closed() || (message.is_from_consumer() && !handler.reads_consumers()) {
         return false;
     }
     let delivery = Delivery {
         account: message.account,
-        subject: message.shown,
-        routed: message.subject,
-        reply: message.reply.unwrap_or_default(),
+        subject: message.shown.unwrap_or(message.subject).as_bytes(),
+        routed: &message.subject,
+        reply,
         body: message.body,
         header_len: message.header_len,
         origin: message.origin,
@@ -220,6 +233,9 @@ fn to_client<F: Followed>(
         trace.reached(target, sub);
         return true;
     }
+    let Some(sid) = Field::new(sub.sid()) else {
+        return false;
+    };
     let with_headers = message.header_len > 0 && target.has_trait(traits::HEADERS);
     let body = if with_headers {
         message.body
@@ -238,9 +254,9 @@ fn to_client<F: Followed>(
         }
         return false;
     };
-    let size = line_size(message, sub.sid().len()) + body.len();
+    let size = line_size(message, sid.len()) + body.len();
     out.append(size, |buf| {
-        let (subject, sid) = (message.shown, sub.sid());
+        let subject = message.shown.unwrap_or(message.subject);
         if with_headers {
             encode::hmsg(buf, subject, sid, message.reply, message.header_len, body);
         } else {
@@ -261,7 +277,7 @@ fn to_client<F: Followed>(
         finish(message.account, sub, target);
     }
     if let (Some(reply), true) = (message.reply, target.has_trait(traits::REPLIES)) {
-        target.grant_reply(reply);
+        target.grant_reply(&reply);
     }
     true
 }
@@ -287,12 +303,12 @@ fn may_receive(message: &Message<'_>, sub: &Sub, target: &Connection) -> bool {
     {
         return false;
     }
-    !sub.denies(message.subject)
+    !sub.denies(&message.subject) && !message.shown.is_some_and(|shown| sub.denies_stored(&shown))
 }
 
 /// Why [`to_client`] does not deliver, for who follows the message.
 fn why_not(message: &Message<'_>, sub: &Sub, target: &Connection) -> Missed {
-    if sub.denies(message.subject) {
+    if sub.denies(&message.subject) {
         Missed::Denied
     } else if sub.is_closed() {
         Missed::SubscriptionClosed
@@ -344,8 +360,9 @@ fn finish(account: &Account, sub: &Sub, target: &Connection) {
 
 fn line_size(message: &Message<'_>, sid: usize) -> usize {
     LINE_OVERHEAD_BYTES
-        + message.subject.len().max(message.shown.len())
-        + message.reply.map_or(0, <[u8]>::len)
+        + message.subject.len()
+        + message.shown.map_or(0, |shown| shown.len())
+        + message.reply.map_or(0, |reply| reply.len())
         + sid
 }
 
@@ -374,7 +391,10 @@ fn to_remotes<F: Followed>(
         if route.is_closed() {
             continue;
         }
-        let marked = followed.trace().map(|trace| trace.next_hop(message));
+        let marked = match followed.trace() {
+            Some(trace) => Some(trace.next_hop(message)),
+            None => trace::untraced_hop(message),
+        };
         let marked = marked.as_ref().map(|(header_len, body)| Message {
             header_len: *header_len,
             body,

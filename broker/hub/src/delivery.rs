@@ -10,6 +10,11 @@ pub trait Handler: Send + Sync + 'static {
     fn deliver(&self, delivery: &Delivery<'_>);
     /// Somebody asks what would become of this message, see [`Delivery::trace`]. It must have no effect.
     fn rehearse(&self, _: &Delivery<'_>) {}
+    /// Whether it gets what JetStream consumers send. Their users choose both [`Delivery::subject`] and
+    /// [`Delivery::routed`] without a permission check, so a handler that executes requests must not.
+    fn reads_consumers(&self) -> bool {
+        false
+    }
 }
 
 impl<F: Fn(&Delivery<'_>) + Send + Sync + 'static> Handler for F {
@@ -23,7 +28,7 @@ impl<F: Fn(&Delivery<'_>) + Send + Sync + 'static> Handler for F {
 pub struct Delivery<'a> {
     pub account: &'a Arc<Account>,
     pub subject: &'a [u8],
-    /// The subject by which it found its way; nearly always the one above.
+    /// The subject by which it found its way; the one above, unless [`Handler::reads_consumers`].
     pub routed: &'a [u8],
     /// Empty when there is none.
     pub reply: &'a [u8],
@@ -88,7 +93,8 @@ pub enum OriginKind {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Publish<'a> {
     pub subject: &'a [u8],
-    /// The subject its receivers are shown; empty for the one above.
+    /// The subject its receivers are shown, with whitespace escaped; empty for the one above. Other servers learn of it
+    /// only if the reply subject is an ack subject.
     pub shown: &'a [u8],
     /// Empty when there is none.
     pub reply: &'a [u8],

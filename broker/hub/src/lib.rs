@@ -34,6 +34,7 @@ mod proxied;
 mod publisher;
 mod rate;
 mod reload;
+mod reserved;
 mod route;
 mod sharing;
 mod snapshot;

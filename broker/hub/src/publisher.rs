@@ -3,6 +3,7 @@
 use std::{cell::RefCell, mem, sync::Arc};
 
 use subject::Matches;
+use wire::{Escaped, Field};
 
 use crate::{
     account::Account,
@@ -45,8 +46,12 @@ impl<'a> Publisher<'a> {
         }
     }
 
-    /// Returns whether anybody, here or on another server, was interested.
+    /// Returns whether anybody, here or on another server, was interested. Nobody is in a subject with whitespace.
     pub fn publish(&mut self, publish: &Publish<'a>) -> bool {
+        let Some(subject) = Field::new(publish.subject) else {
+            return false;
+        };
+        let (shown, reply) = (Escaped::new(publish.shown), Escaped::new(publish.reply));
         let Buffers { matches, body } = &mut self.buffers;
         let wanted = Some((self.account.generation(), publish.subject));
         if self.matched != wanted {
@@ -65,12 +70,9 @@ impl<'a> Publisher<'a> {
         };
         let message = Message {
             account: self.account,
-            subject: publish.subject,
-            shown: match publish.shown {
-                b"" => publish.subject,
-                shown => shown,
-            },
-            reply: (!publish.reply.is_empty()).then_some(publish.reply),
+            subject,
+            shown: shown.field(),
+            reply: reply.field(),
             header_len: publish.headers.len(),
             body,
             origin: Origin::SYSTEM,

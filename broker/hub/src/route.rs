@@ -14,6 +14,7 @@
 //! - [`handshake`]: what is said before a connection is a route; [`dialling`]: who keeps trying;
 //!   [`further`]: the connections beside the first.
 //! - [`admission`]: who is let in.
+//! - [`message`]: how messages are written.
 //! - [`packed`]: compressed connections.
 //! - [`info`]: what servers say about themselves.
 
@@ -24,6 +25,7 @@ mod gossip;
 mod handshake;
 mod info;
 mod interest;
+mod message;
 mod packed;
 mod peer;
 mod pool;
@@ -42,7 +44,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use wire::{CloseReason, SubjectPermission, route::encode};
+use wire::{CloseReason, SubjectPermission};
 
 pub use self::info::join as host_and_port;
 pub use self::peer::{AsyncStream, PeerHello, PeerStreams};
@@ -53,13 +55,9 @@ use self::{
     pool::Pool,
     table::{Peer, Route, Table},
 };
-pub(crate) use self::{gossip::Gossip, info::split, packed::Packed};
+pub(crate) use self::{gossip::Gossip, info::split, message::encode_message, packed::Packed};
 use crate::{
-    connection::Connection,
-    deliver::{self, Message},
-    delivery::WatchId,
-    hub::Hub,
-    options::ClusterOptions,
+    connection::Connection, delivery::WatchId, hub::Hub, options::ClusterOptions,
     snapshot::RouteSnapshot,
 };
 
@@ -77,60 +75,6 @@ pub struct RouteEvent {
 
 /// Told about every [`RouteEvent`]. Must be quick, and must not wait for the hub.
 pub type RouteWatcher = Arc<dyn Fn(&RouteEvent) + Send + Sync>;
-
-/// Between the reply subject and the subject receivers are shown, where that is not the one the
-/// message is routed by. The route protocol has no field for it.
-const SHOWN_MARK: u8 = 0x01;
-
-/// Takes apart what [`encode_message`] put into the reply field: reply and shown subject.
-pub(crate) fn split_shown(reply: Option<&[u8]>) -> (Option<&[u8]>, Option<&[u8]>) {
-    let Some(field) = reply else {
-        return (None, None);
-    };
-    match memchr::memchr(SHOWN_MARK, field) {
-        None => (Some(field), None),
-        Some(at) => {
-            let (reply, shown) = (&field[..at], &field[at + 1..]);
-            ((!reply.is_empty()).then_some(reply), Some(shown))
-        }
-    }
-}
-
-/// Reads how often a message has been passed on from what [`encode_message`] wrote as its origin: there are no leaf nodes
-/// that it could name.
-pub(crate) fn passes(origin: Option<&[u8]>) -> u8 {
-    match origin {
-        None => 0,
-        Some([digit]) => digit.wrapping_sub(b'0').clamp(1, deliver::PASSES_MAX),
-        Some(_) => deliver::PASSES_MAX,
-    }
-}
-
-/// Writes a message for another server, which serves `queues` for it. A message that is passed on, see
-/// [`deliver::deliver_routed`], is for nobody else there.
-pub(crate) fn encode_message(
-    out: &mut Vec<u8>,
-    message: &Message<'_>,
-    queues: &[&[u8]],
-    passes: u8,
-) {
-    let with_shown;
-    let reply = if message.shown == message.subject {
-        message.reply
-    } else {
-        with_shown = [message.reply.unwrap_or_default(), message.shown].join(&SHOWN_MARK);
-        Some(&with_shown[..])
-    };
-    let origin = [b'0' + passes];
-    let to = encode::Address {
-        origin: (passes > 0).then_some(&origin[..]),
-        account: Some(message.account.name().as_bytes()),
-        subject: message.subject,
-        reply,
-        queues: queues.iter().copied(),
-    };
-    encode::msg(out, to, message.header_len, message.body);
-}
 
 /// All routes of this server.
 pub(crate) struct Routes {

@@ -150,6 +150,14 @@ impl Subscription {
         permissions.is_some_and(|permissions| !permissions.can_deliver(subject, self.queue()))
     }
 
+    /// The same for the stored subject of a consumer's delivery, which need not be allowed but must not be denied.
+    #[inline]
+    pub fn denies_stored(&self, subject: &[u8]) -> bool {
+        let denies = |permissions: &Permissions| permissions.denies_delivery(subject, self.queue());
+        self.filter.is_set.load(Ordering::Relaxed)
+            && self.filter.permissions.lock().as_ref().is_some_and(denies)
+    }
+
     /// Sets what must not reach the owner; see [`NewSub::deny`].
     pub fn set_deny(&self, deny: Option<Permissions>) {
         let is_set = deny.is_some();

@@ -133,10 +133,23 @@ impl Arrival<'_> {
             report: Mutex::new(Report::new(
                 request.headers,
                 self.size,
-                Event::ingress(self.connection, account, self.message.subject),
+                Event::ingress(self.connection, account, &self.message.subject),
             )),
         }))
     }
+}
+
+/// What another server is sent in place of a message that names a trace destination but is not traced here; `None` if it
+/// names none. That server relies on this one to have checked the destination, and nobody has if the header comes from a
+/// stream or from another account.
+#[inline]
+pub(crate) fn untraced_hop(message: &Message<'_>) -> Option<(usize, Vec<u8>)> {
+    let (block, payload) = message.body.split_at(message.header_len);
+    if block.is_empty() || !request::is_possible(block, message.account) {
+        return None;
+    }
+    let destination = headers::get(block, DESTINATION)?.trim_ascii();
+    is_valid_publish(destination).then(|| with_block(disabled(block), payload))
 }
 
 /// A header block like this one that keeps servers from following its message.

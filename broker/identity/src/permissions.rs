@@ -199,13 +199,21 @@ impl Permissions {
             return true;
         };
         let allow = compiled.deliver_allow.as_ref();
-        if compiled.deliver_deny.has_interest(subject)
-            || allow.is_some_and(|allow| !allow.has_interest(subject))
-        {
+        allow.is_none_or(|allow| allow.has_interest(subject))
+            && !self.denies_delivery(subject, queue)
+    }
+
+    /// Whether a deny entry names this literal subject, whatever is allowed.
+    #[inline]
+    pub fn denies_delivery(&self, subject: &[u8], queue: Option<&[u8]>) -> bool {
+        let Some(compiled) = &self.compiled else {
             return false;
+        };
+        if compiled.deliver_deny.has_interest(subject) {
+            return true;
         }
-        let Some(queue) = queue else { return true };
-        !compiled
+        let Some(queue) = queue else { return false };
+        compiled
             .deliver_deny_queue
             .iter()
             .any(|deny| subject::matches(&deny.subject, subject) && deny.names(queue))

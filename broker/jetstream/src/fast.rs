@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 use serde::Deserialize;
-use wire::headers::REQUEST_INFO;
 
 const SUFFIX: &[u8] = b".$FI";
 /// How often a publisher that names no number wants to be told.
@@ -37,9 +36,6 @@ pub enum Operation {
     Ping,
 }
 
-/// Replies to other accounts go over subjects that begin so.
-const TO_OTHER_ACCOUNT: &[u8] = b"_R_.";
-
 /// Whether a publish with this reply subject is for a fast batch, rightly or wrongly.
 pub fn is_fast(reply: &[u8]) -> bool {
     reply.len() > SUFFIX.len() && reply.ends_with(SUFFIX)
@@ -51,14 +47,11 @@ pub fn subject_of_place(reply: &Bytes, headers: &[u8]) -> Option<Bytes> {
     if is_fast(reply) {
         return Some(reply.clone());
     }
-    if !reply.starts_with(TO_OTHER_ACCOUNT) {
-        return None;
-    }
     #[derive(Deserialize)]
     struct RequestInfo {
         reply: String,
     }
-    let info = wire::headers::get(headers, REQUEST_INFO)?;
+    let info = wire::headers::request_info(headers, reply)?;
     let info: RequestInfo = serde_json::from_slice(info).ok()?;
     is_fast(info.reply.as_bytes()).then(|| info.reply.into())
 }
@@ -140,7 +133,10 @@ mod tests {
     #[test]
     fn a_message_of_another_account_has_the_place_it_had_there() {
         let headers = wire::headers::Builder::new()
-            .add(REQUEST_INFO, r#"{"acc":"A","reply":"p.id.5.fail.1.0.$FI"}"#)
+            .add(
+                wire::headers::REQUEST_INFO,
+                r#"{"acc":"A","reply":"p.id.5.fail.1.0.$FI"}"#,
+            )
             .build();
         let place = |reply: &'static str| subject_of_place(&Bytes::from(reply), &headers);
         let expected = Some(Bytes::from_static(b"p.id.5.fail.1.0.$FI"));

@@ -180,6 +180,10 @@ fn publish(message: &Outgoing) -> Publish<'_> {
 struct Adapter(Arc<dyn Handler>);
 
 impl hub::Handler for Adapter {
+    fn reads_consumers(&self) -> bool {
+        self.0.reads_consumers()
+    }
+
     fn deliver(&self, delivery: &Delivery<'_>) {
         let trace = delivery.trace.map(Followed);
         self.0.deliver(&incoming(delivery, trace.as_ref()));

@@ -1,7 +1,8 @@
 //! What a client sends.
 
-use crate::Error;
+use crate::field::splits_into_fields;
 use crate::lexer::{self, Args, Gap, Step, Word};
+use crate::{Error, Field};
 
 /// Default of the server option `max_control_line`, in bytes.
 pub const MAX_CONTROL_LINE_DEFAULT: usize = 4096;
@@ -54,6 +55,8 @@ pub enum Op<'a> {
     /// A client that reports an error is closed without an answer.
     Err(&'a [u8]),
     Pub(Publish<'a>),
+    /// A well-framed `PUB` or `HPUB` whose subject or reply subject is no [`Field`].
+    InvalidPub,
     Sub {
         subject: &'a [u8],
         queue: Option<&'a [u8]>,
@@ -69,8 +72,8 @@ pub enum Op<'a> {
 /// `PUB` and `HPUB`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Publish<'a> {
-    pub subject: &'a [u8],
-    pub reply: Option<&'a [u8]>,
+    pub subject: Field<'a>,
+    pub reply: Option<Field<'a>>,
     /// How many bytes of [`Publish::message`] are the header block; 0 for `PUB`.
     pub header_len: usize,
     /// Header block and payload.
@@ -102,7 +105,13 @@ pub fn parse<'a>(buf: &'a [u8], limits: &Limits) -> Result<Parsed<'a>, Error> {
                 header_len: 0,
                 total,
             };
-            return body(buf, b"PUB".len() + len, limits, sizes, subject, None);
+            return body(
+                buf,
+                b"PUB".len() + len,
+                limits,
+                sizes,
+                Some((Field::lexed(subject), None)),
+            );
         }
         return match lexer::arguments(rest, Gap::Required, 3, limits.max_control_line)? {
             Step::Ready((args, len)) => publish(buf, args, len, limits),
@@ -188,18 +197,18 @@ fn publish<'a>(
 ) -> Result<Parsed<'a>, Error> {
     // Made when needed: on the way of every message even letting it go would cost something.
     let malformed = || Error::Malformed { verb: "PUB" };
-    let mut args = Args(args);
-    let (Some(subject), Some(second)) = (args.next(), args.next()) else {
+    let mut split = Args(args);
+    let (Some(subject), Some(second)) = (split.next(), split.next()) else {
         return Err(malformed());
     };
-    let (reply, total) = match args.next() {
+    let (reply, total) = match split.next() {
         None => (None, second),
         Some(third) => (Some(second), third),
     };
     let Some(total) = lexer::size(total) else {
         return Err(malformed());
     };
-    if args.next().is_some() {
+    if split.next().is_some() {
         return Err(malformed());
     }
     body(
@@ -210,8 +219,7 @@ fn publish<'a>(
             header_len: 0,
             total,
         },
-        subject,
-        reply,
+        address(args, subject, reply),
     )
 }
 
@@ -242,9 +250,16 @@ fn publish_with_headers<'a>(
         line_len,
         limits,
         Sizes { header_len, total },
-        subject,
-        reply,
+        address(args, subject, reply),
     )
+}
+
+/// Subject and reply subject.
+type Address<'a> = (Field<'a>, Option<Field<'a>>);
+
+#[inline]
+fn address<'a>(args: &[u8], subject: &'a [u8], reply: Option<&'a [u8]>) -> Option<Address<'a>> {
+    splits_into_fields(args).then(|| (Field::lexed(subject), reply.map(Field::lexed)))
 }
 
 struct Sizes {
@@ -258,8 +273,7 @@ fn body<'a>(
     line_len: usize,
     limits: &Limits,
     sizes: Sizes,
-    subject: &'a [u8],
-    reply: Option<&'a [u8]>,
+    address: Option<Address<'a>>,
 ) -> Result<Parsed<'a>, Error> {
     // Judged before the payload arrives, so that a client cannot make the server buffer it.
     if limits.max_payload.is_some_and(|max| sizes.total > max) {
@@ -268,6 +282,10 @@ fn body<'a>(
     match lexer::payload(buf, line_len, sizes.total)? {
         Step::Incomplete { needed } => Ok(Parsed::Incomplete { needed }),
         Step::Ready((message, consumed)) => {
+            let Some((subject, reply)) = address else {
+                let op = Op::InvalidPub;
+                return Ok(Parsed::Complete { op, consumed });
+            };
             let publish = Publish {
                 subject,
                 reply,

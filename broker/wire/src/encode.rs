@@ -1,11 +1,17 @@
 //! What the server sends to clients. Every function appends to a buffer that the caller owns.
 
-use crate::ServerInfo;
 use crate::lexer::CRLF;
+use crate::{Field, ServerInfo};
 
 /// `MSG` with its payload.
 #[inline]
-pub fn msg(out: &mut Vec<u8>, subject: &[u8], sid: &[u8], reply: Option<&[u8]>, payload: &[u8]) {
+pub fn msg(
+    out: &mut Vec<u8>,
+    subject: Field<'_>,
+    sid: Field<'_>,
+    reply: Option<Field<'_>>,
+    payload: &[u8],
+) {
     msg_line(out, subject, sid, reply, payload.len());
     out.extend_from_slice(payload);
     out.extend_from_slice(CRLF);
@@ -16,9 +22,9 @@ pub fn msg(out: &mut Vec<u8>, subject: &[u8], sid: &[u8], reply: Option<&[u8]>, 
 #[inline]
 pub fn msg_line(
     out: &mut Vec<u8>,
-    subject: &[u8],
-    sid: &[u8],
-    reply: Option<&[u8]>,
+    subject: Field<'_>,
+    sid: Field<'_>,
+    reply: Option<Field<'_>>,
     payload_len: usize,
 ) {
     out.extend_from_slice(b"MSG ");
@@ -31,9 +37,9 @@ pub fn msg_line(
 #[inline]
 pub fn hmsg(
     out: &mut Vec<u8>,
-    subject: &[u8],
-    sid: &[u8],
-    reply: Option<&[u8]>,
+    subject: Field<'_>,
+    sid: Field<'_>,
+    reply: Option<Field<'_>>,
     header_len: usize,
     message: &[u8],
 ) {
@@ -46,9 +52,9 @@ pub fn hmsg(
 #[inline]
 pub fn hmsg_line(
     out: &mut Vec<u8>,
-    subject: &[u8],
-    sid: &[u8],
-    reply: Option<&[u8]>,
+    subject: Field<'_>,
+    sid: Field<'_>,
+    reply: Option<Field<'_>>,
     header_len: usize,
     total_len: usize,
 ) {
@@ -61,13 +67,13 @@ pub fn hmsg_line(
 }
 
 #[inline]
-fn address(out: &mut Vec<u8>, subject: &[u8], sid: &[u8], reply: Option<&[u8]>) {
-    out.extend_from_slice(subject);
+fn address(out: &mut Vec<u8>, subject: Field<'_>, sid: Field<'_>, reply: Option<Field<'_>>) {
+    out.extend_from_slice(&subject);
     out.push(b' ');
-    out.extend_from_slice(sid);
+    out.extend_from_slice(&sid);
     out.push(b' ');
     if let Some(reply) = reply {
-        out.extend_from_slice(reply);
+        out.extend_from_slice(&reply);
         out.push(b' ');
     }
 }
@@ -79,8 +85,18 @@ pub fn ok(out: &mut Vec<u8>) {
 /// `-ERR` with a text such as that of [`crate::Error::text`].
 pub fn err(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(b"-ERR '");
-    out.extend_from_slice(text.as_bytes());
+    single_line(out, text);
     out.extend_from_slice(b"'\r\n");
+}
+
+/// Appends free text that may quote a client, with its line breaks escaped.
+pub(crate) fn single_line(out: &mut Vec<u8>, text: &str) {
+    for byte in text.bytes() {
+        match byte {
+            b'\r' | b'\n' => out.extend(byte.escape_ascii()),
+            _ => out.push(byte),
+        }
+    }
 }
 
 pub fn ping(out: &mut Vec<u8>) {
@@ -125,6 +141,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::field::field;
 
     fn written(write: impl FnOnce(&mut Vec<u8>)) -> String {
         let mut out = Vec::new();
@@ -135,19 +152,26 @@ mod tests {
     #[test]
     fn messages() {
         assert_eq!(
-            written(|out| msg(out, b"a.b", b"9", None, b"hi")),
+            written(|out| msg(out, field("a.b"), field("9"), None, b"hi")),
             "MSG a.b 9 2\r\nhi\r\n"
         );
         assert_eq!(
-            written(|out| msg(out, b"a", b"9", Some(b"r"), b"")),
+            written(|out| msg(out, field("a"), field("9"), Some(field("r")), b"")),
             "MSG a 9 r 0\r\n\r\n"
         );
         assert_eq!(
-            written(|out| hmsg(out, b"a", b"9", Some(b"r"), 12, b"NATS/1.0\r\n\r\nhi")),
+            written(|out| hmsg(
+                out,
+                field("a"),
+                field("9"),
+                Some(field("r")),
+                12,
+                b"NATS/1.0\r\n\r\nhi"
+            )),
             "HMSG a 9 r 12 14\r\nNATS/1.0\r\n\r\nhi\r\n"
         );
         assert_eq!(
-            written(|out| hmsg(out, b"a", b"9", None, 12, b"NATS/1.0\r\n\r\n")),
+            written(|out| hmsg(out, field("a"), field("9"), None, 12, b"NATS/1.0\r\n\r\n")),
             "HMSG a 9 12 12\r\nNATS/1.0\r\n\r\n\r\n"
         );
     }
@@ -155,6 +179,7 @@ mod tests {
     #[test]
     fn short_lines() {
         assert_eq!(written(ok), "+OK\r\n");
+        assert_eq!(written(|out| err(out, "a\r\nb")), "-ERR 'a\\r\\nb'\r\n");
         assert_eq!(written(ping), "PING\r\n");
         assert_eq!(written(pong), "PONG\r\n");
         assert_eq!(

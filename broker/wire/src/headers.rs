@@ -11,6 +11,9 @@ pub const VERSION: &[u8] = b"NATS/1.0";
 /// The header that tells a service, and a stream, of another account who asks. Streams do not store it.
 pub const REQUEST_INFO: &str = "Nats-Request-Info";
 
+/// How the reply subject of a request begins once it has crossed a service import.
+pub const SERVICE_REPLY: &str = "_R_.";
+
 /// The value of the first header called exactly `name`, without leading spaces. The search is the
 /// server's: case matters.
 pub fn get<'a>(block: &'a [u8], name: &str) -> Option<&'a [u8]> {
@@ -69,7 +72,7 @@ pub fn status(block: &[u8]) -> Option<Status<'_>> {
     })
 }
 
-/// Builds a header block.
+/// Builds a header block. Names are constants, and no value or status can contain a line break.
 #[derive(Clone, Debug)]
 pub struct Builder {
     block: Vec<u8>,
@@ -96,8 +99,18 @@ impl Builder {
         crate::encode::number(&mut block, u64::from(code));
         if !description.is_empty() {
             block.push(b' ');
-            block.extend_from_slice(description.as_bytes());
+            crate::encode::single_line(&mut block, description);
         }
+        block.extend_from_slice(CRLF);
+        Builder { block }
+    }
+
+    /// A block whose status is given as code and description in one.
+    pub fn with_status_line(status: &str) -> Builder {
+        let mut block = Vec::with_capacity(VERSION.len() + 1 + status.len() + 2 * CRLF.len());
+        block.extend_from_slice(VERSION);
+        block.push(b' ');
+        crate::encode::single_line(&mut block, status);
         block.extend_from_slice(CRLF);
         Builder { block }
     }
@@ -117,7 +130,7 @@ impl Builder {
     }
 
     /// Adds a header. Line breaks would forge other headers, so the value ends before the first.
-    pub fn add(mut self, name: &str, value: impl AsRef<[u8]>) -> Builder {
+    pub fn add(mut self, name: &'static str, value: impl AsRef<[u8]>) -> Builder {
         let value = value.as_ref();
         let end = memchr::memchr2(b'\r', b'\n', value).unwrap_or(value.len());
         self.block.extend_from_slice(name.as_bytes());
@@ -129,7 +142,7 @@ impl Builder {
     }
 
     /// Adds a header whose value is a number.
-    pub fn add_number(mut self, name: &str, value: u64) -> Builder {
+    pub fn add_number(mut self, name: &'static str, value: u64) -> Builder {
         self.block.extend_from_slice(name.as_bytes());
         self.block.extend_from_slice(b": ");
         crate::encode::number(&mut self.block, value);
@@ -171,9 +184,51 @@ pub fn without(block: &[u8], unwanted: impl Fn(&[u8]) -> bool) -> Vec<u8> {
 }
 
 /// A copy of `block`, which may be empty, with one header of this name: this one, at the end.
-pub fn with(block: &[u8], name: &str, value: impl AsRef<[u8]>) -> Vec<u8> {
+pub fn with(block: &[u8], name: &'static str, value: impl AsRef<[u8]>) -> Vec<u8> {
     let others = without(block, |other| other == name.as_bytes());
     Builder::extending(&others).add(name, value).build()
+}
+
+/// [`with`] for a header that receivers trust. Client libraries differ in how they treat case, blanks around a name and
+/// a lone CR or LF, so every line goes that one of them could take for this header.
+pub fn with_trusted(block: &[u8], name: &'static str, value: impl AsRef<[u8]>) -> Vec<u8> {
+    let is_ambiguous = |line: &[u8]| {
+        memchr::memchr2(b'\r', b'\n', line).is_some()
+            || split_colon(line)
+                .is_some_and(|(other, _)| other.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
+    };
+    let (first, mut rest) = next_line(block).unwrap_or((VERSION, &[]));
+    let first = if is_ambiguous(first) { VERSION } else { first };
+    let mut block = [first, CRLF].concat();
+    while let Some((line, after)) = next_line(rest).filter(|(line, _)| !line.is_empty()) {
+        rest = after;
+        if !is_ambiguous(line) {
+            block.extend_from_slice(line);
+            block.extend_from_slice(CRLF);
+        }
+    }
+    Builder { block }.add(name, value).build()
+}
+
+/// The [`REQUEST_INFO`] of a request, if a server wrote it. That is so exactly when the request crossed a service import,
+/// which gives it a reply subject that clients cannot use.
+pub fn request_info<'a>(block: &'a [u8], reply: &[u8]) -> Option<&'a [u8]> {
+    reply
+        .starts_with(SERVICE_REPLY.as_bytes())
+        .then(|| get(block, REQUEST_INFO))?
+}
+
+/// `block` without its status, and empty if it has nothing else; `None` if it has no status.
+#[inline]
+pub fn without_status(block: &[u8]) -> Option<Vec<u8>> {
+    let after_version = block.strip_prefix(VERSION)?;
+    if after_version.starts_with(CRLF) {
+        return None;
+    }
+    match next_line(after_version)? {
+        (_, CRLF) => Some(Vec::new()),
+        (_, headers) => Some([VERSION, CRLF, headers].concat()),
+    }
 }
 
 fn next_line(block: &[u8]) -> Option<(&[u8], &[u8])> {
@@ -311,6 +366,32 @@ mod tests {
         for block in [&b""[..], b"NATS/1.0\r\nA: b\r\nA: c\r\n\r\n"] {
             assert_eq!(with(block, "A", "e"), b"NATS/1.0\r\nA: e\r\n\r\n");
         }
+    }
+
+    #[test]
+    fn a_trusted_header_has_no_lookalikes() {
+        for forged in [
+            "Who: x",
+            "who: x",
+            " Who : x",
+            "B: c\nWho: x",
+            "B\rWho: x",
+            "\r\nWho: x",
+        ] {
+            let block = format!("NATS/1.0\nWho: x\r\nA: b\r\n{forged}\r\n\r\n");
+            let block = with_trusted(block.as_bytes(), "Who", "me");
+            assert_eq!(block, b"NATS/1.0\r\nA: b\r\nWho: me\r\n\r\n", "{forged:?}");
+        }
+    }
+
+    #[test]
+    fn a_status_is_one_line_and_can_be_removed() {
+        let block = Builder::with_status_line("400 a\r\nB: c").build();
+        assert_eq!(iter(&block).count(), 0);
+        assert_eq!(without_status(&block).unwrap(), b"");
+        let block = without_status(b"NATS/1.0 409 x\r\nA: b\r\n\r\n").unwrap();
+        assert_eq!(block, b"NATS/1.0\r\nA: b\r\n\r\n");
+        assert_eq!(without_status(&block), None);
     }
 
     proptest! {

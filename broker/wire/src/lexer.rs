@@ -135,17 +135,22 @@ pub(crate) fn subject_and_size(
 /// are too short for what searches long texts fast.
 #[inline]
 fn word_len(text: &[u8]) -> Option<usize> {
-    const FIRST_VISIBLE: u64 = u64::from_le_bytes([b'!'; 8]);
-    const HIGH_BITS: u64 = u64::from_le_bytes([0x80; 8]);
     for (index, eight) in text.as_chunks::<8>().0.iter().enumerate() {
-        let eight = u64::from_le_bytes(*eight);
-        // Of the bits set here the lowest belongs to the first byte below; higher ones may come from its borrow.
-        let below = eight.wrapping_sub(FIRST_VISIBLE) & !eight & HIGH_BITS;
+        let below = bytes_below(*eight, b'!');
         if below != 0 {
             return Some(index * 8 + below.trailing_zeros() as usize / 8);
         }
     }
     None
+}
+
+/// Zero if no byte is below `bound`, an ASCII character. Otherwise the lowest bit set belongs to the first such byte;
+/// higher ones may come from its borrow.
+#[inline]
+pub(crate) fn bytes_below(eight: [u8; 8], bound: u8) -> u64 {
+    const HIGH_BITS: u64 = u64::from_le_bytes([0x80; 8]);
+    let eight = u64::from_le_bytes(eight);
+    eight.wrapping_sub(u64::from_le_bytes([bound; 8])) & !eight & HIGH_BITS
 }
 
 /// The payload of `size` bytes that follows a control line of `line_len` bytes, and the length of

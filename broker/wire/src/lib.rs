@@ -4,6 +4,7 @@
 //! - [`encode`]: what the server sends to clients.
 //! - [`route`]: what servers of one cluster say to each other, both directions.
 //! - [`proxy`]: what a proxy says about the connection that it passes on.
+//! - [`Field`]: the only text that the encoders put on a control line.
 //! - [`headers`]: the header block of a message.
 //! - [`ServerInfo`] and [`ConnectOptions`]: the JSON bodies of `INFO` and `CONNECT`.
 //! - [`Error`]: every reason to refuse a client, with the exact text it is told.
@@ -26,6 +27,7 @@ pub mod client;
 mod connect;
 pub mod encode;
 mod error;
+mod field;
 pub mod headers;
 mod info;
 mod lexer;
@@ -34,4 +36,5 @@ pub mod route;
 
 pub use connect::{ConnectOptions, SubjectPermission};
 pub use error::{CloseReason, Error};
+pub use field::{Escaped, Field};
 pub use info::ServerInfo;

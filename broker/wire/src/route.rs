@@ -9,11 +9,17 @@ pub mod block;
 pub mod compression;
 pub mod encode;
 
-use crate::Error;
+use crate::field::splits_into_fields;
 use crate::lexer::{self, Args, Gap, Step, Word};
+use crate::{Error, Field};
 
 /// How much longer than a client's the control lines of a route may be.
 pub const CONTROL_LINE_FACTOR: usize = 16;
+
+/// Longest argument part of a control line that a server accepts from another.
+const CONTROL_LINE_MAX: usize = crate::client::MAX_CONTROL_LINE_DEFAULT * CONTROL_LINE_FACTOR;
+/// How much of that is left for account, subject, reply and queue groups, beside sizes and separators.
+pub const FIELDS_BYTES_MAX: usize = CONTROL_LINE_MAX - 64;
 
 /// What the other server may send.
 #[derive(Clone, Debug)]
@@ -30,7 +36,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
-            max_control_line: crate::client::MAX_CONTROL_LINE_DEFAULT * CONTROL_LINE_FACTOR,
+            max_control_line: CONTROL_LINE_MAX,
             // Sizes have at most nine digits, so this refuses none: the limit that counts is the
             // publishing client's, whose server already applied it.
             max_payload: 999_999_999,
@@ -64,6 +70,9 @@ pub enum Op<'a> {
     Unsub(Interest<'a>),
     /// `RMSG`, `HMSG`, or `LMSG` when there is an origin.
     Msg(Message<'a>),
+    /// A message or interest with an argument that is no [`Field`]. Older servers forward those from their clients,
+    /// so it is skipped, and the route stays open.
+    Invalid,
     /// `A+` and `A-`, which only gateways act upon.
     AccountSub(&'a [u8]),
     AccountUnsub(&'a [u8]),
@@ -73,16 +82,16 @@ pub enum Op<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Interest<'a> {
     /// The cluster of the leaf node that is interested; `_` when it has none.
-    pub origin: Option<&'a [u8]>,
-    pub account: Option<&'a [u8]>,
-    pub subject: &'a [u8],
+    pub origin: Option<Field<'a>>,
+    pub account: Option<Field<'a>>,
+    pub subject: Field<'a>,
     pub queue: Option<Queue<'a>>,
 }
 
 /// A queue group, with the number of its members at the other server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Queue<'a> {
-    pub name: &'a [u8],
+    pub name: Field<'a>,
     pub weight: u32,
 }
 
@@ -90,10 +99,10 @@ pub struct Queue<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message<'a> {
     /// The cluster of the leaf node that published.
-    pub origin: Option<&'a [u8]>,
-    pub account: Option<&'a [u8]>,
-    pub subject: &'a [u8],
-    pub reply: Option<&'a [u8]>,
+    pub origin: Option<Field<'a>>,
+    pub account: Option<Field<'a>>,
+    pub subject: Field<'a>,
+    pub reply: Option<Field<'a>>,
     /// The queue groups that the sender chose this server for.
     pub queues: Queues<'a>,
     /// How many bytes of [`Message::message`] are the header block.
@@ -130,8 +139,8 @@ impl<'a> Queues<'a> {
         self.count == 0
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &'a [u8]> + 'a {
-        Args(self.text).take(self.count)
+    pub fn iter(&self) -> impl Iterator<Item = Field<'a>> + 'a {
+        Args(self.text).take(self.count).map(Field::lexed)
     }
 }
 
@@ -185,6 +194,9 @@ pub fn parse<'a>(buf: &'a [u8], limits: &Limits) -> Result<Parsed<'a>, Error> {
     };
     let op = match line.verb {
         Verb::RMsg | Verb::HMsg | Verb::LMsg => return message(buf, line, limits),
+        Verb::RSub | Verb::RUnsub | Verb::LSub | Verb::LUnsub if !splits_into_fields(line.args) => {
+            Op::Invalid
+        }
         Verb::RSub => Op::Sub(interest(line.args, Form::Sub, Origin::Absent, limits)?),
         Verb::RUnsub => Op::Unsub(interest(line.args, Form::Unsub, Origin::Absent, limits)?),
         Verb::LSub => Op::Sub(interest(line.args, Form::Sub, Origin::Present, limits)?),
@@ -227,7 +239,7 @@ fn interest<'a>(
     };
     let mut args = Args(args);
     let head = head(&mut args, origin, limits).ok_or(malformed.clone())?;
-    let queue = match (args.next(), form) {
+    let queue = match (args.next().map(Field::lexed), form) {
         (None, _) => None,
         (Some(name), Form::Unsub) => Some(Queue { name, weight: 0 }),
         (Some(name), Form::Sub) => {
@@ -242,9 +254,9 @@ fn interest<'a>(
         return Err(malformed);
     }
     Ok(Interest {
-        origin: head.origin,
-        account: head.account,
-        subject: head.subject,
+        origin: head.origin.map(Field::lexed),
+        account: head.account.map(Field::lexed),
+        subject: Field::lexed(head.subject),
         queue,
     })
 }
@@ -294,12 +306,16 @@ fn message<'a>(
     }
     match lexer::payload(buf, line.len, tail.total)? {
         Step::Incomplete { needed } => Ok(Parsed::Incomplete { needed }),
+        Step::Ready((_, consumed)) if !splits_into_fields(line.args) => Ok(Parsed::Complete {
+            op: Op::Invalid,
+            consumed,
+        }),
         Step::Ready((message, consumed)) => {
             let message = Message {
-                origin: head.origin,
-                account: head.account,
-                subject: head.subject,
-                reply: tail.reply,
+                origin: head.origin.map(Field::lexed),
+                account: head.account.map(Field::lexed),
+                subject: Field::lexed(head.subject),
+                reply: tail.reply.map(Field::lexed),
                 queues: tail.queues,
                 header_len: tail.header_len,
                 message,

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Notify;
 
@@ -18,6 +19,22 @@ const MAX_BYTES: usize = 128 * 1024 * 1024;
 
 /// Latest requests of clients here of which it is known who asked.
 const ASKERS_MAX: usize = 1024;
+
+/// What identifies a request beside its reply subject, which a client of any account can copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestKey {
+    account: String,
+    subject: String,
+}
+
+impl RequestKey {
+    pub fn of(job: &Job) -> Self {
+        RequestKey {
+            account: job.account.clone(),
+            subject: job.subject.clone(),
+        }
+    }
+}
 
 /// Where requests wait; cheap to clone.
 #[derive(Clone)]
@@ -31,7 +48,7 @@ struct Shared {
     /// Requests that found no room.
     dropped: AtomicU64,
     /// Reply subjects and connections of the latest requests of clients here: another server may answer them.
-    askers: Mutex<VecDeque<(String, u64)>>,
+    askers: Mutex<VecDeque<(String, RequestKey, u64)>>,
 }
 
 #[derive(Default)]
@@ -90,18 +107,21 @@ impl Waiting {
     }
 
     /// The connection of the client of this server that wants an answer there.
-    pub fn asker(&self, reply: &str) -> Option<u64> {
+    pub fn asker(&self, reply: &str, request: &RequestKey) -> Option<u64> {
         let askers = self.0.askers.lock();
-        let asker = askers.iter().rev().find(|(subject, _)| subject == reply);
-        asker.map(|(_, connection)| *connection)
+        let asker = askers
+            .iter()
+            .rev()
+            .find(|(to, key, _)| to == reply && key == request);
+        asker.map(|(.., connection)| *connection)
     }
 
-    fn note_asker(&self, reply: &str, connection: u64) {
+    fn note_asker(&self, job: &Job) {
         let mut askers = self.0.askers.lock();
         if askers.len() == ASKERS_MAX {
             askers.pop_front();
         }
-        askers.push_back((reply.to_owned(), connection));
+        askers.push_back((job.reply.clone(), RequestKey::of(job), job.connection));
     }
 
     pub(super) fn add(&self, job: Job) {
@@ -186,10 +206,7 @@ impl Handler for Waiting {
         let Ok(subject) = std::str::from_utf8(message.subject) else {
             return;
         };
-        if message.connection != 0 {
-            self.note_asker(reply, message.connection);
-        }
-        self.add(Job {
+        let job = Job {
             account: message.account.to_owned(),
             subject: subject.to_owned(),
             reply: reply.to_owned(),
@@ -201,7 +218,11 @@ impl Handler for Waiting {
             is_tolerated: false,
             is_passed: false,
             waits_until: None,
-        });
+        };
+        if job.connection != 0 {
+            self.note_asker(&job);
+        }
+        self.add(job);
     }
 }
 
@@ -249,9 +270,24 @@ mod tests {
     fn the_latest_who_asked_are_known() {
         let waiting = Waiting::new(10);
         for connection in 1..=ASKERS_MAX as u64 + 1 {
-            waiting.note_asker(&format!("r{connection}"), connection);
+            waiting.deliver(&Incoming {
+                account: "A",
+                subject: b"call",
+                reply: Some(format!("r{connection}").as_bytes()),
+                headers: b"",
+                payload: b"",
+                connection,
+                trace: None,
+            });
         }
-        assert_eq!((waiting.asker("r1"), waiting.asker("r2")), (None, Some(2)));
+        let asker = |account: &str, subject: &str, reply| {
+            let (account, subject) = (account.to_owned(), subject.to_owned());
+            waiting.asker(reply, &RequestKey { account, subject })
+        };
+        assert_eq!(asker("A", "call", "r1"), None);
+        assert_eq!(asker("A", "call", "r2"), Some(2));
+        assert_eq!(asker("B", "call", "r2"), None);
+        assert_eq!(asker("A", "other", "r2"), None);
     }
 
     #[tokio::test]

@@ -299,6 +299,10 @@ struct Receive {
 }
 
 impl Handler for Receive {
+    fn reads_consumers(&self) -> bool {
+        true
+    }
+
     fn deliver(&self, message: &Incoming<'_>) {
         let size = message.subject.len() + message.headers.len() + message.payload.len();
         let mut arrived = self.arrived.0.lock();

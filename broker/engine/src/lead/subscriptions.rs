@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jetstream::api::publish::PubAckWriter;
+use jetstream::config::source::short_hash;
 
 use super::{Live, early};
 use crate::asset::Asset;
@@ -49,9 +50,18 @@ impl Subscriptions {
     pub fn open(asset: &Arc<Asset>, live: &Arc<Live>) -> Self {
         let bus = asset.env.bus.clone();
         let (account, stream) = asset.key();
+        // Exact forms: permission for `$JS.ACK.<stream>.<consumer>.>` must not reach any other consumer.
+        let domain = match asset.env.options.domain.as_str() {
+            "" => "_",
+            domain => domain,
+        };
+        let hash = short_hash(account.as_bytes());
         let kinds = [
-            (RequestKind::Ack, format!("$JS.ACK.{stream}.>")),
-            (RequestKind::Ack, format!("$JS.ACK.*.*.{stream}.>")),
+            (RequestKind::Ack, format!("$JS.ACK.{stream}.*.*.*.*.*.*")),
+            (
+                RequestKind::Ack,
+                format!("$JS.ACK.{domain}.{hash}.{stream}.*.*.*.*.*.>"),
+            ),
             (RequestKind::FlowControl, format!("$JS.FC.{stream}.>")),
         ];
         let requests = kinds.into_iter().map(|(kind, subject)| {
@@ -149,7 +159,17 @@ struct Publishes {
 }
 
 impl Handler for Publishes {
+    fn reads_consumers(&self) -> bool {
+        true
+    }
+
     fn deliver(&self, message: &Incoming<'_>) {
+        // Readers would take a stored status for one of their consumer's.
+        let without_status = wire::headers::without_status(message.headers);
+        let message = &Incoming {
+            headers: without_status.as_deref().unwrap_or(message.headers),
+            ..*message
+        };
         self.live.order.hear(message);
         let outcome = match message.trace {
             None => self.live.inbox.publish(message),

@@ -1,6 +1,6 @@
 //! Messages that may ask to be followed; see [`crate::trace`].
 
-use wire::{Error, client::Publish};
+use wire::{Error, Field, client::Publish};
 
 use super::Session;
 use crate::{
@@ -58,9 +58,10 @@ impl Session {
         let (Some(header_len), Some(size)) = (number(header_len), number(size)) else {
             return;
         };
-        if !verb.eq_ignore_ascii_case(b"HPUB") {
+        let Some(subject) = Field::new(subject).filter(|_| verb.eq_ignore_ascii_case(b"HPUB"))
+        else {
             return;
-        }
+        };
         let header_len = header_len.min(message.len());
         let publish = Publish {
             subject,
@@ -81,7 +82,7 @@ impl Session {
         let message = Message {
             account,
             subject: publish.subject,
-            shown: publish.subject,
+            shown: None,
             reply: publish.reply,
             header_len: publish.header_len,
             body: publish.message,
@@ -97,6 +98,7 @@ impl Session {
             message: &message,
             size,
         };
-        arrival.wish(|subject| !self.restricted || self.permissions.can_publish(subject))
+        arrival
+            .wish(|subject| !self.is_for_servers(subject) && self.permissions.can_publish(subject))
     }
 }

@@ -1,35 +1,11 @@
-//! Subjects that are the servers' own: no client may publish to some, nor name others for replies, because servers take
-//! what comes there for answers to themselves.
+//! Keeps clients off the subjects that are [`reserved`] for servers.
 
 use std::sync::Arc;
 
 use wire::Error;
 
 use super::Session;
-use crate::trace::Trace;
-
-/// What nearly all reply subjects begin with.
-const USUAL: &[u8] = b"_INBOX.";
-/// Answers to requests of other accounts, acknowledgements of streams, and answers from other clusters.
-const RESERVED: [&[u8]; 4] = [b"_R_.", b"$JS.ACK.", b"_GR_.", b"$GR."];
-
-/// Where only servers publish: answers from other clusters,
-const ANSWERS: [&[u8]; 2] = [b"_GR_.", b"$GR."];
-/// and their consensus, in which clients of the system account may meddle.
-const CONSENSUS: &[u8] = b"$NRG.";
-
-/// Whether no client, or hardly any, may publish there; see [`Session::is_for_servers`].
-#[inline]
-pub(super) fn is_special(subject: &[u8]) -> bool {
-    matches!(subject.first(), Some(b'$' | b'_'))
-        && (ANSWERS.iter().any(|start| subject.starts_with(start))
-            || subject.starts_with(CONSENSUS))
-}
-
-#[inline]
-pub(super) fn is_reserved(reply: &[u8]) -> bool {
-    !reply.starts_with(USUAL) && RESERVED.iter().any(|start| reply.starts_with(start))
-}
+use crate::{reserved, trace::Trace};
 
 impl Session {
     pub(super) fn is_for_servers(&self, subject: &[u8]) -> bool {
@@ -37,7 +13,7 @@ impl Session {
             .account
             .as_ref()
             .is_some_and(|account| account.name() == self.hub.options().system_account);
-        is_special(subject) && !(is_system && subject.starts_with(CONSENSUS))
+        reserved::is_subject(subject) && !(is_system && subject.starts_with(reserved::CONSENSUS))
     }
 
     #[cold]

@@ -108,7 +108,7 @@ fn servers<'a>(
         .remote
         .iter()
         .filter_map(move |sub| match &sub.target {
-            Target::Route(route) if !route.is_closed() && !sub.denies(message.subject) => {
+            Target::Route(route) if !route.is_closed() && !sub.denies(&message.subject) => {
                 Some((route, u64::from(sub.weight)))
             }
             _ => None,

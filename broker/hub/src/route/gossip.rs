@@ -4,9 +4,13 @@ use std::sync::Arc;
 
 use identity::Permissions;
 use parking_lot::RwLock;
-use wire::route::{Interest, Queue, encode};
+use wire::{
+    Field,
+    route::{FIELDS_BYTES_MAX, Interest, Queue, encode},
+};
 
 use super::{
+    message::warn_unroutable,
     pool::{self, Share},
     table::Route,
 };
@@ -130,16 +134,11 @@ fn tell(
     queue: Option<&[u8]>,
     count: u32,
 ) {
-    let interest = Interest {
-        origin: None,
-        account: Some(account.as_bytes()),
-        subject,
-        queue: queue.map(|name| Queue {
-            name,
-            weight: count,
-        }),
-    };
     let size = account.len() + subject.len() + queue.map_or(0, <[u8]>::len);
+    let interest = interest(account, subject, queue, count).filter(|_| size <= FIELDS_BYTES_MAX);
+    let Some(interest) = interest else {
+        return warn_unroutable(account, "subscription");
+    };
     connection.send(size + INTEREST_LINE_BYTES, |out| {
         if count > 0 {
             encode::sub(out, &interest);
@@ -147,4 +146,24 @@ fn tell(
             encode::unsub(out, &interest);
         }
     });
+}
+
+fn interest<'a>(
+    account: &'a str,
+    subject: &'a [u8],
+    queue: Option<&'a [u8]>,
+    weight: u32,
+) -> Option<Interest<'a>> {
+    Some(Interest {
+        origin: None,
+        account: Some(Field::new(account.as_bytes())?),
+        subject: Field::new(subject)?,
+        queue: match queue {
+            Some(name) => Some(Queue {
+                name: Field::new(name)?,
+                weight,
+            }),
+            None => None,
+        },
+    })
 }

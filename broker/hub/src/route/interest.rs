@@ -34,14 +34,16 @@ impl RemoteInterest {
         connection: &Arc<Connection>,
         interest: &Interest<'_>,
     ) -> Result<(), Error> {
-        let Some(name) = interest.account else {
+        let Some(name) = interest.account.as_deref() else {
             return Ok(());
         };
         let Ok(name) = std::str::from_utf8(name) else {
             return Err(Error::Malformed { verb: "RS+" });
         };
         let account = hub.account(name);
-        let queue = interest.queue.map_or(&b""[..], |queue| queue.name);
+        let queue = interest
+            .queue
+            .map_or(&b""[..], |queue| queue.name.as_bytes());
         let weight = interest.queue.map_or(1, |queue| queue.weight.max(1));
         let key = key(interest);
         if self
@@ -53,7 +55,7 @@ impl RemoteInterest {
         }
         let sub = Sub::new(NewSub {
             target: Target::Route(connection.clone()),
-            subject: interest.subject,
+            subject: &interest.subject,
             queue,
             sid: b"",
             deny: None,
@@ -134,8 +136,8 @@ fn permissions(hub: &Hub) -> Permissions {
 }
 
 fn key(interest: &Interest<'_>) -> Box<[u8]> {
-    let account = interest.account.unwrap_or_default();
-    let queue = interest.queue.map(|queue| queue.name);
-    let parts = [account, interest.subject, queue.unwrap_or_default()];
+    let account = interest.account.as_deref().unwrap_or_default();
+    let queue = interest.queue.map(|queue| queue.name.as_bytes());
+    let parts = [account, &interest.subject, queue.unwrap_or_default()];
     parts.join(&b' ').into_boxed_slice()
 }

@@ -7,13 +7,14 @@ use std::{
 
 use subject::MatchCache;
 use wire::{
-    CloseReason, ConnectOptions, Error, encode,
+    CloseReason, ConnectOptions, Error, Field, encode,
     route::{self, Op, Parsed},
 };
 
 use super::{
     info::{PeerInfo, info_line},
     interest::RemoteInterest,
+    message::{passes, split_shown},
     packed::CurrentLevel,
     pool::Share,
     table::{Peer, Registration, Route},
@@ -190,7 +191,7 @@ impl RouteSession {
     fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
         match op {
             // The other side's interest may overtake the INFO with which it registers the route.
-            Op::Msg(_) | Op::Sub(_) | Op::Unsub(_) if !self.authorized => {
+            Op::Msg(_) | Op::Sub(_) | Op::Unsub(_) | Op::Invalid if !self.authorized => {
                 return Err(Error::AuthorizationViolation);
             }
             Op::Msg(message) => self.message(&message),
@@ -202,7 +203,7 @@ impl RouteSession {
             Op::Pong => self.connection.note_pong(),
             Op::Connect(json) => return Ok(Some(Next::Login(connect(json)?))),
             Op::Info(json) => self.info(json)?,
-            Op::Ok | Op::AccountSub(_) | Op::AccountUnsub(_) => {}
+            Op::Ok | Op::Invalid | Op::AccountSub(_) | Op::AccountUnsub(_) => {}
             Op::Err(text) => {
                 let text = String::from_utf8_lossy(text);
                 tracing::warn!(peer = %self.connection.peer, %text, "route refused by the other server");
@@ -368,7 +369,9 @@ impl RouteSession {
     fn message(&mut self, message: &route::Message<'_>) {
         self.in_messages += 1;
         self.in_bytes += message.message.len() as u64;
-        let Some(name) = message.account else { return };
+        let Some(name) = message.account.as_deref() else {
+            return;
+        };
         if !self.accounts.contains_key(name) {
             let Ok(text) = std::str::from_utf8(name) else {
                 return;
@@ -383,8 +386,8 @@ impl RouteSession {
             return;
         };
         account.routed_in.add(1, message.message.len() as u64);
-        let (reply, shown) = super::split_shown(message.reply);
-        if let Some(reply) = reply
+        let (reply, shown) = message.reply.map_or((None, None), split_shown);
+        if let Some(reply) = reply.as_deref()
             && sharing::is_measured(reply)
         {
             self.hub.begin_measure(account, reply);
@@ -392,7 +395,7 @@ impl RouteSession {
         let routed = Message {
             account,
             subject: message.subject,
-            shown: shown.unwrap_or(message.subject),
+            shown,
             reply,
             header_len: message.header_len,
             body: message.message,
@@ -402,12 +405,12 @@ impl RouteSession {
             },
             way: None,
         };
-        let matches = match cache.get(account.generation(), message.subject) {
+        let matches = match cache.get(account.generation(), &message.subject) {
             Some(matches) => matches,
-            None => account.with_list(|list| cache.fill(list, message.subject)),
+            None => account.with_list(|list| cache.fill(list, &message.subject)),
         };
-        let queues = message.queues.iter();
-        let passes = super::passes(message.origin);
+        let queues = message.queues.iter().map(Field::as_bytes);
+        let passes = passes(message.origin);
         if message.header_len == 0 || !trace::request::is_possible(message.headers(), account) {
             return deliver::deliver_routed(&routed, matches, queues, passes, Unseen);
         }

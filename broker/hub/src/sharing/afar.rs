@@ -12,23 +12,20 @@ use std::{
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use wire::headers::SERVICE_REPLY;
 
-use super::{
-    responses::ROOT,
-    who::{self, ClientInfo},
-};
+use super::who::{self, ClientInfo};
 use crate::{
     account::Account,
     batch,
     delivery::{Delivery, Handler, OriginKind, Publish},
     hub::Hub,
+    reserved,
     subscription::{NewSub, Sub, Target},
 };
 
-/// Behind the reply subject of a request that is measured,
+/// Behind the reply subject of a request that is measured.
 pub(super) const MARK: &[u8] = b".T";
-/// and behind the one on which the other server tells its part.
-pub(super) const PART: &[u8] = b".T.M";
 /// The reply subjects of all measured requests.
 const MEASURED: &[u8] = b"_R_.*.*.T";
 /// Requests whose answers are waited for. Those that never come pile up; then all are forgotten.
@@ -52,7 +49,7 @@ pub(crate) struct Begun {
 /// Whether a request is one that its server measures.
 #[inline]
 pub(crate) fn is_measured(reply: &[u8]) -> bool {
-    reply.ends_with(MARK) && reply.starts_with(ROOT.as_bytes())
+    reply.ends_with(MARK) && reply.starts_with(SERVICE_REPLY.as_bytes())
 }
 
 impl Hub {
@@ -108,7 +105,11 @@ impl Handler for Begun {
             responder,
         };
         let publish = Publish {
-            subject: &[answer.routed.strip_suffix(MARK).unwrap_or_default(), PART].concat(),
+            subject: &[
+                answer.routed.strip_suffix(MARK).unwrap_or_default(),
+                reserved::MEASUREMENT,
+            ]
+            .concat(),
             payload: &serde_json::to_vec(&part).unwrap_or_default(),
             ..Publish::default()
         };

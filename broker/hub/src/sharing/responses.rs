@@ -10,18 +10,23 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use wire::{
+    Field,
+    headers::{self, SERVICE_REPLY},
+};
 
 use super::{
     afar,
     latency::Outcome,
     waiting::{Destination, Expected, Token, Waiting},
-    way::Way,
+    way::{Crossing, Way},
 };
 use crate::{
     account::Account,
     batch,
     deliver::{self, Message, Unseen},
     delivery::{Delivery, Handler, Origin, OriginKind},
+    reserved,
     subscription::{NewSub, Sub, Target},
     trace,
 };
@@ -29,9 +34,6 @@ use crate::{
 /// Letters of an account's prefix and of a token.
 const PREFIX_LEN: usize = 6;
 const TOKEN_LEN: usize = 11;
-pub(super) const ROOT: &str = "_R_.";
-/// Where readers of a stream acknowledge its messages.
-const ACKNOWLEDGEMENTS: &[u8] = b"$JS.ACK.";
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 /// The answers one account owes.
@@ -52,7 +54,7 @@ impl Account {
             let letter = || char::from(ALPHABET[rand::random_range(..ALPHABET.len())]);
             let prefix: String = (0..PREFIX_LEN).map(|_| letter()).collect();
             Arc::new(Responses {
-                prefix: format!("{ROOT}{prefix}."),
+                prefix: format!("{SERVICE_REPLY}{prefix}."),
                 waiting: Mutex::default(),
             })
         });
@@ -119,7 +121,7 @@ impl Responses {
     fn token(&self, subject: &[u8]) -> Option<Token> {
         let rest = subject.strip_prefix(self.prefix.as_bytes())?;
         let (letters, mark) = rest.split_at_checked(TOKEN_LEN)?;
-        if !matches!(mark, b"" | afar::MARK | afar::PART) {
+        if !matches!(mark, b"" | afar::MARK | reserved::MEASUREMENT) {
             return None;
         }
         letters.iter().rev().try_fold(0, |token: Token, letter| {
@@ -173,11 +175,15 @@ struct Listener {
 }
 
 impl Handler for Listener {
+    fn reads_consumers(&self) -> bool {
+        true
+    }
+
     fn deliver(&self, answer: &Delivery<'_>) {
         let Some(token) = self.responses.token(answer.routed) else {
             return;
         };
-        if answer.routed.ends_with(afar::PART) {
+        if answer.routed.ends_with(reserved::MEASUREMENT) {
             // What clients say of each other is no measurement.
             if answer.origin.kind == OriginKind::Route
                 && let Ok(part) = serde_json::from_slice(answer.payload())
@@ -198,33 +204,44 @@ impl Handler for Listener {
         let back = match answer.reply {
             b"" => None,
             // Acknowledgements have an import of their own.
-            ack if ack.starts_with(ACKNOWLEDGEMENTS) => Some(ack.to_vec()),
+            ack if ack.starts_with(reserved::ACK) => Some(ack.to_vec()),
             _ => self.expect_back(answer, &expected),
         };
         // Who follows an answer is told that it leaves this account, and no more.
-        let untraced = answer.trace.map(|trace| {
+        let mut block = answer.trace.map(|trace| {
             trace.served(&expected.account, answer.routed, &expected.reply);
-            trace::with_block(trace::disabled(answer.headers()), answer.payload())
+            trace::disabled(answer.headers())
         });
-        let (header_len, body) = match &untraced {
+        // With that reply subject, the sender's own header would pass for a server's.
+        let current = block.as_deref().unwrap_or(answer.headers());
+        if headers::request_info(current, back.as_deref().unwrap_or_default()).is_some() {
+            block = Some(headers::without(current, |name| {
+                name == headers::REQUEST_INFO.as_bytes()
+            }));
+        }
+        let rewritten = block.map(|block| trace::with_block(block, answer.payload()));
+        let (header_len, body) = match &rewritten {
             Some((header_len, body)) => (*header_len, &body[..]),
             None => (answer.header_len, answer.body),
         };
         let way = Way {
             last: &expected.service,
+            crossing: Crossing::Answer,
             before: answer.way,
         };
         let mapped = expected.account.mapped(&expected.reply);
-        let subject = mapped.as_deref().unwrap_or(&expected.reply);
+        let Some(subject) = Field::new(mapped.as_deref().unwrap_or(&expected.reply)) else {
+            return self.responses.forget(token);
+        };
         let message = Message {
             account: &expected.account,
             subject,
             // Readers of a stream are shown the subject it was stored with.
             shown: match answer.subject == answer.routed {
-                true => subject,
-                false => answer.subject,
+                true => None,
+                false => Field::new(answer.subject),
             },
-            reply: back.as_deref(),
+            reply: back.as_deref().and_then(Field::new),
             header_len,
             body,
             // Who asked may be at yet another server.

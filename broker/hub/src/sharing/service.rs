@@ -6,20 +6,21 @@ use std::{
 };
 
 use subject::Renaming;
-use wire::headers;
+use wire::{Field, headers};
 
 use super::{
     Latency, ResponseKind,
     latency::{self, Measure},
     waiting::{Expected, Token},
-    way::{self, Service, Way},
+    way::{self, Crossing, Service, Way},
     who,
 };
 use crate::{
     account::Account,
     deliver::{self, Message, Unseen},
-    delivery::OriginKind,
+    delivery::{Origin, OriginKind},
     hub::Hub,
+    reserved,
     trace::{self, Trace},
 };
 
@@ -55,8 +56,8 @@ pub(crate) fn deliver(
     };
     let renamed;
     let subject = match &link.renaming {
-        None => message.subject,
-        Some(renaming) => match renaming.undo(message.subject) {
+        None => message.subject.as_bytes(),
+        Some(renaming) => match renaming.undo(&message.subject) {
             Some(name) => {
                 renamed = name;
                 &renamed[..]
@@ -65,10 +66,24 @@ pub(crate) fn deliver(
         },
     };
     let mapped = link.exporter.mapped(subject);
-    let subject = mapped.as_deref().unwrap_or(subject);
+    let Some(subject) = Field::new(mapped.as_deref().unwrap_or(subject)) else {
+        return false;
+    };
+    let way = Way {
+        last: &link.service,
+        crossing: match message.is_from_consumer() {
+            true => Crossing::FromConsumer,
+            false => Crossing::Request,
+        },
+        before: message.way,
+    };
+    // Its new reply subject would hide that from `Handler::reads_consumers`.
+    if reserved::is_server_api(&subject) && way::includes(Some(&way), Crossing::FromConsumer) {
+        return false;
+    }
     let is_rehearsal = trace.is_some_and(|trace| trace.is_rehearsal());
     if let Some(trace) = trace {
-        trace.served(&link.exporter, message.subject, subject);
+        trace.served(&link.exporter, &message.subject, &subject);
         if is_rehearsal && !link.allow_trace {
             return false;
         }
@@ -81,7 +96,7 @@ pub(crate) fn deliver(
         let is_measured = measure.is_some();
         let token = responses.expect(Expected {
             account: importer.clone(),
-            reply: reply.into(),
+            reply: reply.as_bytes().into(),
             service: link.service.clone(),
             kind: link.responses,
             threshold: link.threshold,
@@ -95,15 +110,11 @@ pub(crate) fn deliver(
         };
         expected = Some((token, subject));
     }
-    let way = Way {
-        last: &link.service,
-        before: message.way,
-    };
     let request = Message {
         account: &link.exporter,
         subject,
-        shown: subject,
-        reply: expected.as_ref().map(|(_, reply)| &reply[..]),
+        shown: None,
+        reply: expected.as_ref().and_then(|(_, reply)| Field::new(reply)),
         header_len,
         body: &body,
         origin: message.origin,
@@ -171,19 +182,35 @@ fn with_request_info(
     importer: &Account,
 ) -> (usize, Vec<u8>) {
     let (block, payload) = message.body.split_at(message.header_len);
-    let earlier = headers::get(block, headers::REQUEST_INFO).filter(|_| message.way.is_some());
+    // A server wrote the header of a request that crossed an import; that of an answer is its sender's.
+    let is_chained = message
+        .way
+        .is_some_and(|way| way.crossing != Crossing::Answer);
+    let earlier = headers::get(block, headers::REQUEST_INFO).filter(|_| is_chained);
     let info = match earlier {
         Some(info) => who::passed_on(info, importer, link.share || link.is_system, hub),
         None => who::asks(
             hub,
-            message.origin,
+            requester(message),
             importer,
             link.share,
             link.is_system,
-            message.reply,
+            message.reply.as_deref(),
         ),
     };
-    trace::with_block(headers::with(block, headers::REQUEST_INFO, info), payload)
+    trace::with_block(
+        headers::with_trusted(block, headers::REQUEST_INFO, info),
+        payload,
+    )
+}
+
+/// Who a request is attributed to. An answer becomes one only because the importing account chose a service as its reply
+/// subject, so it must not borrow the identity of the client that answered.
+fn requester(message: &Message<'_>) -> Origin {
+    match way::includes(message.way, Crossing::Answer) {
+        true => Origin::SYSTEM,
+        false => message.origin,
+    }
 }
 
 fn measure(
@@ -199,7 +226,7 @@ fn measure(
         hub: Arc::downgrade(hub),
         exporter: Arc::downgrade(&link.exporter),
         latency: latency.clone(),
-        requestor: who::about(hub, message.origin, importer, link.share),
+        requestor: who::about(hub, requester(message), importer, link.share),
         header,
         started: SystemTime::now(),
         started_at: Instant::now(),

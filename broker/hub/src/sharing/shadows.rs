@@ -14,6 +14,7 @@ use std::{
 
 use parking_lot::Mutex;
 use subject::Renaming;
+use wire::Field;
 
 use crate::{
     account::Account,
@@ -183,29 +184,22 @@ pub(crate) fn deliver(
     };
     let renamed;
     let subject = match &shadow.link.renaming {
-        None => message.subject,
-        Some(renaming) => match renaming.rename(message.subject) {
-            Some(local) => {
-                renamed = local;
-                &renamed[..]
-            }
-            None => return false,
-        },
+        None => Some(message.subject),
+        Some(renaming) => {
+            renamed = renaming.rename(&message.subject);
+            renamed.as_deref().and_then(Field::new)
+        }
     };
+    let Some(subject) = subject else { return false };
     let local = Message {
         account: &importer,
         subject,
-        // Readers of a stream are shown the subject it was stored with.
-        shown: match message.shown == message.subject {
-            true => subject,
-            false => message.shown,
-        },
         ..*message
     };
     let Some(trace) = trace else {
         return deliver::to_local(&local, &shadow.of, Unseen);
     };
-    trace.exported(&importer, subject);
+    trace.exported(&importer, &subject);
     if trace.is_rehearsal() && !shadow.link.allow_trace {
         return true;
     }

@@ -17,7 +17,22 @@ pub(crate) struct Service {
 #[derive(Clone, Copy)]
 pub(crate) struct Way<'a> {
     pub last: &'a Service,
+    pub crossing: Crossing,
     pub before: Option<&'a Way<'a>>,
+}
+
+/// As what a message crossed a service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Crossing {
+    Request,
+    /// A request that is really a consumer's message, sent to the service's subject.
+    FromConsumer,
+    Answer,
+}
+
+/// Whether a message has crossed any service in this manner.
+pub(crate) fn includes(way: Option<&Way<'_>>, crossing: Crossing) -> bool {
+    std::iter::successors(way, |way| way.before).any(|way| way.crossing == crossing)
 }
 
 /// Whether a message that has come this way may go on by a service.
@@ -39,7 +54,15 @@ mod tests {
         fn follow(way: Option<&Way<'_>>, services: &[Service], next: &Service) -> bool {
             match services {
                 [] => may_go_on(way, next),
-                [last, rest @ ..] => follow(Some(&Way { last, before: way }), rest, next),
+                [last, rest @ ..] => follow(
+                    Some(&Way {
+                        last,
+                        crossing: Crossing::Request,
+                        before: way,
+                    }),
+                    rest,
+                    next,
+                ),
             }
         }
         let services: Vec<Service> = (0..SERVICES_MAX).map(service).collect();

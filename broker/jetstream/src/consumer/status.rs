@@ -1,8 +1,7 @@
 //! The header-only messages with which a consumer speaks to its clients.
 
-use std::fmt::Write;
-
 use bytes::Bytes;
+use wire::headers::Builder;
 
 pub const REQUEST_TIMEOUT: &str = "408 Request Timeout";
 pub const REQUESTS_PENDING: &str = "408 Requests Pending";
@@ -22,28 +21,27 @@ pub const IDLE_HEARTBEAT: &str = "100 Idle Heartbeat";
 
 /// A status line without headers.
 pub fn line(status: &str) -> Bytes {
-    Bytes::from(format!("NATS/1.0 {status}\r\n\r\n"))
+    Builder::with_status_line(status).build().into()
 }
 
 /// A status line that says what is left of a pull request.
 pub fn with_pending(status: &str, messages: u64, bytes: u64) -> Bytes {
-    Bytes::from(format!(
-        "NATS/1.0 {status}\r\nNats-Pending-Messages: {messages}\r\nNats-Pending-Bytes: {bytes}\r\n\r\n"
-    ))
+    Builder::with_status_line(status)
+        .add_number("Nats-Pending-Messages", messages)
+        .add_number("Nats-Pending-Bytes", bytes)
+        .build()
+        .into()
 }
 
 /// A heartbeat; `stalled_on` is the flow control subject whose reply is awaited.
 pub fn idle_heartbeat(consumer_seq: u64, stream_seq: u64, stalled_on: Option<&Bytes>) -> Bytes {
-    let mut block = format!(
-        "NATS/1.0 {IDLE_HEARTBEAT}\r\nNats-Last-Consumer: {consumer_seq}\r\nNats-Last-Stream: {stream_seq}\r\n"
-    );
+    let mut block = Builder::with_status_line(IDLE_HEARTBEAT)
+        .add_number("Nats-Last-Consumer", consumer_seq)
+        .add_number("Nats-Last-Stream", stream_seq);
     if let Some(subject) = stalled_on {
-        let subject = String::from_utf8_lossy(subject);
-        // Writing to a string cannot fail.
-        let _ = write!(block, "Nats-Consumer-Stalled: {subject}\r\n");
+        block = block.add("Nats-Consumer-Stalled", subject);
     }
-    block.push_str("\r\n");
-    Bytes::from(block)
+    block.build().into()
 }
 
 /// The header block of a reply to a flow control request that says what has been stored.
@@ -66,20 +64,21 @@ pub fn last_stream_seq(headers: &[u8]) -> u64 {
 pub fn headers_only_block(headers: &[u8], payload_size: usize, out: &mut Vec<u8>) {
     use std::io::Write;
     out.clear();
-    out.extend_from_slice(headers.strip_suffix(b"\r\n").unwrap_or(b"NATS/1.0\r\n"));
+    out.extend_from_slice(own_lines(headers));
     // Writing to a vector cannot fail.
     let _ = write!(out, "Nats-Msg-Size: {payload_size}\r\n\r\n");
 }
 
 /// Length of the header block that [`headers_only_block`] makes.
 pub fn headers_only_length(headers: &[u8], payload_size: usize) -> usize {
-    let own = if headers.is_empty() {
-        b"NATS/1.0\r\n".len()
-    } else {
-        headers.len() - 2
-    };
+    let own = own_lines(headers).len();
     let digits = payload_size.checked_ilog10().unwrap_or(0) as usize + 1;
     own + b"Nats-Msg-Size: ".len() + digits + b"\r\n\r\n".len()
+}
+
+/// A message's header block without the closing empty line. Publishers may send any bytes as one.
+fn own_lines(headers: &[u8]) -> &[u8] {
+    headers.strip_suffix(b"\r\n").unwrap_or(b"NATS/1.0\r\n")
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! What an origin's consumer sends.
 
 use bytes::Bytes;
-use wire::headers::Builder;
+use wire::headers::{Builder, SERVICE_REPLY};
 
 use super::Delivered;
 use crate::consumer::ack::{AckSubject, AckToken};
@@ -25,15 +25,24 @@ pub(super) fn kind(delivered: &Delivered) -> Kind {
         return Kind::Message(ack.token);
     }
     match wire::headers::status(&delivered.headers) {
-        Some(status) if status.code == 100 && !delivered.reply.is_empty() => Kind::FlowControl,
-        Some(status) if status.code == 100 => Kind::Heartbeat {
+        Some(status) if status.code == 100 && is_flow_control(&delivered.reply) => {
+            Kind::FlowControl
+        }
+        Some(status) if status.code == 100 && delivered.reply.is_empty() => Kind::Heartbeat {
             last_consumer_seq: number(delivered, "Nats-Last-Consumer"),
             last_stream_seq: number(delivered, "Nats-Last-Stream"),
             stalled_on: wire::headers::get(&delivered.headers, "Nats-Consumer-Stalled")
+                .filter(|subject| is_flow_control(subject))
                 .map(Bytes::copy_from_slice),
         },
         _ => Kind::Other,
     }
+}
+
+/// Whether a flow control reply may go to this subject. The origin names it and may belong to another account, but the
+/// reply is published in this one.
+fn is_flow_control(subject: &[u8]) -> bool {
+    subject.starts_with(b"$JS.FC.") || subject.starts_with(SERVICE_REPLY.as_bytes())
 }
 
 fn number(delivered: &Delivered, header: &str) -> u64 {

@@ -258,7 +258,7 @@ fn it_tells_when_its_replies_do_not_reach_the_origin() {
     let mut copier = Copier::new(setup(false), Position::default());
     ask(&mut copier, 0);
     agree(&mut copier, 0);
-    let reply = Bytes::from_static(b"reply");
+    let reply = Bytes::from_static(b"$JS.FC.O.D.x");
     let stalled = Delivered {
         headers: crate::consumer::status::idle_heartbeat(0, 0, Some(&reply)),
         ..heartbeat(0, 0)

@@ -242,7 +242,7 @@ impl DirectGet {
         let added_bytes = HEADERS_BYTES + self.stream.len() + message.subject.len();
         let headers = Builder::extending_by(&message.headers, added_bytes)
             .add("Nats-Stream", &self.stream)
-            .add("Nats-Subject", &message.subject)
+            .add("Nats-Subject", wire::Escaped::new(&message.subject))
             .add_number("Nats-Sequence", message.seq)
             .add("Nats-Time-Stamp", Timestamp(message.time_ns).to_string());
         match self.batch {

@@ -3,6 +3,7 @@
 use backup::Entry;
 use bytes::Bytes;
 use serde::Deserialize;
+use wire::{Escaped, Field};
 
 use super::consumer::ConsumerFile;
 use super::{CONSUMERS, STATE_FILE};
@@ -175,11 +176,16 @@ impl Restoring {
             return Err(RestoreError::TooLarge(seq));
         }
         self.last_seq = seq;
+        // Refusing whitespace would make the backup of a stream that holds such a subject useless.
+        let subject = match Field::new(&entry.name) {
+            Some(_) => entry.name,
+            None => Bytes::copy_from_slice(Escaped::new(&entry.name).as_ref()),
+        };
         Ok(CopiedMessage {
             seq,
             time_ns: entry.time_ns,
             message: Publish {
-                subject: entry.name,
+                subject,
                 headers: entry.headers,
                 payload: entry.payload,
             },

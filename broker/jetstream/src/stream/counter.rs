@@ -204,7 +204,7 @@ fn value(payload: &[u8]) -> Option<Integer> {
 }
 
 /// The header block with this header set once, at its end.
-fn replaced(block: &[u8], name: &str, value: &str) -> Vec<u8> {
+fn replaced(block: &[u8], name: &'static str, value: &str) -> Vec<u8> {
     if wire::headers::get(block, name) == Some(value.as_bytes()) {
         return block.to_vec();
     }

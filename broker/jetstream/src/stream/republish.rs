@@ -42,7 +42,7 @@ impl StreamMachine {
         }
         let mut headers = Builder::extending(&message.headers)
             .add("Nats-Stream", &self.config.name)
-            .add("Nats-Subject", subject)
+            .add("Nats-Subject", wire::Escaped::new(subject))
             .add("Nats-Sequence", seq.to_string())
             .add("Nats-Time-Stamp", Timestamp(time_ns).to_string())
             .add("Nats-Last-Sequence", last_seq.to_string());

@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::field::field;
 
 fn limits() -> Limits {
     Limits {
@@ -45,7 +46,7 @@ fn publish<'a>(
     header_len: usize,
     message: &'a [u8],
 ) -> Op<'a> {
-    let (subject, reply) = (subject.as_bytes(), reply.map(str::as_bytes));
+    let (subject, reply) = (field(subject), reply.map(field));
     Op::Pub(Publish {
         subject,
         reply,
@@ -76,10 +77,12 @@ fn publishing() {
         b"PUB foo..bar 000000001\r\nx\r\n",
         publish("foo..bar", None, 0, b"x"),
     );
+    check(b"PUB a\rb 1\r\nx\r\n", Op::InvalidPub);
+    check(b"HPUB a r\x0c 0 1\r\nx\r\n", Op::InvalidPub);
     check(
         b"PUB f\xff 1\r\n\0\r\n",
         Op::Pub(Publish {
-            subject: b"f\xff",
+            subject: field(b"f\xff"),
             reply: None,
             header_len: 0,
             message: b"\0",

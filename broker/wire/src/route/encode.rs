@@ -2,9 +2,9 @@
 //! that the caller owns. An account of `None` is for a route dedicated to that account.
 
 use super::{Interest, Message};
-use crate::ConnectOptions;
 use crate::encode::number;
 use crate::lexer::CRLF;
+use crate::{ConnectOptions, Field};
 
 /// `CONNECT`.
 pub fn connect(out: &mut Vec<u8>, options: &ConnectOptions) {
@@ -47,10 +47,10 @@ pub fn unsub(out: &mut Vec<u8>, interest: &Interest<'_>) {
 #[derive(Clone, Copy, Debug)]
 pub struct Address<'a, Q> {
     /// The cluster of the leaf node that published.
-    pub origin: Option<&'a [u8]>,
-    pub account: Option<&'a [u8]>,
-    pub subject: &'a [u8],
-    pub reply: Option<&'a [u8]>,
+    pub origin: Option<Field<'a>>,
+    pub account: Option<Field<'a>>,
+    pub subject: Field<'a>,
+    pub reply: Option<Field<'a>>,
     /// The queue groups that the receiver serves for this message.
     pub queues: Q,
 }
@@ -58,7 +58,7 @@ pub struct Address<'a, Q> {
 /// `RMSG`, `HMSG` when there are headers, or `LMSG` when there is an origin.
 pub fn msg<'a, Q>(out: &mut Vec<u8>, to: Address<'a, Q>, header_len: usize, message: &[u8])
 where
-    Q: IntoIterator<Item = &'a [u8]>,
+    Q: IntoIterator<Item = Field<'a>>,
 {
     msg_line(out, to, header_len, message.len());
     out.extend_from_slice(message);
@@ -68,7 +68,7 @@ where
 /// The control line of [`msg`] alone. The message of `total_len` bytes and a line end must follow.
 pub fn msg_line<'a, Q>(out: &mut Vec<u8>, to: Address<'a, Q>, header_len: usize, total_len: usize)
 where
-    Q: IntoIterator<Item = &'a [u8]>,
+    Q: IntoIterator<Item = Field<'a>>,
 {
     out.extend_from_slice(match (to.origin, header_len) {
         (Some(_), _) => b"LMSG",
@@ -107,7 +107,12 @@ pub fn forward(out: &mut Vec<u8>, message: &Message<'_>) {
     msg(out, to, message.header_len, message.message);
 }
 
-fn address(out: &mut Vec<u8>, origin: Option<&[u8]>, account: Option<&[u8]>, subject: &[u8]) {
+fn address(
+    out: &mut Vec<u8>,
+    origin: Option<Field<'_>>,
+    account: Option<Field<'_>>,
+    subject: Field<'_>,
+) {
     if let Some(origin) = origin {
         word(out, origin);
     }
@@ -117,7 +122,7 @@ fn address(out: &mut Vec<u8>, origin: Option<&[u8]>, account: Option<&[u8]>, sub
     word(out, subject);
 }
 
-fn word(out: &mut Vec<u8>, word: &[u8]) {
+fn word(out: &mut Vec<u8>, word: Field<'_>) {
     out.push(b' ');
-    out.extend_from_slice(word);
+    out.extend_from_slice(&word);
 }

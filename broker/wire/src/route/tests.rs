@@ -2,6 +2,7 @@ use proptest::prelude::*;
 
 use super::encode::Address;
 use super::*;
+use crate::field::field;
 
 fn limits(dedicated: bool) -> Limits {
     Limits {
@@ -48,8 +49,9 @@ fn check_message(input: &str, dedicated: bool, expected: &str) {
     let Op::Msg(message) = parse_all(input.as_bytes(), &limits(dedicated)) else {
         panic!("{input:?} is not a message");
     };
-    let text = |bytes: Option<&[u8]>| {
+    let text = |bytes: Option<Field<'_>>| {
         bytes
+            .as_deref()
             .map_or("-".into(), String::from_utf8_lossy)
             .into_owned()
     };
@@ -79,20 +81,23 @@ fn check_message(input: &str, dedicated: bool, expected: &str) {
 fn interest() {
     let plain = Interest {
         origin: None,
-        account: Some(b"A"),
-        subject: b"a.>",
+        account: Some(field("A")),
+        subject: field("a.>"),
         queue: None,
     };
     check_interest("RS+ A a.>\r\n", false, plain);
     check_interest("RS- A a.>\r\n", false, plain);
     let queued = |weight| Interest {
-        queue: Some(Queue { name: b"q", weight }),
+        queue: Some(Queue {
+            name: field("q"),
+            weight,
+        }),
         ..plain
     };
     check_interest("RS+ A a.> q 3\r\n", false, queued(3));
     check_interest("RS- A a.> q\r\n", false, queued(0));
     let leaf = Interest {
-        origin: Some(b"hub"),
+        origin: Some(field("hub")),
         ..plain
     };
     check_interest("LS+ hub A a.>\r\n", false, leaf);
@@ -170,6 +175,8 @@ fn everything_else() {
         );
     };
     check("PING\r\n", Op::Ping);
+    check("RS+ A a q\r 1\r\n", Op::Invalid);
+    check("RMSG A a r\x0c 2\r\nhi\r\n", Op::Invalid);
     check("PONG\r\n", Op::Pong);
     check("+OK\r\n", Op::Ok);
     check("-ERR 'x'\r\n", Op::Err(b"'x'"));
@@ -239,11 +246,11 @@ proptest! {
         let header_len = header_len.index(message.len() + 1);
         let mut out = Vec::new();
         let to = Address {
-            origin: origin.as_deref().map(str::as_bytes),
-            account: account.as_deref().map(str::as_bytes),
-            subject: b"a.b",
-            reply: reply.as_deref().map(str::as_bytes),
-            queues: queues.iter().map(|queue| queue.as_bytes()),
+            origin: origin.as_deref().map(field),
+            account: account.as_deref().map(field),
+            subject: field("a.b"),
+            reply: reply.as_deref().map(field),
+            queues: queues.iter().map(field),
         };
         encode::msg(&mut out, to, header_len, &message);
         let parsed = parse(&out, &limits(account.is_none()));
@@ -251,10 +258,10 @@ proptest! {
             return Err(TestCaseError::fail(format!("{parsed:?}")));
         };
         prop_assert_eq!(consumed, out.len());
-        prop_assert_eq!(read.origin, origin.as_deref().map(str::as_bytes));
-        prop_assert_eq!(read.account, account.as_deref().map(str::as_bytes));
-        prop_assert_eq!(read.reply, reply.as_deref().map(str::as_bytes));
-        prop_assert_eq!(read.queues.iter().collect::<Vec<_>>(), queues.iter().map(|q| q.as_bytes()).collect::<Vec<_>>());
+        prop_assert_eq!(read.origin, origin.as_deref().map(field));
+        prop_assert_eq!(read.account, account.as_deref().map(field));
+        prop_assert_eq!(read.reply, reply.as_deref().map(field));
+        prop_assert_eq!(read.queues.iter().collect::<Vec<_>>(), queues.iter().map(field).collect::<Vec<_>>());
         prop_assert_eq!(read.header_len, header_len);
         prop_assert_eq!(read.message, message.as_slice());
     }

@@ -1,0 +1,58 @@
+//! Subjects that carry server metadata. Clients can neither publish to the first kind nor name the second as a reply
+//! subject, which is why servers may trust them. `docs/security.md` lists every such marker.
+
+use wire::headers::SERVICE_REPLY;
+
+/// Appended to the reply subject of an imported service by the server that reports a latency measurement.
+pub(crate) const MEASUREMENT: &[u8] = b".T.M";
+/// The reply subject of every message that a JetStream consumer delivers.
+pub(crate) const ACK: &[u8] = b"$JS.ACK.";
+/// The reply subject of a consumer's flow control request.
+const FLOW_CONTROL: &[u8] = b"$JS.FC.";
+/// API requests that a follower relays to its leader, after permissions were checked on the public subject.
+const RELAYED: &[u8] = b"$JS.LEADER.";
+/// Replies from other clusters.
+const GATEWAY_REPLIES: [&[u8]; 2] = [b"_GR_.", b"$GR."];
+/// nats-server's Raft subjects, which are open to the system account.
+pub(crate) const CONSENSUS: &[u8] = b"$NRG.";
+/// What nearly all reply subjects begin with.
+const INBOX: &[u8] = b"_INBOX.";
+
+/// Whether only servers publish to this subject.
+#[inline]
+pub(crate) fn is_subject(subject: &[u8]) -> bool {
+    matches!(subject.first(), Some(b'$' | b'_'))
+        && (is_gateway_reply(subject)
+            || subject.starts_with(CONSENSUS)
+            || subject.starts_with(RELAYED)
+            || (subject.starts_with(SERVICE_REPLY.as_bytes()) && subject.ends_with(MEASUREMENT)))
+}
+
+/// Whether only servers use this reply subject.
+#[inline]
+pub(crate) fn is_reply(reply: &[u8]) -> bool {
+    !reply.starts_with(INBOX)
+        && (reply.starts_with(SERVICE_REPLY.as_bytes())
+            || reply.starts_with(ACK)
+            || is_gateway_reply(reply))
+}
+
+/// Whether a message with this reply subject was sent by a consumer, to wherever its user pointed it.
+#[inline]
+pub(crate) fn is_consumer_reply(reply: &[u8]) -> bool {
+    reply.starts_with(ACK) || reply.starts_with(FLOW_CONTROL)
+}
+
+/// Whether the server itself executes requests to this subject.
+pub(crate) fn is_server_api(subject: &[u8]) -> bool {
+    [b"$JS.API.", RELAYED, b"$SYS."]
+        .iter()
+        .any(|prefix| subject.starts_with(prefix))
+}
+
+#[inline]
+fn is_gateway_reply(subject: &[u8]) -> bool {
+    GATEWAY_REPLIES
+        .iter()
+        .any(|prefix| subject.starts_with(prefix))
+}
