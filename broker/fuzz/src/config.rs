@@ -6,7 +6,7 @@ use std::path::Path;
 use settings::flags::Flags;
 use settings::{Options, Source};
 
-const FILE: &str = "weir.conf";
+pub(crate) const FILE: &str = "weir.conf";
 /// Variables that refer to others, to a list and to themselves.
 const ENVIRONMENT: [(&str, &str); 4] = [
     ("A", "$B"),
@@ -39,7 +39,7 @@ fn check_again(text: &str) {
 }
 
 /// The files there are: the one with the text, and an empty one for each that ends in `.pem`.
-fn with_source<T>(text: &str, read: impl FnOnce(&Source<'_>) -> T) -> T {
+pub(crate) fn with_source<T>(text: &str, read: impl FnOnce(&Source<'_>) -> T) -> T {
     let read_file = |path: &Path| match path.extension() {
         _ if path == Path::new(FILE) => Ok(text.to_owned()),
         Some(extension) if extension == "pem" => Ok(String::new()),

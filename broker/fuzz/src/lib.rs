@@ -14,19 +14,21 @@ pub mod config;
 pub mod frames;
 pub mod headers;
 pub mod log;
+pub mod mapping;
 mod pieces;
 pub mod proxy;
 pub mod publish;
 pub mod route;
 pub mod segment;
 pub mod token;
+pub mod transform;
 pub mod upgrade;
 
 /// Panics when any bytes break a promise.
 pub type Check = fn(&[u8]);
 
 /// Every target by the name of its program and of its folder in `corpus/`.
-pub const TARGETS: [(&str, Check); 13] = [
+pub const TARGETS: [(&str, Check); 15] = [
     ("api", api::check),
     ("backup", backup::check),
     ("client", client::check),
@@ -34,10 +36,12 @@ pub const TARGETS: [(&str, Check); 13] = [
     ("frames", frames::check),
     ("headers", headers::check),
     ("log", log::check),
+    ("mapping", mapping::check),
     ("proxy", proxy::check),
     ("publish", publish::check),
     ("route", route::check),
     ("segment", segment::check),
     ("token", token::check),
+    ("transform", transform::check),
     ("upgrade", upgrade::check),
 ];
