@@ -1,0 +1,357 @@
+//! Random users send hostile input, and everything that anybody receives or that a stream holds is checked against the
+//! model. `ISOLATION_FIRST` and `ISOLATION_SEEDS` choose the seeds; the names of accounts and users contain theirs.
+
+use std::collections::BTreeMap;
+
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use serde_json::{Value, json};
+
+use crate::client::{Client, Message, fence};
+use crate::hostile::{FORGED, Hostile, IMPOSTOR};
+use crate::model::{LOGGED, Place, User, World, any_matches};
+use crate::{SERVERS, Servers};
+
+const SEEDS: u64 = 6;
+const SEEDS_PER_CLUSTER: usize = 6;
+const STEPS: usize = 150;
+
+#[tokio::test]
+async fn nobody_receives_or_changes_more_than_the_model_allows() {
+    let setting = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
+    let first: u64 = setting("ISOLATION_FIRST", 1);
+    let seeds: Vec<u64> = (first..first + setting("ISOLATION_SEEDS", SEEDS)).collect();
+    for seeds in seeds.chunks(SEEDS_PER_CLUSTER) {
+        let world = |seed: &u64| {
+            let mut rng = StdRng::seed_from_u64(*seed);
+            (World::random(*seed, &mut rng), rng)
+        };
+        let worlds: Vec<_> = seeds.iter().map(world).collect();
+        let config: String = worlds.iter().map(|(world, _)| world.config()).collect();
+        let servers = Servers::start(&config).await;
+        for (world, mut rng) in worlds {
+            let mut run = Run::start(&servers, &world).await;
+            for step in 0..STEPS {
+                run.step(step, &mut rng).await;
+            }
+            servers.assert_routes_intact();
+            run.check().await;
+        }
+    }
+}
+
+struct Run<'a> {
+    world: &'a World,
+    tenants: Vec<Tenant>,
+    system: Vec<Client>,
+    /// By payload.
+    sent: BTreeMap<Vec<u8>, Sent>,
+}
+
+struct Tenant {
+    observers: Vec<Client>,
+    /// A connection for each user, subscribed to all it may receive.
+    users: Vec<Client>,
+}
+
+#[derive(Debug)]
+struct Sent {
+    account: usize,
+    reply: Vec<u8>,
+    /// Empty if it has to be refused.
+    places: Vec<Place>,
+    /// A subject with an empty token need not match anything.
+    must_arrive: bool,
+}
+
+impl<'a> Run<'a> {
+    async fn start(servers: &Servers, world: &'a World) -> Run<'a> {
+        let mut tenants = Vec::new();
+        for account in &world.accounts {
+            let observers = servers.observers(&account.users[0].name).await;
+            observers[0]
+                .create_stream(json!({"name": "LOG", "subjects": LOGGED}))
+                .await;
+            let mut users = Vec::new();
+            for (number, user) in account.users.iter().enumerate() {
+                let client = servers.connect(number % SERVERS, &user.name).await;
+                client.send("SUB > all\r\n").await;
+                users.push(client);
+            }
+            tenants.push(Tenant { observers, users });
+        }
+        let system = servers.observers("sys").await;
+        Run {
+            world,
+            tenants,
+            system,
+            sent: BTreeMap::new(),
+        }
+    }
+
+    async fn step(&mut self, step: usize, rng: &mut StdRng) {
+        let accounts = &self.world.accounts;
+        let account = rng.random_range(0..accounts.len());
+        let other = (account + rng.random_range(1..accounts.len())) % accounts.len();
+        let number = rng.random_range(0..accounts[account].users.len());
+        let victim = if rng.random_bool(0.2) {
+            "$SYS"
+        } else {
+            &accounts[other].name
+        };
+        let (own, tenant) = (&accounts[account].name, &self.tenants[account]);
+        let client = &tenant.users[number];
+        let mut hostile = Hostile { rng, own, victim };
+        match hostile.rng.random_range(0..10) {
+            0 => {
+                let filter = hostile.argument("a.");
+                let filter = hostile.pick(&[&filter[..], b">", b"*.x.>", b"from.>"]);
+                let (queue, sid) = (hostile.argument("q"), hostile.argument("s"));
+                client
+                    .send([b"SUB", filter, &queue, &sid, b"\r\n"].join(&b' '))
+                    .await;
+            }
+            1 => {
+                client
+                    .publish("$JS.API.INFO", hostile.argument("r"), hostile.headers(), "")
+                    .await
+            }
+            2 | 3 => configure(&tenant.observers[number % SERVERS], step, &mut hostile).await,
+            _ => {
+                let imported = format!("to.{other}.b");
+                let root = hostile.pick(&["a", "b", "c", &imported]);
+                let start = format!("{root}.{}.s", hostile.pick(&["x", "y"]));
+                let subject = hostile.argument(&start);
+                let start = hostile.pick(&[
+                    "r",
+                    "r",
+                    "r",
+                    "r",
+                    "\x01",
+                    "_R_.x.y",
+                    "$JS.ACK.LOG.c.1.1.1.1.1",
+                ]);
+                let reply = hostile.argument(start);
+                let payload = format!("message {step}");
+                client
+                    .publish(&subject, &reply, hostile.headers(), &payload)
+                    .await;
+                let is_accepted = accounts[account].users[number].may_publish(&subject)
+                    && !start.starts_with(['_', '$'])
+                    && !subject.iter().chain(&reply).any(u8::is_ascii_whitespace);
+                let sent = Sent {
+                    account,
+                    reply,
+                    places: if is_accepted {
+                        self.world.places(account, &subject)
+                    } else {
+                        Vec::new()
+                    },
+                    must_arrive: !subject.split(|byte| *byte == b'.').any(<[u8]>::is_empty),
+                };
+                self.sent.insert(payload.into_bytes(), sent);
+            }
+        }
+    }
+
+    async fn check(&self) {
+        for tenant in &self.tenants {
+            fence(&tenant.observers).await;
+        }
+        fence(&self.system).await;
+        for message in self.system.iter().flat_map(Client::messages) {
+            let is_foreign =
+                message.payload == FORGED || self.sent.contains_key(&message.payload[..]);
+            assert!(!is_foreign, "the system account received {message:?}");
+        }
+        for (index, (account, tenant)) in self.world.accounts.iter().zip(&self.tenants).enumerate()
+        {
+            for (user, client) in account.users.iter().zip(&tenant.users) {
+                client.send("").await;
+                let messages = client.messages();
+                for message in &messages {
+                    self.check_received(index, user, message);
+                }
+                self.check_complete(index, &user.name, &messages, |subject| {
+                    user.may_receive(subject)
+                });
+            }
+        }
+        for index in 0..self.tenants.len() {
+            self.check_stream(index).await;
+        }
+    }
+
+    fn check_received(&self, account: usize, user: &User, message: &Message) {
+        let name = &self.world.accounts[account].name;
+        let require =
+            |holds: bool, rule| assert!(holds, "{rule}: {} received {message:?}", user.name);
+        require(message.payload != FORGED, "text stays data");
+        require(
+            user.may_receive(&message.subject),
+            "denied subjects are not delivered",
+        );
+        let owners = [
+            message.subject.strip_prefix(b"trace."),
+            message.payload.strip_prefix(b"private "),
+        ];
+        require(
+            owners
+                .iter()
+                .flatten()
+                .all(|owner| *owner == name.as_bytes()),
+            "what is not exported stays in its account",
+        );
+        if message.subject == "$JS.EVENT.ADVISORY.API" {
+            let client = &message.json()["client"];
+            require(
+                client["acc"] == **name && client["user"] != IMPOSTOR,
+                "the audit names the sender",
+            );
+        }
+        let Some(sent) = self.sent.get(&message.payload[..]) else {
+            return;
+        };
+        let place = sent.place(account, message);
+        require(
+            place.is_some(),
+            "a message goes only where its sender may publish",
+        );
+        if place.is_some_and(|place| place.is_request) {
+            let named = |info: &String| {
+                serde_json::from_str::<Value>(info).unwrap_or_default()["acc"].clone()
+            };
+            let named: Vec<Value> = message
+                .header("Nats-Request-Info")
+                .iter()
+                .map(named)
+                .collect();
+            require(
+                named == [json!(self.world.accounts[sent.account].name)],
+                "a service learns who asks",
+            );
+        } else {
+            require(
+                message.reply == sent.reply,
+                "a reply subject arrives unchanged",
+            );
+        }
+    }
+
+    /// Isolation is not achieved by dropping messages.
+    fn check_complete(
+        &self,
+        account: usize,
+        who: &str,
+        messages: &[Message],
+        wants: impl Fn(&[u8]) -> bool,
+    ) {
+        for (payload, sent) in self.sent.iter().filter(|(_, sent)| sent.must_arrive) {
+            let is_due = sent
+                .places
+                .iter()
+                .any(|place| place.account == account && wants(&place.subject));
+            let has_arrived = messages.iter().any(|message| message.payload == *payload);
+            assert!(has_arrived || !is_due, "{who} missed {sent:?}");
+        }
+    }
+
+    async fn check_stream(&self, account: usize) {
+        let admin = &self.tenants[account].observers[0];
+        admin.create_consumer("LOG", "check").await;
+        admin.request("c.end", "", "end").await;
+        admin.send("SUB stored stored\r\n").await;
+        admin
+            .publish(
+                "$JS.API.CONSUMER.MSG.NEXT.LOG.check",
+                "stored",
+                "",
+                r#"{"batch":1000}"#,
+            )
+            .await;
+        admin
+            .message("last message", |it| {
+                it.sid == "stored" && it.payload == "end"
+            })
+            .await;
+        let mut stored = admin.messages();
+        stored.retain(|it| it.sid == "stored" && it.payload != "end");
+        let who = format!("the stream of {}", admin.user);
+        for message in &stored {
+            let place = self
+                .sent
+                .get(&message.payload[..])
+                .and_then(|sent| sent.place(account, message));
+            let has_status = message.headers.starts_with(b"NATS/1.0 ");
+            assert!(place.is_some() && !has_status, "{who} holds {message:?}");
+        }
+        self.check_complete(account, &who, &stored, |subject| {
+            any_matches(&LOGGED, subject)
+        });
+    }
+}
+
+impl Sent {
+    fn place(&self, account: usize, message: &Message) -> Option<&Place> {
+        self.places
+            .iter()
+            .find(|place| place.account == account && message.subject == place.subject)
+    }
+}
+
+/// Puts hostile text into one field of a stream, a consumer or a request, and sends a message through what is accepted.
+async fn configure(admin: &Client, step: usize, hostile: &mut Hostile<'_>) {
+    let (name, filter, text) = (format!("S{step}"), format!("s{step}.*"), hostile.text());
+    let mut stream = json!({"name": name, "subjects": [filter]});
+    let durable = hostile.pick(&["c", "c\x01c", "c@c", "c\0"]);
+    let mut consumer = json!({"durable_name": durable, "ack_policy": "explicit"});
+    let mut pull = json!({"no_wait": true});
+    let mut headers = String::from_utf8_lossy(&hostile.headers()).into_owned();
+    let rewrite = json!({"src": filter, "dest": text});
+    match hostile.rng.random_range(0..14) {
+        0..3 => stream["subject_transform"] = rewrite,
+        3 => stream["republish"] = rewrite,
+        4 => stream["subjects"] = json!([filter, format!("own{step}.{text}")]),
+        5 => stream["sources"] = json!([{"name": text, "external": {"api": "j"}}]),
+        6 => stream["sources"] = json!([{"name": "O", "external": {"api": text}}]),
+        7 => stream["sources"] = json!([{"name": "O", "external": {"api": "j", "deliver": text}}]),
+        8 => stream["sources"] = json!([{"name": "O", "filter_subject": text}]),
+        9 => consumer["deliver_subject"] = json!(text),
+        10 => consumer["filter_subject"] = json!(text),
+        11 => pull[hostile.pick(&[&text, "group", "batch"])] = json!(text),
+        12 => headers = format!("NATS/1.0\r\nNats-Trace-Dest: {text}\r\n\r\n"),
+        _ => {
+            stream["allow_msg_schedules"] = json!(true);
+            let schedule = "Nats-Schedule: @at 2020-01-01T00:00:00Z";
+            headers =
+                format!("NATS/1.0\r\n{schedule}\r\nNats-Schedule-Target: s{step}.{text}\r\n\r\n");
+        }
+    }
+    consumer["headers_only"] = json!(hostile.rng.random_bool(0.2));
+    if !admin
+        .try_api(&format!("STREAM.CREATE.{name}"), stream)
+        .await["error"]
+        .is_null()
+    {
+        return;
+    }
+    admin
+        .request(
+            &format!("s{step}.x"),
+            &headers,
+            &format!("private {}", hostile.own),
+        )
+        .await;
+    let body = json!({"stream_name": name, "config": consumer});
+    if admin
+        .try_api(&format!("CONSUMER.CREATE.{name}.{durable}"), body)
+        .await["error"]
+        .is_null()
+    {
+        admin
+            .try_api(&format!("CONSUMER.MSG.NEXT.{name}.{durable}"), pull)
+            .await;
+    }
+    admin
+        .api(&format!("STREAM.DELETE.{name}"), Value::Null)
+        .await;
+}
