@@ -321,14 +321,17 @@ impl Log {
     }
 
     /// Stores a small value under a key; the latest wins. Visible at once, durable when `done`
-    /// fires, in order with the entries of the group.
+    /// fires, in order with the entries of the group. It is fsynced under every [`SyncPolicy`]: Raft
+    /// votes are stored this way.
     pub fn set_state(
         &self,
         key: u8,
         value: Bytes,
         done: impl FnOnce(Result<(), Error>) + Send + 'static,
     ) -> Result<(), Error> {
-        self.change(|shared| shared.set_value(self.group, key, value, Some(Box::new(done))))
+        let shared = self.queue(|shared| shared.set_value(self.group, key, value, Some(Box::new(done))))?;
+        self.core.wake_writer(shared);
+        Ok(())
     }
 
     /// As [`Log::set_state`], but starts no commit of its own: the value goes along with the next.

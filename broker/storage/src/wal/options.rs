@@ -23,7 +23,7 @@ pub enum SyncPolicy {
     /// Callbacks fire when the bytes are on stable storage.
     Always,
     /// Callbacks fire when the bytes are with the operating system, which gets a sync this often.
-    /// A power failure loses what was written since.
+    /// A power failure loses what was written since, except for [`Log::set_state`](super::Log::set_state).
     Interval(Duration),
 }
 

@@ -75,6 +75,11 @@ impl Pending {
         }
     }
 
+    /// Whether its batch is fsynced regardless of the sync policy: a value whose caller waits for it.
+    pub(super) fn forces_sync(&self) -> bool {
+        self.kind == Kind::Value && self.done.is_some()
+    }
+
     pub(super) fn encoded_len(&self) -> u64 {
         record_len(self.stored_len) as u64
     }

@@ -473,3 +473,31 @@ fn a_log_that_is_to_be_encrypted_gives_up_its_plain_files() {
     assert_eq!(wal.log(GroupId(2)).state(1), Some(value));
     assert!(!holds_marker(&fs));
 }
+
+#[test]
+fn a_vote_survives_a_power_failure_despite_a_sync_interval() {
+    for seed in 0..10 {
+        let fs = SimFs::new(seed);
+        let options = Options {
+            sync: SyncPolicy::Interval(Duration::from_secs(120)),
+            ..small_options()
+        };
+        let wal = Wal::open(Arc::new(fs.clone()), &dir(), options).unwrap();
+        let log = wal.log(GroupId(1));
+        append(&log, 1, 3, 10);
+        log.set_state_lazy(2, "committed".into()).unwrap();
+        commit_all(&wal);
+        assert_eq!(wal.stats().syncs, 0, "only votes force an fsync");
+
+        let disk = fs.clone();
+        let power_failure = move |stored: Result<(), Error>| {
+            stored.unwrap();
+            disk.crash();
+        };
+        log.set_state(1, "vote".into(), power_failure).unwrap();
+        commit_all(&wal);
+        assert_eq!(wal.stats().syncs, 1);
+        drop((log, wal));
+        assert_eq!(open(&fs).log(GroupId(1)).state(1).unwrap(), "vote");
+    }
+}

@@ -108,7 +108,8 @@ impl Core {
         let batch = self.acknowledge_if_broken(batch);
         writer.is_crowded = batch.records.len() > 1;
         let offsets = self.encode(writer, &batch.records);
-        if let Err(error) = self.write_and_sync(writer) {
+        let is_forced = batch.records.iter().any(Pending::forces_sync);
+        if let Err(error) = self.write_and_sync(writer, is_forced) {
             self.fail(error, batch.records);
             return Ok(false);
         }
@@ -174,13 +175,13 @@ impl Core {
         offsets
     }
 
-    fn write_and_sync(&self, writer: &mut Writer) -> Result<(), Error> {
+    fn write_and_sync(&self, writer: &mut Writer, is_forced: bool) -> Result<(), Error> {
         let written = writer
             .file
             .write_all_at(&writer.buffer, u64::from(writer.head));
         written.map_err(self.store.io("write", writer.number))?;
         writer.head += writer.buffer.len() as u32;
-        match self.is_sync_due(writer, (self.options.now)()) {
+        match is_forced || self.is_sync_due(writer, (self.options.now)()) {
             true => self.sync(writer),
             false => Ok(()),
         }

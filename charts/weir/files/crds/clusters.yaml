@@ -219,7 +219,8 @@ spec:
                   syncInterval:
                     description: |-
                       How often data are made durable. Default: before every acknowledgement. With a time, a crash
-                      of a node can lose what was acknowledged since, unless the stream has replicas.
+                      of a node can lose what was acknowledged since the last fsync. Replicas make that less likely,
+                      but do not rule it out.
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string

@@ -47,7 +47,8 @@ pub struct JetStream {
     #[schemars(length(min = 1, max = 64), regex(pattern = r#"^[^\s"\\]+$"#))]
     pub unique_tag: Option<String>,
     /// How often data are made durable. Default: before every acknowledgement. With a time, a crash
-    /// of a node can lose what was acknowledged since, unless the stream has replicas.
+    /// of a node can lose what was acknowledged since the last fsync. Replicas make that less likely,
+    /// but do not rule it out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sync_interval: Option<Duration>,
     /// Encrypts what servers store, also what they have stored already. Default: nothing is encrypted. It

@@ -47,8 +47,9 @@ pub(super) fn of(options: &Options) -> Result<Config, String> {
         quorum_loss_probe_interval: Some(2 * timing.election_max_ms),
         enable_pre_vote: Some(true),
         backoff: BACKOFF.to_owned(),
-        // A follower may have lost acknowledged entries, if it was told not to sync each of them.
-        // Then it gets them again; openraft's other choice is to stop the leader.
+        // A follower with a sync interval loses acknowledged entries in a power failure; it is then sent
+        // them again. This cannot depend on our own sync policy, because the follower's may differ. Turning
+        // it off would restore nothing: the leader, which still has the entries, would fail instead.
         allow_log_reversion: Some(true),
         // Leadership is told apart by term, so a restart must not go on in an old one.
         enable_leader_restore: Some(false),
