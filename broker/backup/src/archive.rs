@@ -125,7 +125,10 @@ impl BackupReader {
         if !self.has_begun {
             let seen = self.waiting.len().min(MARK.len());
             if self.waiting[..seen] != MARK[..seen] {
-                return Err(Error::NotAnArchive);
+                return Err(match self.waiting.strip_prefix(&MARK[..MARK.len() - 1]) {
+                    Some([digit @ b'2'..=b'9', ..]) => Error::Newer(digit - b'0'),
+                    _ => Error::NotAnArchive,
+                });
             }
             if seen < MARK.len() {
                 return Ok(None);
@@ -313,5 +316,13 @@ mod tests {
                 .collect();
             prop_assert_eq!(read(&archive(&entries), step).unwrap(), (entries, true));
         }
+    }
+
+    #[test]
+    fn a_newer_archive_is_refused_as_such() {
+        let mut compressor = Compressor::new();
+        compressor.write(b"NATSARC2");
+        compressor.flush();
+        assert_eq!(read(&compressor.take(99), 99), Err(Error::Newer(2)));
     }
 }

@@ -11,6 +11,8 @@ pub enum Error {
         "not an archive of nats-server 2.15 or Weir; restore older backups into nats-server 2.15 and back them up again"
     )]
     NotAnArchive,
+    #[error("unsupported backup format version {0}: restore it with a newer release")]
+    Newer(u8),
     #[error("entry has a damaged {0}")]
     Entry(&'static str),
     #[error("entry of {size_bytes} bytes is larger than {limit_bytes}")]

@@ -2,6 +2,7 @@
 //! wrong driver they would be garbage.
 
 use bytes::Bytes;
+use storage::format::{Format, NewerFormat};
 use storage::wal::Log;
 
 use crate::{GroupId, StorageError};
@@ -55,3 +56,13 @@ pub(crate) const LOCAL_SEAL: u8 = 0x81;
 
 /// First byte of a seal of a replicated group.
 pub(crate) const REPLICATED_SEAL: u8 = 1;
+
+/// The bits of a seal's first byte that hold its version; the top bit tells the kind.
+const SEAL_VERSION_MASK: u8 = 0x7f;
+const SEAL_FORMAT: Format = Format::new("consensus seal", REPLICATED_SEAL as u32);
+
+/// Refuses a seal written by a newer release. Machines call it before they change anything they stored.
+pub fn check_seal(seal: &[u8]) -> Result<(), NewerFormat> {
+    let version = seal.first().map_or(0, |first| first & SEAL_VERSION_MASK);
+    SEAL_FORMAT.check(version.into())
+}

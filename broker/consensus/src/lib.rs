@@ -48,10 +48,12 @@ mod transport;
 pub use consensus::{Consensus, Release, Start};
 pub use error::{ChangeError, OpenError, ProposeError, StorageError};
 pub use group::{Changing, Group, Members, Progress, ReplicaStatus, Support};
+pub use kind::check_seal;
 pub use lease::Lease;
 pub use machine::{
     Machine, MachineError, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader, SnapshotWriter,
 };
 pub use options::{Blocking, Limits, NodeId, Options, Timing};
+pub use raft::reencode_frame;
 pub use storage::wal::GroupId;
 pub use transport::{BoxFuture, Lane, Transport, TransportError};

@@ -27,4 +27,5 @@ mod suite;
 
 pub(crate) use alone::leave_others;
 pub(crate) use company::admit_others;
+pub use frame::reencode_frame;
 pub(crate) use replica::{Replica, refuse_unknown, request_group};

@@ -63,6 +63,14 @@ pub enum TransportError {
         /// How long it was waited for.
         timeout_ms: u64,
     },
+    /// The peer does not support the request.
+    #[error("server {to:?} rejected the request: {reason}")]
+    Rejected {
+        /// The peer.
+        to: NodeId,
+        /// What it answered.
+        reason: String,
+    },
     /// The connection broke while the request was out.
     #[error("connection to server {to:?} was lost: {reason}")]
     Lost {

@@ -5,6 +5,7 @@
 
 mod archive;
 mod directory;
+mod error;
 mod machine;
 mod repack;
 mod snapshot;
@@ -38,6 +39,7 @@ use crate::room::Share;
 
 pub use crate::proposals::Undecided;
 pub use directory::{groups_with_files, has_files, is_volatile};
+pub use error::OpenError;
 
 use directory::Directory;
 
@@ -541,32 +543,5 @@ impl Asset {
             machine: state.machine.encode_state(),
         }
         .encode()
-    }
-}
-
-/// A replica's files cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    #[error("message store: {0}")]
-    Store(#[from] messages::Error),
-    #[error("file system: {0}")]
-    Io(#[from] std::io::Error),
-    #[error(
-        "stored state is damaged ({0}); move the directory away to have it rebuilt from a replica"
-    )]
-    Damaged(String),
-    /// A newer server wrote what this one does not know. Nothing is wrong with it.
-    #[error("{0}")]
-    Unsupported(String),
-}
-
-impl OpenError {
-    /// Whether the files will never be usable again.
-    pub fn is_damage(&self) -> bool {
-        match self {
-            OpenError::Damaged(_) => true,
-            OpenError::Store(error) => matches!(error, messages::Error::Manifest { .. }),
-            OpenError::Io(_) | OpenError::Unsupported(_) => false,
-        }
     }
 }

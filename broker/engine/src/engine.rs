@@ -21,9 +21,11 @@ mod repacking;
 mod stalls;
 mod succession;
 mod takeover;
+mod upgrade;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -31,6 +33,7 @@ use bytes::Bytes;
 use consensus::formation::Identity;
 use consensus::{BoxFuture, GroupId, NodeId, Role};
 use parking_lot::{Mutex, RwLock};
+use storage::fs::FileSystem;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::task::{JoinSet, yield_now};
 
@@ -42,7 +45,7 @@ use crate::env::{Env, Offer};
 use crate::lead;
 use crate::meta::{META_GROUP, ServerFacts, StreamKey};
 use crate::meta_group::{Change, MetaGroup};
-use crate::peer::Question;
+use crate::peer::{Question, UnsupportedRpc};
 
 pub(crate) use alone::permit as permit_alone;
 pub(crate) use changes::answer;
@@ -51,6 +54,15 @@ pub use identity::load_identity;
 pub use leaving::Remains;
 pub use mending::OfflineReplica;
 pub use succession::{hand_over_meta, successor};
+
+/// Directory of the meta group's checkpoint in the store.
+const META_DIR: &str = "meta";
+
+/// Refuses a store that needs a newer release. It changes nothing; call it before anything that does.
+pub fn check_store(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<()> {
+    clocks::check_format(fs, store_dir)?;
+    MetaGroup::check_format(fs, &store_dir.join(META_DIR))
+}
 
 /// Brings the group of a stream in line with its assignment, beside everything else.
 pub(crate) fn conform_soon(engine: &Engine, asset: Arc<Asset>) {
@@ -138,7 +150,7 @@ impl Engine {
     pub fn new(env: Env) -> std::io::Result<(Engine, Start)> {
         let env = Arc::new(env);
         clocks::resume(&env);
-        let dir = env.options.store_dir.join("meta");
+        let dir = env.options.store_dir.join(META_DIR);
         let (meta, changes) = MetaGroup::open(env.fs.clone(), &dir)?;
         let requests = Waiting::new(env.offer().ceilings.max_waiting_requests);
         let tags = RwLock::new(env.options.tags.clone());
@@ -169,7 +181,9 @@ impl Engine {
             rooms: usage::Rooms::default(),
             streams_changed: Notify::new(),
         });
-        Ok((Engine { shared }, Start { changes }))
+        let engine = Engine { shared };
+        upgrade::activate(&engine);
+        Ok((engine, Start { changes }))
     }
 
     /// Starts JetStream on a server that stands alone, with everything it stored.
@@ -233,10 +247,15 @@ impl Engine {
     }
 
     /// Answers a question of another server.
-    pub async fn handle_peer(&self, from: NodeId, question: Bytes) -> Bytes {
-        let Some(question) = Question::decode(&question) else {
-            return Bytes::new();
-        };
+    pub async fn handle_peer(
+        &self,
+        from: NodeId,
+        question: Bytes,
+    ) -> Result<Bytes, UnsupportedRpc> {
+        Ok(self.answer_peer(from, Question::decode(&question)?).await)
+    }
+
+    async fn answer_peer(&self, from: NodeId, question: Question) -> Bytes {
         let answer = match question {
             Question::Formation { message } => {
                 formation::receive(self, from, &message);
@@ -296,6 +315,7 @@ impl Engine {
                 self.shared.usage_elsewhere.lock().insert(from, accounts);
                 return Bytes::new();
             }
+            Question::Level => serde_json::to_vec(&upgrade::accepted(self.env())),
             Question::Time => serde_json::to_vec(&self.env().clock.credible_ns()),
             Question::MetaIndex => serde_json::to_vec(&catching_up::read_index(self)),
             Question::Leaving => {
@@ -451,6 +471,7 @@ impl Engine {
         self.spawn(async move { archiving::run(engine).await });
         let engine = self.clone();
         self.spawn(async move { copied::run(engine).await });
+        self.spawn(upgrade::run(self.clone()));
     }
 }
 

@@ -14,6 +14,7 @@ use crate::archive::Archive;
 use crate::batches::Batches;
 use crate::bus::Bus;
 use crate::clock::SteadyClock;
+use crate::level::{ActiveLevel, Level};
 use crate::random::Random;
 
 /// Facts about this server that do not change while it runs.
@@ -71,6 +72,8 @@ pub struct Ceilings {
     /// Messages that wait to be proposed for one stream, and their bytes; more are refused.
     pub max_buffered_messages: usize,
     pub max_buffered_bytes: usize,
+    /// The feature level is not raised above this.
+    pub max_feature_level: Level,
 }
 
 impl Default for Ceilings {
@@ -85,6 +88,7 @@ impl Default for Ceilings {
             max_waiting_requests: 10_000,
             max_buffered_messages: 100_000,
             max_buffered_bytes: 128 * 1024 * 1024,
+            max_feature_level: Level::NEWEST,
         }
     }
 }
@@ -116,6 +120,8 @@ pub struct Env {
     pub archive: Option<Arc<Archive>>,
     /// For names and ids.
     pub random: Random,
+    /// Which formats and commands may be written; maintained by the engine.
+    pub level: ActiveLevel,
     /// Set as soon as the server has one; see [`Env::system_account`].
     pub system: OnceLock<String>,
 }

@@ -9,6 +9,8 @@ use consensus::NodeId;
 use serde::{Deserialize, Serialize};
 use storage::wal::GroupId;
 
+use crate::level::Level;
+
 mod assignment;
 mod command;
 mod streams;
@@ -43,9 +45,16 @@ pub struct MetaState {
     #[serde(default)]
     evacuating: BTreeSet<NodeId>,
     streams: Streams,
+    #[serde(default)]
+    level: Level,
 }
 
 impl MetaState {
+    /// The feature level that the cluster has committed to.
+    pub fn level(&self) -> Level {
+        self.level
+    }
+
     pub fn servers(&self) -> &BTreeMap<NodeId, ServerFacts> {
         &self.servers
     }
@@ -104,6 +113,10 @@ impl MetaState {
                 } else {
                     self.evacuating.remove(&node);
                 }
+                MetaEvent::ServerChanged
+            }
+            MetaCommand::RaiseLevel { level } => {
+                self.level = self.level.max(level);
                 MetaEvent::ServerChanged
             }
             MetaCommand::FinishMove {

@@ -4,6 +4,8 @@
 //! nothing. The one before is kept, too: where the log still goes back to it, even a lost file costs no more than
 //! a longer replay.
 
+mod encoding;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,14 +17,16 @@ use consensus::{
     SnapshotWriter,
 };
 use parking_lot::{Mutex, RwLock};
-use serde::{Deserialize, Serialize};
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::level::Level;
 use crate::meta::{MetaCommand, MetaEvent, MetaState};
 use crate::meta_plan::{Plan, Underway};
+use encoding::{Checkpoint, Held};
 
+const FILE: &str = "meta";
 /// Longest checkpoint that is read back, in bytes.
 const CHECKPOINT_BYTES_MAX: u64 = 1 << 32;
 /// Bytes of a snapshot chunk.
@@ -50,6 +54,8 @@ pub struct MetaGroup {
     refused: Mutex<Vec<Bytes>>,
     /// That of the checkpoint on disk.
     seal: Mutex<Option<Bytes>>,
+    /// The feature level of the checkpoint on disk.
+    stored_level: Mutex<Level>,
     changes: mpsc::UnboundedSender<Change>,
     role: watch::Sender<Role>,
     leadership_ended: Mutex<Option<Instant>>,
@@ -57,19 +63,6 @@ pub struct MetaGroup {
     /// Held while members come or go.
     changing: tokio::sync::Mutex<()>,
     this: Weak<MetaGroup>,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-struct Held {
-    applied: u64,
-    state: MetaState,
-}
-
-/// What a checkpoint file holds.
-#[derive(Serialize, Deserialize)]
-struct Checkpoint {
-    seal: Vec<u8>,
-    held: Held,
 }
 
 impl MetaGroup {
@@ -80,7 +73,7 @@ impl MetaGroup {
         dir: &Path,
     ) -> std::io::Result<(Arc<MetaGroup>, mpsc::UnboundedReceiver<Change>)> {
         fs.create_dir_all(dir)?;
-        let file = dir.join("meta");
+        let file = dir.join(FILE);
         let checkpoint = load(&*fs, &file)?;
         let (changes, receiver) = mpsc::unbounded_channel();
         let (held, seal) = match checkpoint {
@@ -91,6 +84,7 @@ impl MetaGroup {
             this: this.clone(),
             fs,
             file,
+            stored_level: Mutex::new(held.state.level()),
             held: RwLock::new(held),
             has_failed: AtomicBool::new(false),
             underway: Mutex::default(),
@@ -103,6 +97,19 @@ impl MetaGroup {
             changing: tokio::sync::Mutex::default(),
         });
         Ok((group, receiver))
+    }
+
+    /// Refuses a checkpoint in `dir` that a newer release wrote. Changes nothing.
+    pub(crate) fn check_format(fs: &dyn FileSystem, dir: &Path) -> std::io::Result<()> {
+        if let Some(checkpoint) = load(fs, &dir.join(FILE))? {
+            consensus::check_seal(&checkpoint.seal)?;
+        }
+        Ok(())
+    }
+
+    /// Releases below this level refuse to start on the store.
+    pub(crate) fn stored_level(&self) -> Level {
+        *self.stored_level.lock()
     }
 
     pub fn attach(&self, group: Group) {
@@ -177,11 +184,7 @@ impl MetaGroup {
     }
 
     fn store(&self, seal: &[u8], held: &Held) -> Result<(), MachineError> {
-        let checkpoint = Checkpoint {
-            seal: seal.to_vec(),
-            held: held.clone(),
-        };
-        let body = serde_json::to_vec(&checkpoint).map_err(MachineError::new)?;
+        let body = encoding::encode_checkpoint(seal, held).map_err(MachineError::new)?;
         let mut bytes = BytesMut::with_capacity(body.len() + 4);
         bytes.put_u32_le(crc32fast::hash(&body));
         bytes.put_slice(&body);
@@ -190,6 +193,7 @@ impl MetaGroup {
             _ => MachineError::new(error),
         })?;
         *self.seal.lock() = Some(Bytes::copy_from_slice(seal));
+        *self.stored_level.lock() = held.state.level();
         Ok(())
     }
 
@@ -244,9 +248,7 @@ fn load(fs: &dyn FileSystem, file: &Path) -> std::io::Result<Option<Checkpoint>>
         }
         let mut bytes = &read_either_copy(fs, &candidate, CHECKPOINT_BYTES_MAX)?[..];
         if bytes.len() > 4 && bytes.get_u32_le() == crc32fast::hash(bytes) {
-            return serde_json::from_slice(bytes)
-                .map(Some)
-                .map_err(std::io::Error::other);
+            return encoding::decode_checkpoint(bytes).map(Some);
         }
         tracing::error!(file = %candidate.display(), "checkpoint of the meta group is damaged");
     }
@@ -317,7 +319,7 @@ impl Machine for MetaGroup {
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotReader>, MachineError> {
         self.check()?;
-        let held = serde_json::to_vec(&*self.held.read()).map_err(MachineError::new)?;
+        let held = encoding::encode_snapshot(&self.held.read()).map_err(MachineError::new)?;
         Ok(Box::new(Reader(Bytes::from(held))))
     }
 
@@ -349,12 +351,15 @@ struct Writer {
 
 impl SnapshotWriter for Writer {
     fn chunk(&mut self, chunk: Bytes) -> Result<(), MachineError> {
+        if (self.received.len() + chunk.len()) as u64 > CHECKPOINT_BYTES_MAX {
+            return Err(MachineError::new("meta snapshot is too large"));
+        }
         self.received.extend_from_slice(&chunk);
         Ok(())
     }
 
     fn finish(&mut self, seal: Bytes) -> Result<(), MachineError> {
-        let held: Held = serde_json::from_slice(&self.received).map_err(MachineError::new)?;
+        let held = encoding::decode_snapshot(&self.received).map_err(MachineError::new)?;
         self.group.store(&seal, &held)?;
         *self.group.held.write() = held;
         self.group.has_failed.store(false, Ordering::Release);
@@ -388,5 +393,14 @@ mod tests {
             assert_eq!(open().seal().as_deref(), Some(&b"newest"[..]), "byte {at}");
             fs.flip_bit(&file, at, 3).expect("flipped back");
         }
+    }
+
+    #[test]
+    fn an_unsupported_level_stops_the_replica() {
+        let (group, _) = MetaGroup::open(Arc::new(SimFs::new(1)), Path::new("/meta")).unwrap();
+        let level = Level(Level::NEWEST.0 + 1);
+        group.apply(1, MetaCommand::RaiseLevel { level }.encode());
+        assert_eq!(group.read(MetaState::level), Level::BASE);
+        assert!(group.checkpoint(Bytes::new()).is_err());
     }
 }

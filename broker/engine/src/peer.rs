@@ -1,5 +1,8 @@
 //! What servers ask each other about JetStream, beside consensus.
 
+pub mod frame;
+mod hello;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -12,6 +15,22 @@ use crate::api::PassedRequest;
 use crate::forward::{BatchId, Forwarded};
 use crate::lead::Waiting;
 use crate::meta::ServerFacts;
+
+pub use hello::Hello;
+
+/// Longest reason in an [`UnsupportedRpc`], in characters; a reason may quote the request.
+const REASON_CHARS_MAX: usize = 120;
+
+/// A request that this release does not know or cannot parse.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("unsupported peer RPC: {0}")]
+pub struct UnsupportedRpc(String);
+
+impl UnsupportedRpc {
+    pub fn new(reason: impl ToString) -> Self {
+        UnsupportedRpc(reason.to_string().chars().take(REASON_CHARS_MAX).collect())
+    }
+}
 
 /// A question to another server, as JSON.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -30,6 +49,8 @@ pub enum Question {
     Misses { node: NodeId },
     /// To the meta leader: how far its log goes, as a number; null if it cannot be sure to lead.
     MetaIndex,
+    /// The highest feature level that the asked server accepts. A level 1 server sends an empty answer.
+    Level,
     /// The time, nanoseconds since 1970; null if the asked server doubts its own clock.
     Time,
     /// What the asked server knows about the groups that a server takes part in.
@@ -99,8 +120,8 @@ impl Question {
         Bytes::from(serde_json::to_vec(self).unwrap_or_default())
     }
 
-    pub fn decode(question: &[u8]) -> Option<Question> {
-        serde_json::from_slice(question).ok()
+    pub fn decode(question: &[u8]) -> Result<Question, UnsupportedRpc> {
+        serde_json::from_slice(question).map_err(UnsupportedRpc::new)
     }
 }
 

@@ -95,6 +95,7 @@ fn server(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>) -> (Eng
         batches: Batches::default(),
         archive,
         random: Random::new(1),
+        level: Default::default(),
         system: Default::default(),
     };
     Engine::new(env).expect("the meta group opens")

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use storage::format::NewerFormat;
+
 /// An error of a message store.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -34,6 +36,9 @@ pub enum Error {
     /// The store directory is not what a store wrote, and no earlier generation is usable either.
     #[error("store manifest is unusable: {reason}")]
     Manifest { reason: String },
+    /// A newer release wrote one of the files. Nothing was changed.
+    #[error(transparent)]
+    Newer(#[from] NewerFormat),
     /// To repair means to put back the message with the same sequence that was damaged.
     #[error("message {seq} is not damaged, so there is nothing to repair")]
     NotDamaged { seq: u64 },
@@ -50,7 +55,7 @@ impl From<io::Error> for Error {
     fn from(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::Full,
-            _ => Error::Io(error),
+            _ => NewerFormat::of(&error).map_or(Error::Io(error), Error::Newer),
         }
     }
 }

@@ -55,6 +55,7 @@ mod tests;
 
 pub use archive::{Download, Downloaded, SegmentCopy, Upload, Uploaded, Uploading};
 pub use checkpoint::{Checkpoint, Checkpointed};
+pub use open::Orphans;
 pub use repack::{Repack, Repacked};
 
 /// Whether a file of this name is replaced with its segment by a [`Repack`].

@@ -27,8 +27,8 @@ mod tests;
 pub use archival::Archival;
 pub use error::Error;
 pub use file::{
-    Checkpoint, Checkpointed, Download, Downloaded, FileOptions, FileStore, Repack, Repacked,
-    SegmentCopy, Upload, Uploaded, Uploading, is_repacked,
+    Checkpoint, Checkpointed, Download, Downloaded, FileOptions, FileStore, Orphans, Repack,
+    Repacked, SegmentCopy, Upload, Uploaded, Uploading, is_repacked,
 };
 pub use filters::Filters;
 pub use memory::MemoryStore;

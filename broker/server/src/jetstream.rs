@@ -10,6 +10,7 @@ use consensus::{Blocking, Consensus, Limits, Timing};
 use engine::batches::{BatchLimits, Batches};
 use engine::clock::SteadyClock;
 use engine::env::{Ceilings, Env, OFFERED_PERCENT, Offer, Options as EngineOptions};
+use engine::level::{ActiveLevel, Level};
 use engine::random::Random;
 use engine::{Engine, Founding};
 use hub::Hub;
@@ -59,10 +60,12 @@ impl JetStream {
         })?;
         foreign::refuse(&DiskFs, &store_dir)?;
         let fs = disk(&options.jetstream, &store_dir)?;
+        engine::check_store(&*fs, &store_dir)?;
         let identity = engine::load_identity(&*fs, &store_dir, rand::random())?;
         let log = OpenLog::open(options, &fs, &store_dir)?;
         engine::encrypt_files(&*fs, &store_dir).context("encrypting what is stored")?;
-        let links = Links::new(hub.clone(), identity.node);
+        let level = ActiveLevel::default();
+        let links = Links::new(hub.clone(), identity.node, level.clone());
         let peers = Peers::new(Arc::new(links.clone()));
         let consensus = Consensus::new(consensus::Options {
             node: identity.node,
@@ -89,6 +92,7 @@ impl JetStream {
             }),
             batches: Batches::new(batch_limits(&options.jetstream.limits.batch)),
             random: Random::new(rand::random()),
+            level,
             system: Default::default(),
             archive: archive.transpose().context("jetstream archive")?,
         };
@@ -115,7 +119,7 @@ impl JetStream {
     pub async fn shutdown(self) {
         self.engine.shutdown().await;
         if let Some(presence) = self.presence {
-            presence.end();
+            presence.end().await;
         }
         self.log.close().await;
     }
@@ -275,6 +279,7 @@ fn ceilings(options: &settings::options::JetStream) -> Ceilings {
         max_waiting_requests: count(options.request_queue_limit),
         max_buffered_messages: count(options.max_buffered_messages),
         max_buffered_bytes: count(options.max_buffered_bytes),
+        max_feature_level: options.max_feature_level.map_or(Level::NEWEST, Level),
     }
 }
 

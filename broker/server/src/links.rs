@@ -10,12 +10,15 @@ use bytes::{Buf, Bytes};
 use consensus::{BoxFuture, NodeId};
 use engine::Engine;
 use engine::env::PeerCalls;
+use engine::level::{ActiveLevel, LevelRange};
+use engine::peer::{Hello, UnsupportedRpc};
 use hub::{Hub, PeerHello, RouteEvent, WatchId};
 use parking_lot::RwLock;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
 
-use crate::peers::{Channel, Dialer, PeerStream, Peers, Service};
+use crate::peers::{Channel, Dialer, PeerStream, Peers, Reply, Service};
 use crate::pulse::Pulses;
 
 /// How often somebody is looked for where a server was that lost its connections.
@@ -23,26 +26,12 @@ const KNOCKS: usize = 5;
 const KNOCK_TIMEOUT: Duration = Duration::from_millis(250);
 const KNOCK_AGAIN: Duration = Duration::from_millis(20);
 
-/// In what a server tells its peers about itself: the node id as 16 hex digits, because JSON numbers do not hold all of
-/// it in every reader.
-const NODE_KEY: &str = "weir_node";
-
-/// What a server with JetStream says in its route INFO and when it dials.
-fn introduction(node: NodeId) -> Value {
-    json!({ NODE_KEY: node.to_string() })
-}
-
-/// Who introduces itself, if anybody.
-fn introduced(said: &Value) -> Option<NodeId> {
-    let node = said.get(NODE_KEY)?.as_str()?;
-    u64::from_str_radix(node, 16).ok().map(NodeId)
-}
-
 /// The servers there is a route to.
 #[derive(Clone)]
 pub struct Links {
     hub: Arc<Hub>,
     here: NodeId,
+    level: ActiveLevel,
     places: Arc<RwLock<Places>>,
     pulses: Arc<Pulses>,
 }
@@ -51,17 +40,19 @@ pub struct Links {
 #[derive(Default)]
 struct Places(BTreeMap<NodeId, Place>);
 
-#[derive(PartialEq, Eq)]
 struct Place {
     /// Of the process: one that starts anew, perhaps on another machine, has another.
     server_id: String,
     address: String,
+    levels: LevelRange,
 }
 
 impl Places {
     /// Whether the server was elsewhere before.
     fn come(&mut self, node: NodeId, place: Place) -> bool {
-        let known = self.0.get(&node).is_some_and(|known| *known != place);
+        let known = self.0.get(&node).is_some_and(|known| {
+            known.server_id != place.server_id || known.address != place.address
+        });
         self.0.insert(node, place);
         known
     }
@@ -82,22 +73,88 @@ impl Places {
 }
 
 impl Links {
-    pub fn new(hub: Arc<Hub>, here: NodeId) -> Self {
+    pub fn new(hub: Arc<Hub>, here: NodeId, level: ActiveLevel) -> Self {
         Links {
             hub,
             here,
+            level,
             places: Arc::default(),
             pulses: Arc::default(),
         }
     }
 
+    fn hello(&self) -> Value {
+        let (node, levels) = (self.here, self.level.range());
+        Hello { node, levels }.encode()
+    }
+
+    /// Whether a peer shares a feature level with this server; logs the refusal if not.
+    fn check_levels(&self, peer: NodeId, place: &Place) -> bool {
+        let ours = self.level.range();
+        let is_compatible = ours.overlaps(place.levels);
+        if !is_compatible {
+            tracing::error!(
+                %peer,
+                address = place.address,
+                peer_levels = %place.levels,
+                own_levels = %ours,
+                "JetStream peer refused: no common feature level; upgrade the older server"
+            );
+        }
+        is_compatible
+    }
+
+    /// Announces each new feature level, and drops the peers that do not support it.
+    async fn follow_level(self, engine: Engine, peers: Peers) {
+        let mut changes = self.level.changes();
+        loop {
+            self.hub.set_route_info_extra(self.hello());
+            let mut refused = Vec::new();
+            self.places.write().0.retain(|node, place| {
+                let is_compatible = self.check_levels(*node, place);
+                refused.extend((!is_compatible).then_some(*node));
+                is_compatible
+            });
+            for node in refused {
+                self.disconnect(node, &engine, &peers);
+            }
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn disconnect(&self, node: NodeId, engine: &Engine, peers: &Peers) {
+        peers.forget(node);
+        engine.peer_changed(node, false);
+        self.pulses.end(node);
+    }
+
     /// Tells JetStream who has come, and who is gone.
     fn follow(&self, event: &RouteEvent, engine: &Engine, peers: &Peers) {
-        match introduced(&event.extra) {
-            Some(node) if event.up => {
+        match Hello::decode(&event.extra) {
+            Some(Hello { node, levels }) if event.up => {
                 let (server_id, address) = (event.server_id.clone(), event.address.clone());
-                let place = Place { server_id, address };
-                if self.places.write().come(node, place) {
+                let place = Place {
+                    server_id,
+                    address,
+                    levels,
+                };
+                // Checked under the lock, so that a concurrent raise of the level cannot miss the peer.
+                let mut places = self.places.write();
+                if !self.check_levels(node, &place) {
+                    places.0.remove(&node);
+                    drop(places);
+                    return self.disconnect(node, engine, peers);
+                }
+                let is_known = places.0.contains_key(&node);
+                let has_moved = places.come(node, place);
+                drop(places);
+                if is_known && !has_moved {
+                    // It only announced a new level.
+                    return;
+                }
+                if has_moved {
                     peers.forget(node);
                 }
                 engine.peer_changed(node, true);
@@ -107,9 +164,7 @@ impl Links {
                 let Some(node) = self.places.write().go(&event.server_id) else {
                     return;
                 };
-                peers.forget(node);
-                engine.peer_changed(node, false);
-                self.pulses.end(node);
+                self.disconnect(node, engine, peers);
                 if event.up {
                     // Who introduces itself no more has turned JetStream off.
                     engine.peer_ended(node);
@@ -158,6 +213,7 @@ pub struct Presence {
     links: Links,
     peers: Peers,
     watch: WatchId,
+    announcer: JoinHandle<()>,
 }
 
 impl Presence {
@@ -166,12 +222,13 @@ impl Presence {
         let hub = links.hub.clone();
         let service = Arc::new(Answers(engine.clone()));
         hub.on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
-            if let Some(from) = introduced(&hello.hello) {
+            if let Some(from) = Hello::decode(&hello.hello) {
                 let stream: Box<dyn PeerStream> = Box::new(stream);
                 tokio::spawn(Peers::serve(from, stream, service.clone()));
             }
         }));
-        hub.set_route_info_extra(introduction(links.here));
+        hub.set_route_info_extra(links.hello());
+        let announcer = tokio::spawn(links.clone().follow_level(engine.clone(), peers.clone()));
         let (following, callers) = (links.clone(), peers.clone());
         let watch = hub.on_route_change(Arc::new(move |event: &RouteEvent| {
             following.follow(event, &engine, &callers);
@@ -180,11 +237,14 @@ impl Presence {
             links,
             peers,
             watch,
+            announcer,
         }
     }
 
     /// Has the others know that JetStream has ended here, and ends everything that served it.
-    pub fn end(self) {
+    pub async fn end(self) {
+        self.announcer.abort();
+        self.announcer.await.ok();
         let hub = &self.links.hub;
         hub.set_route_info_extra(Value::Null);
         hub.end_peer_streams();
@@ -220,7 +280,7 @@ impl Dialer for Links {
                     "no route to the server",
                 ));
             };
-            let hello = introduction(links.here);
+            let hello = links.hello();
             let stream = links.hub.dial_peer(&address, &hello).await?;
             Ok(Box::new(stream) as Box<dyn PeerStream>)
         })
@@ -255,14 +315,22 @@ impl PeerCalls for Calls {
 struct Answers(Engine);
 
 impl Service for Answers {
-    fn handle(&self, from: NodeId, mut request: Bytes) -> BoxFuture<'static, Bytes> {
+    fn admits(&self, peer: &Hello) -> bool {
+        self.0.env().level.range().overlaps(peer.levels)
+    }
+
+    fn handle(&self, from: NodeId, mut request: Bytes) -> Reply {
         match request.try_get_u8().ok().and_then(Channel::of) {
-            Some(Channel::Consensus) => self.0.env().consensus.handle(from, request),
+            Some(Channel::Consensus) => {
+                let answer = self.0.env().consensus.handle(from, request);
+                Box::pin(async move { Ok(answer.await) })
+            }
             Some(Channel::JetStream) => {
                 let engine = self.0.clone();
                 Box::pin(async move { engine.handle_peer(from, request).await })
             }
-            Some(Channel::Pulse) | None => Box::pin(std::future::ready(Bytes::new())),
+            Some(Channel::Pulse) => Box::pin(async { Ok(Bytes::new()) }),
+            None => Box::pin(async { Err(UnsupportedRpc::new("unknown channel")) }),
         }
     }
 }
@@ -287,6 +355,7 @@ mod tests {
         let place = |server_id: &str, address: &str| Place {
             server_id: server_id.to_owned(),
             address: address.to_owned(),
+            levels: LevelRange::default(),
         };
         let mut places = Places::default();
         let node = NodeId(2);

@@ -2,8 +2,6 @@
 //! questions, multiplexed over two connections per pair (urgent and bulk). Frames waiting for one
 //! connection leave in one write, so that the heartbeats of many groups cost one system call.
 
-mod frame;
-
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -12,12 +10,16 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use consensus::{BoxFuture, Lane, NodeId, Transport, TransportError};
+use engine::level::Level;
+use engine::peer::frame::{self, Kind};
+use engine::peer::{Hello, UnsupportedRpc};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
 
-use frame::Kind;
-
+/// Room made for one read, and the least that is read into, in bytes.
+const READ_BYTES: usize = 64 * 1024;
+const READ_ROOM_BYTES_MIN: usize = 16 * 1024;
 /// Bytes that may wait for one connection; requests beyond fail at once and are tried again later.
 const OUTBOX_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Requests of one peer that are handled at the same time.
@@ -31,11 +33,17 @@ pub trait Dialer: Send + Sync {
     fn dial(&self, to: NodeId) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>>;
 }
 
+/// The outcome of a peer's request.
+pub type Reply = BoxFuture<'static, Result<Bytes, UnsupportedRpc>>;
+
 /// Answers the requests of peers.
 pub trait Service: Send + Sync {
+    /// Whether the peer may be served. Asked for each request, since the feature level may have been raised.
+    fn admits(&self, peer: &Hello) -> bool;
+
     /// Called in the order in which the requests of a connection came in. Must be quick: what takes long is
     /// left to the future.
-    fn handle(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes>;
+    fn handle(&self, from: NodeId, request: Bytes) -> Reply;
 }
 
 /// Who asks: the first byte of every request.
@@ -70,7 +78,13 @@ struct Shared {
 struct Link {
     outbox: Mutex<Outbox>,
     wake: Notify,
-    waiting: Mutex<HashMap<u64, oneshot::Sender<Result<Bytes, String>>>>,
+    waiting: Mutex<HashMap<u64, oneshot::Sender<Result<Bytes, Failure>>>>,
+}
+
+/// Why a request that was sent has no answer.
+enum Failure {
+    Closed(String),
+    Rejected(String),
 }
 
 #[derive(Default)]
@@ -109,7 +123,11 @@ impl Peers {
             let outcome = tokio::time::timeout(timeout, answer).await;
             match outcome {
                 Ok(Ok(Ok(answer))) => Ok(answer),
-                Ok(Ok(Err(reason))) => Err(TransportError::Lost { to, reason }),
+                Ok(Ok(Err(Failure::Rejected(reason)))) => {
+                    tracing::warn!(peer = %to, ?reason, "peer rejected a request");
+                    Err(TransportError::Rejected { to, reason })
+                }
+                Ok(Ok(Err(Failure::Closed(reason)))) => Err(TransportError::Lost { to, reason }),
                 Ok(Err(_)) => Err(TransportError::Unreachable { to }),
                 Err(_) => {
                     link.waiting.lock().remove(&id);
@@ -121,24 +139,29 @@ impl Peers {
     }
 
     /// Serves the requests that arrive on an accepted connection until it ends.
-    pub async fn serve(from: NodeId, stream: Box<dyn PeerStream>, service: Arc<dyn Service>) {
+    pub async fn serve(from: Hello, stream: Box<dyn PeerStream>, service: Arc<dyn Service>) {
         let (mut reader, writer) = tokio::io::split(stream);
         let link = Arc::new(Link::new());
         let sender = tokio::spawn(write_frames(writer, link.clone()));
         let slots = Arc::new(tokio::sync::Semaphore::new(HANDLED_AT_ONCE_MAX));
         let mut input = BytesMut::new();
-        while let Ok(Some((kind, id, body))) = frame::read(&mut reader, &mut input).await {
-            if kind != Kind::Request {
+        while let Ok(Some((kind, id, body))) = read_frame(&mut reader, &mut input).await {
+            if kind != Kind::Request || !service.admits(&from) {
                 break;
             }
             let Ok(slot) = slots.clone().acquire_owned().await else {
                 break;
             };
             // Handed over here, so that requests keep their order; only the answers are waited for elsewhere.
-            let answer = service.handle(from, body);
+            let answer = service.handle(from.node, body);
             let link = link.clone();
             tokio::spawn(async move {
-                link.push(Kind::Answer, id, &[], &answer.await).ok();
+                let (kind, body) = match answer.await {
+                    Ok(answer) => (Kind::Answer, answer),
+                    Err(_) if from.levels.max < Level::V2 => (Kind::Answer, Bytes::new()),
+                    Err(error) => (Kind::Error, error.to_string().into()),
+                };
+                link.push(kind, id, &[], &body).ok();
                 drop(slot);
             });
         }
@@ -209,7 +232,7 @@ impl Link {
         id: u64,
         channel: Channel,
         request: &[u8],
-        answer: oneshot::Sender<Result<Bytes, String>>,
+        answer: oneshot::Sender<Result<Bytes, Failure>>,
     ) -> Result<(), String> {
         self.waiting.lock().insert(id, answer);
         let pushed = self.push(Kind::Request, id, &[channel as u8], request);
@@ -244,7 +267,7 @@ impl Link {
         }
         self.wake.notify_one();
         for (_, waiting) in self.waiting.lock().drain() {
-            waiting.send(Err(reason.to_owned())).ok();
+            waiting.send(Err(Failure::Closed(reason.to_owned()))).ok();
         }
     }
 }
@@ -265,17 +288,39 @@ async fn run_link(dial: BoxFuture<'static, io::Result<Box<dyn PeerStream>>>, lin
     link.close(&reason);
 }
 
+/// The next frame of a connection, or nothing if it has ended.
+async fn read_frame<R: AsyncRead + Unpin>(
+    reader: &mut R,
+    input: &mut BytesMut,
+) -> io::Result<Option<(Kind, u64, Bytes)>> {
+    loop {
+        if let Some(frame) = frame::split(input)? {
+            return Ok(Some(frame));
+        }
+        if input.capacity() - input.len() < READ_ROOM_BYTES_MIN {
+            input.reserve(READ_BYTES);
+        }
+        if reader.read_buf(input).await? == 0 {
+            return Ok(None);
+        }
+    }
+}
+
 async fn read_answers<R: AsyncRead + Unpin>(mut reader: R, link: &Link) -> io::Result<()> {
     let mut input = BytesMut::new();
-    while let Some((kind, id, body)) = frame::read(&mut reader, &mut input).await? {
-        if kind != Kind::Answer {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "unexpected request",
-            ));
-        }
+    while let Some((kind, id, body)) = read_frame(&mut reader, &mut input).await? {
+        let answer = match kind {
+            Kind::Answer => Ok(body),
+            Kind::Error => Err(Failure::Rejected(String::from_utf8_lossy(&body).into())),
+            Kind::Request => {
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "unexpected request",
+                ));
+            }
+        };
         if let Some(waiting) = link.waiting.lock().remove(&id) {
-            waiting.send(Ok(body)).ok();
+            waiting.send(answer).ok();
         }
     }
     Ok(())
@@ -302,27 +347,49 @@ async fn write_frames<W: AsyncWrite + Unpin>(mut writer: W, link: Arc<Link>) -> 
 #[cfg(test)]
 mod tests {
     use bytes::Buf as _;
+    use engine::level::LevelRange;
+    use engine::peer::Question;
     use futures::FutureExt as _;
 
     use super::*;
 
-    struct Echo;
-    impl Service for Echo {
-        fn handle(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
-            Box::pin(async move { Bytes::from(format!("{} {:?}", from.0, &request[..])) })
+    fn hello(level: Level) -> Hello {
+        Hello {
+            node: NodeId(1),
+            levels: LevelRange {
+                min: level,
+                max: level,
+            },
         }
     }
 
-    /// Dials an in-memory connection to an [`Echo`].
-    struct ToEcho;
+    struct Echo;
+    impl Service for Echo {
+        fn admits(&self, peer: &Hello) -> bool {
+            peer.levels.min <= Level::NEWEST
+        }
+
+        fn handle(&self, from: NodeId, request: Bytes) -> Reply {
+            Box::pin(async move {
+                if request[1] == b'{' {
+                    Question::decode(&request[1..])?;
+                }
+                Ok(Bytes::from(format!("{} {:?}", from.0, &request[..])))
+            })
+        }
+    }
+
+    /// Dials an in-memory connection to an [`Echo`], as a server of this level.
+    struct ToEcho(Level);
     impl Dialer for ToEcho {
         fn dial(&self, to: NodeId) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
+            let caller = hello(self.0);
             Box::pin(async move {
                 if to == NodeId(9) {
                     return Err(io::ErrorKind::ConnectionRefused.into());
                 }
                 let (near, far) = tokio::io::duplex(1000);
-                tokio::spawn(Peers::serve(NodeId(1), Box::new(far), Arc::new(Echo)));
+                tokio::spawn(Peers::serve(caller, Box::new(far), Arc::new(Echo)));
                 Ok(Box::new(near) as Box<dyn PeerStream>)
             })
         }
@@ -345,7 +412,7 @@ mod tests {
 
     #[tokio::test]
     async fn answers_find_their_requests() {
-        let peers = Peers::new(Arc::new(ToEcho));
+        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)));
         let (one, two) = tokio::join!(call(&peers, 2, b"\x07"), call(&peers, 2, b"\x08"));
         assert_eq!(one.unwrap(), "1 [1, 7]");
         assert_eq!(two.unwrap(), "1 [1, 8]");
@@ -354,10 +421,14 @@ mod tests {
     /// Notes the order in which it is given requests.
     struct Listener(Arc<Mutex<Vec<u16>>>);
     impl Service for Listener {
-        fn handle(&self, _: NodeId, mut request: Bytes) -> BoxFuture<'static, Bytes> {
+        fn admits(&self, _: &Hello) -> bool {
+            true
+        }
+
+        fn handle(&self, _: NodeId, mut request: Bytes) -> Reply {
             request.advance(1);
             self.0.lock().push(request.get_u16());
-            Box::pin(std::future::ready(Bytes::new()))
+            Box::pin(std::future::ready(Ok(Bytes::new())))
         }
     }
 
@@ -367,7 +438,7 @@ mod tests {
             let listener = self.0.clone();
             Box::pin(async move {
                 let (near, far) = tokio::io::duplex(100_000);
-                tokio::spawn(Peers::serve(NodeId(1), Box::new(far), listener));
+                tokio::spawn(Peers::serve(hello(Level::NEWEST), Box::new(far), listener));
                 Ok(Box::new(near) as Box<dyn PeerStream>)
             })
         }
@@ -398,7 +469,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_peer_that_cannot_be_reached_fails_the_call_and_is_dialled_again() {
-        let peers = Peers::new(Arc::new(ToEcho));
+        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)));
         for _ in 0..2 {
             let failed = call(&peers, 9, b"x").await;
             assert!(
@@ -406,5 +477,31 @@ mod tests {
                 "{failed:?}"
             );
         }
+    }
+
+    const UNKNOWN_RPC: &[u8] = br#"{"ask":"teleport"}"#;
+
+    #[tokio::test]
+    async fn an_unknown_rpc_gets_an_error_and_spares_other_requests() {
+        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)));
+        let (unknown, known) = tokio::join!(call(&peers, 2, UNKNOWN_RPC), call(&peers, 2, b"x"));
+        let Err(TransportError::Rejected { reason, .. }) = unknown else {
+            panic!("{unknown:?}")
+        };
+        assert!(reason.contains("teleport"), "{reason}");
+        known.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_level_1_peer_gets_no_error_frame() {
+        let peers = Peers::new(Arc::new(ToEcho(Level::BASE)));
+        assert_eq!(call(&peers, 2, UNKNOWN_RPC).await.unwrap(), "");
+    }
+
+    #[tokio::test]
+    async fn an_incompatible_peer_is_not_served() {
+        let peers = Peers::new(Arc::new(ToEcho(Level(99))));
+        let refused = call(&peers, 2, b"x").await;
+        assert!(matches!(refused, Err(TransportError::Lost { .. })));
     }
 }

@@ -216,6 +216,7 @@ impl Broker {
             peers: port,
             batches: Batches::default(),
             random: Random::new(self.dice("names").draw()),
+            level: Default::default(),
             system: Default::default(),
             archive: self.archive(),
         })?;

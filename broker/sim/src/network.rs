@@ -275,7 +275,10 @@ impl Network {
         self.0.trace.event("request", &[&way.label(), &request]);
         let answer: BoxFuture<'static, Bytes> = match way.kind {
             Kind::Consensus => station.consensus.handle(way.from, request),
-            _ => Box::pin(async move { station.engine.handle_peer(way.from, request).await }),
+            _ => Box::pin(async move {
+                let answer = station.engine.handle_peer(way.from, request).await;
+                answer.expect("all simulated brokers run one release")
+            }),
         };
         let network = self.clone();
         tokio::spawn(async move {

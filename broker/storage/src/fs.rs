@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::encryption::{self, Keys};
+use crate::format::NewerFormat;
 
 mod disk;
 mod encrypted;
@@ -162,7 +163,11 @@ pub fn refresh_file(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> io::R
     if sealed.is_some_and(|it| it.starts_with(&newest)) || encryption::is_key_file(start) {
         return Ok(false);
     }
-    let content = read_either_copy(fs, path, limit_bytes)?;
+    let content = match read_either_copy(fs, path, limit_bytes) {
+        // Its reader will refuse it.
+        Err(error) if NewerFormat::of(&error).is_some() => return Ok(false),
+        content => content?,
+    };
     if content.starts_with(ENCRYPTED) || twice::is_twice(&content) {
         // It is damaged; whoever needs it will find out.
         return Ok(false);

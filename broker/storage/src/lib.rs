@@ -14,5 +14,6 @@
 //! Start with [`fs::FileSystem`], then [`wal::Wal`] and [`wal::Log`].
 
 pub mod encryption;
+pub mod format;
 pub mod fs;
 pub mod wal;

@@ -329,7 +329,8 @@ impl Log {
         value: Bytes,
         done: impl FnOnce(Result<(), Error>) + Send + 'static,
     ) -> Result<(), Error> {
-        let shared = self.queue(|shared| shared.set_value(self.group, key, value, Some(Box::new(done))))?;
+        let shared =
+            self.queue(|shared| shared.set_value(self.group, key, value, Some(Box::new(done))))?;
         self.core.wake_writer(shared);
         Ok(())
     }

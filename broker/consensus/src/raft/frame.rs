@@ -9,7 +9,7 @@ use openraft::raft::{
 };
 
 use super::record::{
-    decode_entry, encode_entry, put_log_id_option, put_vote, take_log_id_option, take_vote,
+    Seal, decode_entry, encode_entry, put_log_id_option, put_vote, take_log_id_option, take_vote,
 };
 use super::types::{Types, Vote};
 use crate::codec::{
@@ -78,6 +78,8 @@ const SNAPSHOT: u8 = 5;
 const HEADER_BYTES: usize = 64;
 /// Room for the length in front of an entry.
 const LENGTH_BYTES: usize = 5;
+/// A decoded entry is far larger than the one byte that vouches for it in a count.
+const PREALLOCATED_ENTRIES_MAX: usize = 1024;
 
 impl Request {
     pub(crate) fn encode(&self, group: GroupId) -> Bytes {
@@ -158,7 +160,7 @@ fn take_append(from: &mut Bytes) -> Result<AppendEntriesRequest<Types>, Malforme
     let prev_log_id = take_log_id_option(from)?;
     let leader_commit = take_log_id_option(from)?;
     let count = take_count(from)?;
-    let mut entries = Vec::with_capacity(count);
+    let mut entries = Vec::with_capacity(count.min(PREALLOCATED_ENTRIES_MAX));
     let mut next = prev_log_id.map_or(0, |prev| prev.index.saturating_add(1));
     for _ in 0..count {
         let entry = decode_entry(take_bytes(from)?)?;
@@ -335,6 +337,22 @@ pub(crate) fn read_snapshot_answer(from: Bytes) -> Answer<SnapshotProgress> {
         1 => Ok(SnapshotProgress::Done(take_vote(from)?)),
         _ => Err(Malformed("snapshot answer")),
     })
+}
+
+/// For fuzzing: decodes `bytes` as a request, as each kind of answer and as a seal, and encodes each result again.
+pub fn reencode_frame(bytes: &Bytes) -> [Option<Bytes>; 6] {
+    fn reencode<T>(answer: Answer<T>, encode: fn(&T) -> Bytes) -> Option<Bytes> {
+        Some(answer.ok()?.map_or_else(refuse, |body| encode(&body)))
+    }
+    let request = Request::decode(bytes.clone()).ok();
+    [
+        request.map(|(group, request)| request.encode(group)),
+        reencode(read_append_answer(bytes.clone()), append_answer),
+        reencode(read_vote_answer(bytes.clone()), vote_answer),
+        reencode(read_transfer_answer(bytes.clone()), |()| transfer_answer()),
+        reencode(read_snapshot_answer(bytes.clone()), snapshot_answer),
+        Seal::decode(bytes.clone()).ok().map(|seal| seal.encode()),
+    ]
 }
 
 #[cfg(test)]

@@ -106,7 +106,7 @@ impl Peer {
                     target: to,
                     timeout,
                 }),
-                TransportError::Unreachable { .. } => {
+                TransportError::Unreachable { .. } | TransportError::Rejected { .. } => {
                     RPCError::Unreachable(Unreachable::new(&error))
                 }
                 TransportError::Lost { .. } => RPCError::Network(NetworkError::new(&error)),

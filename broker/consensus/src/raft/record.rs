@@ -17,6 +17,9 @@ const BLANK: u8 = 1;
 const NORMAL: u8 = 2;
 const MEMBERSHIP: u8 = 3;
 
+/// Configurations in one membership; a joint change needs two.
+const CONFIGS_MAX: usize = 16;
+
 /// Longest header of a record: kind, term, index.
 const HEADER_BYTES_MAX: usize = 21;
 
@@ -84,6 +87,10 @@ pub(crate) fn put_log_id(to: &mut BytesMut, log_id: &LogId) {
 pub(crate) fn take_log_id(from: &mut Bytes) -> Result<LogId, Malformed> {
     let term = take_varint(from)?;
     let index = take_varint(from)?;
+    // openraft computes the next term and index without checking for overflow.
+    if term == u64::MAX || index == u64::MAX {
+        return Err(Malformed("log id"));
+    }
     Ok(LogId::new_term_index(term, index))
 }
 
@@ -161,6 +168,9 @@ fn put_membership(to: &mut BytesMut, membership: &Membership) {
 
 fn take_membership(from: &mut Bytes) -> Result<Membership, Malformed> {
     let count = take_count(from)?;
+    if count > CONFIGS_MAX {
+        return Err(Malformed("membership"));
+    }
     let configs = (0..count)
         .map(|_| take_nodes(from))
         .collect::<Result<Vec<_>, _>>()?;

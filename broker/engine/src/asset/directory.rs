@@ -12,20 +12,24 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use jetstream::StreamMachine;
-use jetstream::codec::{Cause, Damaged, Reader, Writer};
-use messages::{FileStore, MemoryStore, MessageStore};
+use jetstream::codec::{Reader, Writer};
+use messages::{FileStore, MemoryStore, MessageStore, Orphans};
 use parking_lot::Mutex;
+use storage::format::Format;
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use storage::wal::GroupId;
 
 use super::{OpenError, State};
 use crate::env::Env;
+use crate::format::json_version;
 use crate::meta::Assignment;
 
 const SEALED_VERSION: u8 = 1;
+const SEALED_FORMAT: Format = Format::new("stream seal", SEALED_VERSION as u32);
+const CURRENT_FORMAT: Format = Format::new("generation pointer", 1);
 /// Longest part of a seal, in bytes: the machine's state with all its consumers.
 const SEALED_PART_BYTES_MAX: usize = 1 << 30;
-const CURRENT_BYTES_MAX: u64 = 64;
+const CURRENT_BYTES_MAX: u64 = 4096;
 
 /// The directory of one replica.
 pub struct Directory {
@@ -59,10 +63,12 @@ impl Sealed {
         out.finish()
     }
 
-    pub fn decode(blob: Bytes) -> Result<Sealed, Damaged> {
+    pub fn decode(blob: Bytes) -> Result<Sealed, OpenError> {
         let mut input = Reader::new(blob);
-        if input.u8("seal version")? != SEALED_VERSION {
-            return Err(input.damaged("seal version"));
+        let version = input.u8("seal version")?;
+        SEALED_FORMAT.check(version.into())?;
+        if version != SEALED_VERSION {
+            return Err(input.damaged("seal version").into());
         }
         let consensus = input.bytes(SEALED_PART_BYTES_MAX, "position")?;
         let machine = input.bytes(SEALED_PART_BYTES_MAX, "machine state")?;
@@ -94,8 +100,9 @@ impl Directory {
     ) -> Result<State, OpenError> {
         let generation = self.read_current(fs)?;
         self.generations.lock().in_force = generation;
-        let store = self.open_store(env, assignment, generation)?;
+        let (store, orphans) = self.open_store(env, assignment, generation)?;
         let Some(seal) = store.seal() else {
+            orphans.remove(fs)?;
             let config = match is_volatile(env, assignment) {
                 // It has no log that would bring the changes again.
                 true => &assignment.config,
@@ -111,13 +118,12 @@ impl Directory {
                 failed: None,
             });
         };
-        let damaged = |error: Damaged| match error.cause {
-            Cause::Damage => OpenError::Damaged(error.to_string()),
-            Cause::Newer => OpenError::Unsupported(format!("stopped - unsupported {}", error.what)),
-        };
-        let sealed = Sealed::decode(seal).map_err(damaged)?;
+        let sealed = Sealed::decode(seal)?;
+        consensus::check_seal(&sealed.consensus)?;
         *self.seal_at_open.lock() = Some(sealed.consensus);
-        let machine = StreamMachine::decode_state(sealed.machine, store).map_err(damaged)?;
+        let machine = StreamMachine::decode_state(sealed.machine, store)?;
+        // Only now is it certain that no newer release wrote this directory.
+        orphans.remove(fs)?;
         Ok(State {
             machine,
             failed: None,
@@ -133,7 +139,8 @@ impl Directory {
     ) -> Result<(u64, Box<dyn MessageStore>), OpenError> {
         let generation = self.begin_generation(&*env.fs)?;
         match self.open_store(env, assignment, generation) {
-            Ok(store) => Ok((generation, store)),
+            // The directory is new, so it has no orphans.
+            Ok((store, _)) => Ok((generation, store)),
             Err(error) => {
                 self.give_up(generation);
                 Err(error)
@@ -209,19 +216,19 @@ impl Directory {
         env: &Env,
         assignment: &Assignment,
         generation: u64,
-    ) -> Result<Box<dyn MessageStore>, OpenError> {
+    ) -> Result<(Box<dyn MessageStore>, Orphans), OpenError> {
         if is_volatile(env, assignment) {
-            return Ok(Box::new(MemoryStore::new()));
+            return Ok((Box::new(MemoryStore::new()), Orphans::default()));
         }
         let dir = self.generation_dir(generation);
         env.fs.create_dir_all(self.streams_dir())?;
         env.fs.create_dir(&self.dir)?;
         env.fs.create_dir(&dir)?;
-        let store = FileStore::open(env.fs.clone(), &dir, env.options.files)?;
+        let (store, orphans) = FileStore::open_untouched(env.fs.clone(), &dir, env.options.files)?;
         if store.seal().is_none() {
             self.generations.lock().are_at_risk = true;
         }
-        Ok(Box::new(store))
+        Ok((Box::new(store), orphans))
     }
 
     fn streams_dir(&self) -> &Path {
@@ -234,6 +241,7 @@ impl Directory {
             return Ok(0);
         }
         let text = read_either_copy(fs, &file, CURRENT_BYTES_MAX)?;
+        CURRENT_FORMAT.check(json_version(&text))?;
         let number = std::str::from_utf8(&text)
             .ok()
             .and_then(|text| text.trim().parse().ok());
@@ -316,7 +324,7 @@ mod tests {
         assert!(exists(first) && third > first);
         let store =
             directory.open_store(env, &assignment, directory.read_current(&*env.fs).unwrap());
-        assert_eq!(store.unwrap().last_seq(), 1);
+        assert_eq!(store.unwrap().0.last_seq(), 1);
     }
 
     #[test]

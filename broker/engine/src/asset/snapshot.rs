@@ -9,7 +9,8 @@
 //! A message that is damaged here goes as what is known of it. The receiver keeps its own copy, if it has one; else the
 //! message is damaged there, too, until another replica helps.
 //!
-//! The stream of chunks is a sequence of records `length: u32 LE, tag: u8, body`, cut anywhere.
+//! The stream of chunks is a sequence of records `length: u32 LE, tag: u8, body`, cut anywhere. A snapshot that does not
+//! start with a version record is version 1.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -19,10 +20,14 @@ use consensus::{MachineError, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader, Snapshot
 use jetstream::StreamMachine;
 use jetstream::codec::{Damaged, Reader as Fields, Writer as FieldWriter};
 use messages::{DamagedMessage, Erase, MemoryStore, MessageStore, ReadLimits, StoredMessage};
+use storage::format::Format;
 
 use super::directory::Sealed;
 use super::{Asset, State};
 
+const FORMAT: Format = Format::new("stream snapshot", 1);
+
+const VERSION: u8 = 0;
 const MESSAGE: u8 = 1;
 const DELETED: u8 = 2;
 const STATE: u8 = 3;
@@ -167,6 +172,10 @@ impl Writer {
     fn record(&mut self, tag: u8, body: Bytes) -> Result<(), MachineError> {
         let mut fields = Fields::new(body);
         match tag {
+            VERSION => {
+                let version = fields.u8("version").map_err(MachineError::new)?;
+                FORMAT.check(version.into()).map_err(MachineError::new)
+            }
             MESSAGE => {
                 let message = read_message(&mut fields).map_err(MachineError::new)?;
                 self.append(&message)
@@ -313,9 +322,17 @@ fn put_message(out: &mut BytesMut, message: &StoredMessage) {
     put_record(out, MESSAGE, &body.finish());
 }
 
+/// A sequence that has a successor.
+fn read_seq(fields: &mut Fields) -> Result<u64, Damaged> {
+    match fields.u64("sequence")? {
+        u64::MAX => Err(fields.damaged("sequence")),
+        seq => Ok(seq),
+    }
+}
+
 fn read_message(fields: &mut Fields) -> Result<StoredMessage, Damaged> {
     Ok(StoredMessage {
-        seq: fields.u64("sequence")?,
+        seq: read_seq(fields)?,
         time_ns: fields.i64("time")?,
         subject: fields.bytes(FIELD_BYTES_MAX, "subject")?,
         headers: fields.bytes(FIELD_BYTES_MAX, "headers")?,
@@ -337,7 +354,7 @@ fn put_damaged(out: &mut BytesMut, message: &DamagedMessage) {
 
 fn read_damaged(fields: &mut Fields) -> Result<DamagedMessage, Damaged> {
     Ok(DamagedMessage {
-        seq: fields.u64("sequence")?,
+        seq: read_seq(fields)?,
         time_ns: fields.i64("time")?,
         size_bytes: fields.u64("size")?,
         is_lost: fields.bool("loss")?,
@@ -370,7 +387,7 @@ fn put_state(out: &mut BytesMut, state: &State) {
 fn read_end(fields: &mut Fields) -> Result<End, Damaged> {
     Ok(End {
         first_seq: fields.u64("first sequence")?,
-        last_seq: fields.u64("last sequence")?,
+        last_seq: read_seq(fields)?,
         machine: fields.bytes(RECORD_BYTES_MAX, "machine state")?,
     })
 }
@@ -465,5 +482,18 @@ mod tests {
         }
         transfer(&broken, &whole).expect("all is sent");
         assert_eq!(precious(&whole).expect("readable"), PRECIOUS);
+    }
+
+    #[tokio::test]
+    async fn a_newer_snapshot_is_refused_and_the_replica_kept() {
+        let (engine, _start) = testing::lone_server();
+        let asset = replica(&engine);
+        let mut chunk = BytesMut::new();
+        put_record(&mut chunk, VERSION, &[2]);
+        let refused = Writer::new(asset.clone()).unwrap().chunk(chunk.freeze());
+        let refused = refused.unwrap_err().to_string();
+        assert!(refused.contains("snapshot format version 2"), "{refused}");
+        drop(asset);
+        assert_eq!(precious(&open(&engine)).unwrap(), PRECIOUS);
     }
 }

@@ -3,21 +3,24 @@
 //! One clock that is a year ahead would have every message with an age limit expire in all streams that its server
 //! comes to lead. So before it opens any, it compares its time with theirs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use consensus::{MachineError, NodeId};
-use storage::fs::{read_either_copy, write_file_twice};
+use storage::format::{Format, NewerFormat};
+use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Engine;
 use crate::clock::JUMP_MAX;
 use crate::env::Env;
+use crate::format::json_version;
 use crate::peer::Question;
 
+const FORMAT: Format = Format::new("clock file", 1);
 const FILE: &str = "clock";
-const FILE_BYTES_MAX: u64 = 64;
+const FILE_BYTES_MAX: u64 = 4096;
 /// How often the time is written down.
 const RECORD_EVERY: Duration = Duration::from_secs(600);
 /// How often a clock that is doubted is compared with those of others.
@@ -26,6 +29,14 @@ const LOOK: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(2);
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 const ASK_AGAIN: Duration = Duration::from_millis(50);
+
+/// Refuses a file of a newer release, which would be overwritten. A missing or corrupt one does no harm.
+pub(super) fn check_format(fs: &dyn FileSystem, store_dir: &Path) -> Result<(), NewerFormat> {
+    match read_either_copy(fs, &store_dir.join(FILE), FILE_BYTES_MAX) {
+        Ok(text) => FORMAT.check(json_version(&text)),
+        Err(error) => NewerFormat::of(&error).map_or(Ok(()), Err),
+    }
+}
 
 /// Has time go on after what was written down last.
 pub(super) fn resume(env: &Env) {

@@ -8,8 +8,12 @@ use std::path::Path;
 
 use consensus::NodeId;
 use consensus::formation::Identity;
+use storage::format::Format;
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 
+use crate::format::json_version;
+
+const FORMAT: Format = Format::new("identity", 1);
 const FILE: &str = "identity";
 const BYTES_MAX: u64 = 1 << 20;
 
@@ -18,6 +22,7 @@ pub fn load_identity(fs: &dyn FileSystem, dir: &Path, node: u64) -> io::Result<I
     let file = dir.join(FILE);
     if fs.exists(&file)? {
         let bytes = read_either_copy(fs, &file, BYTES_MAX)?;
+        FORMAT.check(json_version(&bytes))?;
         let identity = Identity::decode(&bytes).ok_or_else(|| lost(&file))?;
         // A damaged copy is whole again, and a file of an older version has its second one.
         if let Err(error) = store_identity(fs, dir, &identity) {

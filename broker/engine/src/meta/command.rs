@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::{Assignment, ServerFacts, StreamKey};
 use crate::audit::Audit;
+use crate::level::Level;
 
 /// Where to send the answer of an API request once its command is applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +58,10 @@ pub enum MetaCommand {
         node: NodeId,
         evacuating: bool,
     },
+    /// Every member supports this feature level.
+    RaiseLevel {
+        level: Level,
+    },
 }
 
 impl MetaCommand {
@@ -66,7 +71,12 @@ impl MetaCommand {
     }
 
     pub fn decode(command: &[u8]) -> Result<Self, serde_json::Error> {
-        serde_json::from_slice(command)
+        match serde_json::from_slice(command)? {
+            MetaCommand::RaiseLevel { level } if level > Level::NEWEST => Err(
+                serde::de::Error::custom(format!("unsupported feature level {level}")),
+            ),
+            command => Ok(command),
+        }
     }
 
     /// Whether every server will be able to read it. What is in the log stays there.
@@ -96,6 +106,7 @@ impl MetaCommand {
             }
             MetaCommand::PutServer { .. }
             | MetaCommand::RemoveServer { .. }
+            | MetaCommand::RaiseLevel { .. }
             | MetaCommand::SetEvacuating { .. } => None,
         }
     }

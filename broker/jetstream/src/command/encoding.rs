@@ -224,7 +224,7 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
         CONSUMER_PROGRESS => Action::ConsumerProgress(read_progress(input)?),
         TICK => Action::Tick,
         RESTORE => Action::Restore(read_restore(input)?),
-        _ => return Err(input.damaged("command kind")),
+        _ => return Err(input.newer("command kind")),
     })
 }
 

@@ -1,6 +1,7 @@
 //! Reading and writing the small files beside the segments.
 
 use bytes::BufMut;
+use storage::format::{NewerFormat, check_magic};
 
 /// Appends an integer in as many bytes as it needs, seven bits each.
 pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
@@ -27,6 +28,18 @@ pub(super) fn put_checksum(out: &mut Vec<u8>) {
 pub(super) fn checked(bytes: &[u8]) -> Option<&[u8]> {
     let (content, crc) = bytes.split_last_chunk()?;
     (crc32fast::hash(content) == u32::from_le_bytes(*crc)).then_some(content)
+}
+
+/// Refuses a file with a valid checksum and a later version of `magic`.
+pub(super) fn refuse_newer(
+    name: &'static str,
+    magic: &[u8; 8],
+    bytes: &[u8],
+) -> Result<(), NewerFormat> {
+    match check_magic(name, magic, bytes) {
+        Err(newer) if checked(bytes).is_some() => Err(newer),
+        _ => Ok(()),
+    }
 }
 
 /// Takes values off the front of bytes; `None` when they do not fit.

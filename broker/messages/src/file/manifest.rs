@@ -10,7 +10,7 @@ use crate::{Compression, Error};
 
 use super::Erasure;
 use super::archive::Object;
-use super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint};
+use super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint, refuse_newer};
 use super::frames::Form;
 use super::segment::SegmentName;
 
@@ -105,7 +105,10 @@ impl Manifest {
                 Err(_) => damaged += 1,
                 Ok(bytes) => match Manifest::decode(&bytes) {
                     Some(manifest) => readable.push(manifest),
-                    None => damaged += 1,
+                    None => {
+                        refuse_newer("manifest", MAGIC, &bytes)?;
+                        damaged += 1;
+                    }
                 },
             }
         }

@@ -25,6 +25,17 @@ use super::{FileOptions, FileRecords, FileStore, live_runs};
 /// More blocks than one store opens between two checkpoints.
 const ABANDONED_IDS_MAX: u64 = 1 << 24;
 
+/// Files that no manifest names, left by a crash.
+#[derive(Debug, Default)]
+#[must_use = "remove them before writing to the store"]
+pub struct Orphans(Vec<PathBuf>);
+
+impl Orphans {
+    pub fn remove(self, fs: &dyn FileSystem) -> io::Result<()> {
+        self.0.iter().try_for_each(|path| fs.remove_file(path))
+    }
+}
+
 impl FileStore {
     /// Opens the store in a directory, which is created if absent, as of its last successful
     /// checkpoint. Damage to messages does not prevent opening; see
@@ -36,6 +47,17 @@ impl FileStore {
         dir: impl Into<PathBuf>,
         options: FileOptions,
     ) -> Result<FileStore, Error> {
+        let (store, orphans) = FileStore::open_untouched(fs.clone(), dir, options)?;
+        orphans.remove(&*fs)?;
+        Ok(store)
+    }
+
+    /// As [`FileStore::open`], but changes no file, for callers that may still refuse the seal.
+    pub fn open_untouched(
+        fs: Arc<dyn FileSystem>,
+        dir: impl Into<PathBuf>,
+        options: FileOptions,
+    ) -> Result<(FileStore, Orphans), Error> {
         let dir = dir.into();
         fs.create_dir_all(&dir)?;
         let found = Manifest::find(&*fs, &dir)?;
@@ -45,14 +67,16 @@ impl FileStore {
             fs.sync_dir(&dir)?;
         }
         let mut records = FileRecords::new(fs, dir, options);
-        if found.one_is_damaged {
+        let orphans = if found.one_is_damaged {
             let dir = records.dir.display();
             tracing::error!(%dir, "a store manifest is damaged; using the other generation");
+            Orphans::default()
         } else {
-            records.remove_strangers(found.manifest.as_ref(), found.previous.as_ref())?;
-        }
+            records.orphans(found.manifest.as_ref(), found.previous.as_ref())?
+        };
         let Some(manifest) = found.manifest else {
-            return Ok(Store::with_index(Index::new(), records, Totals::default()));
+            let empty = Store::with_index(Index::new(), records, Totals::default());
+            return Ok((empty, orphans));
         };
         if let Some(previous) = &found.previous {
             let present = names(&manifest);
@@ -67,7 +91,7 @@ impl FileStore {
         records.generation = manifest.generation;
         records.seal = Some(manifest.seal);
         records.erasures = manifest.erasures;
-        Ok(Store::with_index(index, records, totals))
+        Ok((Store::with_index(index, records, totals), orphans))
     }
 }
 
@@ -89,12 +113,12 @@ fn names(manifest: &Manifest) -> BTreeSet<SegmentName> {
 }
 
 impl FileRecords {
-    /// Deletes files that no manifest names: those of a future that a crash discarded.
-    fn remove_strangers(
+    fn orphans(
         &self,
         manifest: Option<&Manifest>,
         previous: Option<&Manifest>,
-    ) -> Result<(), Error> {
+    ) -> Result<Orphans, Error> {
+        let mut orphans = Vec::new();
         let known: BTreeSet<String> = [manifest, previous]
             .into_iter()
             .flatten()
@@ -105,10 +129,10 @@ impl FileRecords {
                 .iter()
                 .any(|end| entry.name.ends_with(end));
             if is_ours && !known.contains(&entry.name) {
-                self.fs.remove_file(&self.dir.join(&entry.name))?;
+                orphans.push(self.dir.join(&entry.name));
             }
         }
-        Ok(())
+        Ok(Orphans(orphans))
     }
 
     /// Notes what the next checkpoint lets go, when the previous manifest does not count any more: files
@@ -244,17 +268,17 @@ impl Loader<'_> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => (None, 0),
             Err(error) => return Err(error.into()),
         };
-        let in_manifest = segment.index.clone().and_then(Sidecar::of);
+        let in_manifest = segment.index.clone().map_or(Ok(None), Sidecar::of)?;
         let place = match in_manifest {
             Some(_) => IndexPlace::Manifest,
             None => IndexPlace::Sidecar,
         };
         // The sidecar of a segment that grows, as there once were, may be older than the manifest.
         let has_sidecar = segment.is_finished && !distrust;
-        let sidecar = in_manifest.or_else(|| {
-            let read = || Sidecar::read(fs, dir, segment.name);
-            has_sidecar.then(read).flatten()
-        });
+        let sidecar = match in_manifest {
+            None if has_sidecar => Sidecar::read(fs, dir, segment.name)?,
+            known => known,
+        };
         let known = sidecar.as_ref();
         if let Some(known) = known.and_then(|it| it.decode(segment.name, segment.size_bytes)) {
             self.place_indexed(known, place, file_len);

@@ -14,11 +14,12 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::BufMut;
+use storage::format::NewerFormat;
 use storage::fs::{FileSystem, read_file, write_file};
 
 use crate::index::{Block, Subjects, UNKNOWN_SUBJECT};
 
-use super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint};
+use super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint, refuse_newer};
 use super::frames::{Frame, Frames};
 use super::record::FIXED_SIZE_BYTES;
 use super::segment::{Segment, SegmentName};
@@ -148,16 +149,23 @@ fn put_run(out: &mut Vec<u8>, run: Run, previous: u64) -> u64 {
 
 impl Sidecar {
     /// Reads a sidecar; `None` unless it is sound.
-    pub(super) fn read(fs: &dyn FileSystem, dir: &Path, name: SegmentName) -> Option<Sidecar> {
+    pub(super) fn read(
+        fs: &dyn FileSystem,
+        dir: &Path,
+        name: SegmentName,
+    ) -> Result<Option<Sidecar>, NewerFormat> {
         let path = dir.join(name.sidecar_file());
-        Sidecar::of(read_file(fs, &path, SIDECAR_SIZE_BYTES_MAX).ok()?)
+        read_file(fs, &path, SIDECAR_SIZE_BYTES_MAX).map_or(Ok(None), Sidecar::of)
     }
 
     /// The sidecar with this content; `None` unless it is sound.
-    pub(super) fn of(mut bytes: Vec<u8>) -> Option<Sidecar> {
-        let len = checked(&bytes)?.len();
-        bytes.truncate(len);
-        Some(Sidecar { bytes })
+    pub(super) fn of(mut bytes: Vec<u8>) -> Result<Option<Sidecar>, NewerFormat> {
+        refuse_newer("segment index", MAGIC, &bytes)?;
+        let Some(content) = checked(&bytes) else {
+            return Ok(None);
+        };
+        bytes.truncate(content.len());
+        Ok(Some(Sidecar { bytes }))
     }
 
     /// What it says, if it is that of this segment.
@@ -283,7 +291,7 @@ mod tests {
             put_varint(&mut bytes, subject);
         }
         put_checksum(&mut bytes);
-        let sidecar = Sidecar::of(bytes).expect("sound");
+        let sidecar = Sidecar::of(bytes).expect("known").expect("sound");
         let known = sidecar.decode(name, 100).expect("of this segment");
         assert_eq!(known.names, [b"a"]);
         let runs = known.runs.iter();

@@ -113,7 +113,7 @@ impl FileRecords {
                     .map(|remains| remains.times.into_iter().collect())
             }
             (None, None) => {
-                let sidecar = Sidecar::read(&*self.fs, &self.dir, name)?;
+                let sidecar = Sidecar::read(&*self.fs, &self.dir, name).ok()??;
                 sidecar.decode(name, block.data.written)?.times
             }
         }

@@ -141,6 +141,12 @@ definitions! {
     CONSUMER_WAITING: GAUGE "weir_consumer_waiting_requests" ["account", "stream", "consumer"]
         "Pull requests that wait for messages. Told by the stream's leader.";
 
+    // Upgrades.
+    FEATURE_LEVEL: GAUGE "weir_feature_level" []
+        "Feature level in use. Releases that do not support it cannot join the cluster.";
+    FEATURE_LEVEL_SUPPORTED: GAUGE "weir_feature_level_supported" []
+        "Highest feature level that this server's release supports.";
+
     // Raft. The meta group is the stream `_meta_` of no account.
     RAFT_LEADER: GAUGE "weir_raft_leader" ["account", "stream"]
         "1 if this server leads the group, else 0.";

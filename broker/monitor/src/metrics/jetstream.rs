@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use consensus::Group;
+use engine::level::Level;
 use engine::{Asset, ConsumerNumbers, Engine};
 use jetstream::config::Storage;
 
@@ -17,6 +18,8 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
     let (requests, errors) = engine.api_counts();
     sheet.count(&API_REQUESTS, &[], requests);
     sheet.count(&API_ERRORS, &[], errors);
+    sheet.count(&FEATURE_LEVEL, &[], engine.env().level.get().0.into());
+    sheet.count(&FEATURE_LEVEL_SUPPORTED, &[], Level::NEWEST.0.into());
     let offer = engine.env().offer();
     sheet.count(&STORE_LIMIT, &["file"], offer.max_file_bytes);
     sheet.count(&STORE_LIMIT, &["memory"], offer.max_memory_bytes);

@@ -23,6 +23,8 @@ pub struct JetStream {
     pub extension_hint: Option<String>,
     /// Where old segments of streams go, if anywhere.
     pub archive: Option<Archive>,
+    /// The feature level is not raised above this, so that a rollback stays possible. Weir only.
+    pub max_feature_level: Option<u32>,
     pub limits: JetStreamLimits,
     pub max_outstanding_catchup_bytes: u64,
     /// Bytes and messages of a stream that may wait to be stored.
@@ -54,6 +56,7 @@ impl Default for JetStream {
             cipher: None,
             extension_hint: None,
             archive: None,
+            max_feature_level: None,
             limits: JetStreamLimits::default(),
             max_outstanding_catchup_bytes: 64 * 1024 * 1024,
             max_buffered_bytes: 128 * 1024 * 1024,

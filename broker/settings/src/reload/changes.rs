@@ -138,6 +138,10 @@ impl Changes {
                 format!("JetStream {name} = {bytes}")
             });
         }
+        let levels = (old.max_feature_level, new.max_feature_level);
+        self.note(Part::JetStream, levels, |_| {
+            "JetStream max_feature_level".to_owned()
+        });
         self.note(Part::JetStream, (&old.limits, &new.limits), |_| {
             "JetStream limits".to_owned()
         });

@@ -19,6 +19,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, UnboundKey};
 use aws_lc_rs::{hmac, pbkdf2};
 
 use super::{Cipher, DataKey, KEY_SIZE_BYTES, Keys, SALT_SIZE_BYTES, nonce};
+use crate::format::check_magic;
 use crate::fs::{FileSystem, read_plain, write_plain_atomic};
 
 const NAMES: [&str; 2] = ["keys.0", "keys.1"];
@@ -147,6 +148,9 @@ fn find(fs: &dyn FileSystem, path: &Path) -> io::Result<Found> {
         return Ok(Found::Damaged);
     };
     let is_whole = crc32fast::hash(content) == u32::from_le_bytes(*crc);
+    if is_whole {
+        check_magic("key file", MAGIC, content)?;
+    }
     bytes.truncate(content.len());
     Ok(match is_whole {
         true => Found::Whole(bytes),

@@ -6,7 +6,8 @@
 //! copy: "weirtwin" | checksum of the content u32 | length of the content u64 | content
 //! ```
 //!
-//! Integers are little-endian. An encrypted content is encrypted once.
+//! Integers are little-endian. An encrypted content is encrypted once. This is version 1; later ones start with
+//! "weirtwi2" to "weirtwi9", which no single flipped bit produces.
 
 use std::io;
 use std::ops::Range;
@@ -15,7 +16,9 @@ use std::path::Path;
 use super::{
     FileSystem, decrypted, encrypted, encryption_room, read_plain, replace_file, too_long,
 };
+use crate::format::Format;
 
+const FORMAT: Format = Format::new("doubled file", 1);
 const MAGIC: &[u8; 8] = b"weirtwin";
 pub(super) const HEAD_BYTES: usize = MAGIC.len() + 4 + 8;
 
@@ -35,6 +38,9 @@ pub fn read_either_copy(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> i
     let copy_bytes = limit_bytes.saturating_add(encryption_room(fs));
     let room_bytes = copy_bytes.saturating_add(HEAD_BYTES as u64);
     let mut bytes = read_plain(fs, path, room_bytes.saturating_mul(2))?;
+    if let Some([digit @ b'0'..=b'9', ..]) = bytes.strip_prefix(&MAGIC[..7]) {
+        FORMAT.check(u32::from(digit - b'0'))?;
+    }
     if let Some(content) = find_copy(&bytes) {
         if content.start > HEAD_BYTES {
             tracing::warn!(file = %path.display(), "one of two copies is damaged; using the other");

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use super::Error;
 use super::record::{self, Ending, Seed, u32_at, u64_at};
 use crate::encryption::Keys;
+use crate::format::Format;
 use crate::fs::{File, FileSystem, OpenMode};
 
 /// Records start here: the header has the first block for itself, so no later write touches it.
@@ -24,6 +25,7 @@ const VERSION: u32 = 2;
 const VERSION_WITH_KEYS: u32 = 3;
 /// The format before segments knew their own size.
 const VERSION_WITHOUT_SIZE: u32 = 1;
+const FORMAT: Format = Format::new("log segment", VERSION_WITH_KEYS);
 const HEADER_LEN: usize = 48;
 const SPARE_NAME: &str = "spare.tmp";
 
@@ -93,21 +95,23 @@ impl SegmentHeader {
 
     /// `Ok(None)` when the block is damaged.
     pub(super) fn decode(bytes: &[u8], path: &Path) -> Result<Option<SegmentHeader>, Error> {
-        let Some(bytes) = bytes.get(..HEADER_LEN) else {
-            return Ok(None);
-        };
-        let version = u32_at(bytes, 8);
-        let fields = checksum_at(version);
-        if &bytes[..8] != MAGIC || crc32fast::hash(&bytes[..fields]) != u32_at(bytes, fields) {
+        if bytes.len() < HEADER_LEN || !bytes.starts_with(MAGIC) {
             return Ok(None);
         }
-        if !(VERSION_WITHOUT_SIZE..=VERSION_WITH_KEYS).contains(&version) {
-            let reason =
-                format!("format version {version}, this program knows {VERSION_WITH_KEYS}");
+        let version = u32_at(bytes, 8);
+        let has_checksum_at = |at: usize| crc32fast::hash(&bytes[..at]) == u32_at(bytes, at);
+        if let Err(newer) = FORMAT.check(version) {
+            // A newer header may have any length; its checksum follows it.
+            if !(12..=bytes.len() - 4).any(has_checksum_at) {
+                return Ok(None);
+            }
             return Err(Error::Unusable {
                 path: path.to_owned(),
-                reason,
+                reason: newer.to_string(),
             });
+        }
+        if version < VERSION_WITHOUT_SIZE || !has_checksum_at(checksum_at(version)) {
+            return Ok(None);
         }
         Ok(Some(SegmentHeader {
             store_id: u64_at(bytes, 16),
@@ -340,12 +344,15 @@ mod tests {
 
     #[test]
     fn a_later_format_is_refused_and_not_taken_for_damage() {
-        let mut bytes = HEADER.encode();
-        bytes[8] = 4;
-        let checksum = crc32fast::hash(&bytes[..36]);
-        bytes[36..40].copy_from_slice(&checksum.to_le_bytes());
-        let error = SegmentHeader::decode(&bytes, Path::new("x.log")).unwrap_err();
-        assert!(error.to_string().contains("format version 4"), "{error}");
+        for length in [36, 44, 101] {
+            let mut bytes = HEADER.encode().to_vec();
+            bytes.resize(FIRST_RECORD as usize, 0);
+            bytes[8] = 4;
+            let checksum = crc32fast::hash(&bytes[..length]);
+            bytes[length..length + 4].copy_from_slice(&checksum.to_le_bytes());
+            let error = SegmentHeader::decode(&bytes, Path::new("x.log")).unwrap_err();
+            assert!(error.to_string().contains("format version 4"), "{error}");
+        }
     }
 
     #[test]

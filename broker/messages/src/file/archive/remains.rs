@@ -8,7 +8,7 @@ use storage::fs::{FileSystem, read_either_copy};
 
 use crate::Error;
 
-use super::super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint};
+use super::super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint, refuse_newer};
 use super::super::segment::means_missing;
 use super::super::sidecar::Sidecar;
 use super::remains_file;
@@ -54,28 +54,35 @@ impl Remains {
     ) -> io::Result<Option<Self>> {
         let path = dir.join(remains_file(object));
         match read_either_copy(fs, &path, REMAINS_SIZE_BYTES_MAX) {
-            Ok(bytes) => Ok(Remains::decode(&bytes)),
+            Ok(bytes) => {
+                refuse_newer("archived index", MAGIC, &bytes)?;
+                let Some((index, times)) = Remains::decode(&bytes) else {
+                    return Ok(None);
+                };
+                Ok(Sidecar::of(index)?.map(|index| Remains { index, times }))
+            }
             Err(error) if means_missing(&error) => Ok(None),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    fn decode(bytes: &[u8]) -> Option<Remains> {
+    /// The encoded index and the times.
+    fn decode(bytes: &[u8]) -> Option<(Vec<u8>, Vec<i64>)> {
         let mut from = Decoder {
             rest: checked(bytes)?,
         };
         if from.take(MAGIC.len())? != MAGIC {
             return None;
         }
-        let index = Sidecar::of(from.bytes()?.to_vec())?;
+        let index = from.bytes()?.to_vec();
         let (mut times, mut time_ns) = (Vec::new(), 0i64);
         while !from.rest.is_empty() {
             let step = from.varint()?;
             time_ns = time_ns.wrapping_add((step >> 1) as i64 ^ -((step & 1) as i64));
             times.push(time_ns);
         }
-        Some(Remains { index, times })
+        Some((index, times))
     }
 }
 

@@ -3,22 +3,20 @@
 use std::io;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// Longest frame taken from a peer, in bytes: a command of the largest message and its envelope.
 const FRAME_BYTES_MAX: usize = 80 * 1024 * 1024;
-/// Room made for one read, and the least that is read into, in bytes.
-const READ_BYTES: usize = 64 * 1024;
-const READ_ROOM_BYTES_MIN: usize = 16 * 1024;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
     Request = 0,
     Answer = 1,
+    /// In place of an answer; the body is the reason as text. Level 1 peers close the connection on it.
+    Error = 2,
 }
 
 /// Appends a frame with a body of two parts.
-pub(super) fn put(out: &mut BytesMut, kind: Kind, id: u64, body: [&[u8]; 2]) {
+pub fn put(out: &mut BytesMut, kind: Kind, id: u64, body: [&[u8]; 2]) {
     let length = 1 + 8 + body[0].len() + body[1].len();
     out.reserve(4 + length);
     out.put_u32_le(length as u32);
@@ -29,25 +27,8 @@ pub(super) fn put(out: &mut BytesMut, kind: Kind, id: u64, body: [&[u8]; 2]) {
     }
 }
 
-/// The next frame of a connection, or nothing if it has ended.
-pub(super) async fn read<R: AsyncRead + Unpin>(
-    reader: &mut R,
-    input: &mut BytesMut,
-) -> io::Result<Option<(Kind, u64, Bytes)>> {
-    loop {
-        if let Some(frame) = split(input)? {
-            return Ok(Some(frame));
-        }
-        if input.capacity() - input.len() < READ_ROOM_BYTES_MIN {
-            input.reserve(READ_BYTES);
-        }
-        if reader.read_buf(input).await? == 0 {
-            return Ok(None);
-        }
-    }
-}
-
-fn split(input: &mut BytesMut) -> io::Result<Option<(Kind, u64, Bytes)>> {
+/// Takes the first frame off `input`, once all of it is there.
+pub fn split(input: &mut BytesMut) -> io::Result<Option<(Kind, u64, Bytes)>> {
     let Some(head) = input.first_chunk::<4>() else {
         return Ok(None);
     };
@@ -67,6 +48,7 @@ fn split(input: &mut BytesMut) -> io::Result<Option<(Kind, u64, Bytes)>> {
     let kind = match frame.get_u8() {
         0 => Kind::Request,
         1 => Kind::Answer,
+        2 => Kind::Error,
         _ => {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,

@@ -1,0 +1,61 @@
+//! Why a replica cannot be opened, and whether rebuilding it is allowed.
+
+use jetstream::codec::{Cause, Damaged};
+use storage::format::NewerFormat;
+
+/// A replica's files cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error("message store: {0}")]
+    Store(messages::Error),
+    #[error("file system: {0}")]
+    Io(std::io::Error),
+    #[error(
+        "stored state is damaged ({0}); move the directory away to have it rebuilt from a replica"
+    )]
+    Damaged(String),
+    /// A newer server wrote what this one does not know. Nothing is wrong with it.
+    #[error("{0}")]
+    Unsupported(String),
+}
+
+impl OpenError {
+    /// Whether the files will never be usable again.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            OpenError::Damaged(_) => true,
+            OpenError::Store(error) => matches!(error, messages::Error::Manifest { .. }),
+            OpenError::Io(_) | OpenError::Unsupported(_) => false,
+        }
+    }
+}
+
+impl From<NewerFormat> for OpenError {
+    fn from(newer: NewerFormat) -> Self {
+        OpenError::Unsupported(format!("stopped - {newer}"))
+    }
+}
+
+impl From<std::io::Error> for OpenError {
+    fn from(error: std::io::Error) -> Self {
+        NewerFormat::of(&error).map_or(OpenError::Io(error), OpenError::from)
+    }
+}
+
+impl From<messages::Error> for OpenError {
+    fn from(error: messages::Error) -> Self {
+        match error {
+            messages::Error::Newer(newer) => newer.into(),
+            error => OpenError::Store(error),
+        }
+    }
+}
+
+impl From<Damaged> for OpenError {
+    fn from(error: Damaged) -> Self {
+        match error.cause {
+            Cause::Damage => OpenError::Damaged(error.to_string()),
+            Cause::Newer => OpenError::Unsupported(format!("stopped - unsupported {}", error.what)),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Raises the feature level once every member supports it.
+//!
+//! The meta leader asks the members each time rather than remembering their answers: one that is offline may come back
+//! with an older release. A server uses a committed level only after it is in its meta checkpoint, which keeps older
+//! releases from starting on the store.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use consensus::NodeId;
+use futures::future::join_all;
+
+use super::Engine;
+use crate::env::Env;
+use crate::level::Level;
+use crate::meta::{MetaCommand, MetaState};
+use crate::peer::Question;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+const CHECKPOINT_RETRY: Duration = Duration::from_secs(5);
+/// A standalone server uses levels up to this one without recording them, so that it can still be downgraded: every
+/// release safely refuses the few streams that need them.
+const UNRECORDED_MAX: Level = Level::V2;
+
+/// The highest level that this server agrees to.
+pub(super) fn accepted(env: &Env) -> Level {
+    env.offer().ceilings.max_feature_level.min(Level::NEWEST)
+}
+
+/// Activates the level that the store allows.
+pub(super) fn activate(engine: &Engine) {
+    let (env, stored) = (engine.env(), engine.meta().stored_level());
+    env.level.set(match env.is_clustered() {
+        true => stored,
+        false => stored.max(accepted(env).min(UNRECORDED_MAX)),
+    });
+}
+
+/// Runs until this server is at the newest level that it supports.
+pub(super) async fn run(engine: Engine) {
+    let (env, meta) = (engine.env(), engine.meta());
+    let mut reported = Vec::new();
+    loop {
+        let committed = meta.read(MetaState::level);
+        if committed > meta.stored_level() {
+            record(&engine, committed).await;
+        }
+        activate(&engine);
+        let current = env.level.get().max(committed);
+        if env.level.get() == Level::NEWEST {
+            return;
+        }
+        if meta.is_leader() && accepted(env) > current {
+            let blockers = try_raise(&engine, current).await;
+            if !blockers.is_empty() && blockers != reported {
+                tracing::info!(
+                    level = %current,
+                    servers = blockers.join(","),
+                    "feature level is held back by servers that are offline, older or pinned"
+                );
+            }
+            reported = blockers;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn record(engine: &Engine, level: Level) {
+    let Some(group) = engine.meta().group() else {
+        return;
+    };
+    match group.checkpoint().await {
+        Ok(()) => tracing::info!(%level, "feature level raised"),
+        Err(error) => {
+            tracing::warn!(%level, %error, "cannot record the new feature level; will retry");
+            tokio::time::sleep(CHECKPOINT_RETRY).await;
+        }
+    }
+}
+
+/// Proposes the highest level that all members accept. Returns the names of those that accept none above `current`.
+async fn try_raise(engine: &Engine, current: Level) -> Vec<String> {
+    let asked = members(engine);
+    let levels = join_all(asked.iter().map(|node| ask(engine, *node))).await;
+    let level = levels.iter().copied().min().unwrap_or(current);
+    if level > current && members(engine) == asked {
+        // The next round repeats a proposal that fails.
+        engine
+            .meta()
+            .propose(&MetaCommand::RaiseLevel { level })
+            .ok();
+    }
+    let answers = asked.into_iter().zip(levels);
+    let blockers = answers.filter(|(_, level)| *level <= current);
+    blockers.map(|(node, _)| engine.server_name(node)).collect()
+}
+
+/// All members, online or not, and the connected servers that may be about to join.
+fn members(engine: &Engine) -> BTreeSet<NodeId> {
+    let mut nodes = engine.shared.peers_up.lock().clone();
+    nodes.insert(engine.env().node());
+    if let Some(group) = engine.meta().group() {
+        let members = group.members();
+        nodes.extend(members.voters);
+        nodes.extend(members.learners);
+    }
+    nodes
+}
+
+/// The level that a server accepts; the base level if it does not say.
+async fn ask(engine: &Engine, node: NodeId) -> Level {
+    let env = engine.env();
+    if node == env.node() {
+        return accepted(env);
+    }
+    let answer = env.peers.call(node, Question::Level.encode(), RPC_TIMEOUT);
+    serde_json::from_slice(&answer.await.unwrap_or_default()).unwrap_or(Level::BASE)
+}
