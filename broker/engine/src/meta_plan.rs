@@ -75,7 +75,7 @@ impl<'a> Plan<'a> {
     }
 
     /// The account's streams that matter for whether a configuration is allowed: those that take messages of its subjects,
-    /// and those that it copies, directly or through others.
+    /// those that it copies, directly or through others, and the stream itself.
     pub fn neighbours(&self, account: &str, config: &StreamConfig) -> Vec<StreamSubjects> {
         let origins = |stream: &StreamSubjects| {
             let origins = stream.origins.iter().map(|origin| origin.name.clone());
@@ -83,6 +83,7 @@ impl<'a> Plan<'a> {
         };
         let mut to_visit = self.takers(account, config);
         to_visit.extend(origins(&StreamSubjects::of(config)));
+        to_visit.push(config.name.clone());
         let mut visited = BTreeSet::new();
         let mut neighbours = Vec::new();
         while let Some(name) = to_visit.pop() {

@@ -47,6 +47,7 @@ pub struct StreamSubjects {
     pub subjects: Vec<String>,
     pub max_msg_size: i32,
     pub allow_direct: bool,
+    pub is_mirror: bool,
     /// The streams of this account that it mirrors or sources.
     pub origins: Vec<Origin>,
 }
@@ -68,6 +69,7 @@ impl StreamSubjects {
             subjects: config.subjects.clone(),
             max_msg_size: config.max_msg_size,
             allow_direct: config.allow_direct,
+            is_mirror: config.mirror.is_some(),
             origins: origins
                 .filter(|origin| origin.external.is_none())
                 .map(|origin| Origin {
@@ -96,7 +98,7 @@ pub struct Context {
     /// Refuse what would be corrected silently otherwise.
     pub pedantic: bool,
     /// The account's other streams, at least those that take messages of its subjects and those that it copies, directly
-    /// or through others.
+    /// or through others. Also the stream itself, if it exists.
     pub streams: Vec<StreamSubjects>,
 }
 

@@ -1,5 +1,7 @@
 //! The rules for mirrors and sources.
 
+use std::collections::{BTreeSet, VecDeque};
+
 use super::*;
 use crate::config::StreamSource;
 use subject::Transform;
@@ -242,20 +244,28 @@ fn check_delivery(prefix: &str, config: &StreamConfig, context: &Context) -> Res
     }
 }
 
-/// Refuses a stream whose messages would come back to it. Streams may copy each other as long as
-/// neither gets its own subjects back.
+/// Refuses a stream whose messages would come back to it, or reach it on two paths, such as from a
+/// stream and from its mirror. Streams may copy each other if neither gets its own subjects back.
+///
+/// As in nats-server, a second path counts only if a breadth-first walk has already visited its
+/// origin, so the order of the sources matters.
 fn check_cycles(config: &StreamConfig, context: &Context) -> Result<(), ApiError> {
-    let mut to_visit = vec![StreamSubjects::of(config)];
-    let mut visited: Vec<String> = Vec::new();
-    while let Some(stream) = to_visit.pop() {
+    let root = StreamSubjects::of(config);
+    // An existing stream with two paths can still be updated in other respects.
+    let has_new_origins = find(&root.name, context).is_none_or(|old| old.origins != root.origins);
+    let mut queue = VecDeque::from([&root]);
+    let mut visited = BTreeSet::new();
+    while let Some(stream) = queue.pop_front() {
+        let is_first_visit = visited.insert(&stream.name);
         for origin in &stream.origins {
-            if origin.name == config.name {
-                if origin.brings_any_of(&stream.subjects) {
+            if visited.contains(&origin.name) {
+                let overlaps = origin.brings_any_of(&stream.subjects);
+                let is_loop = overlaps && origin.name == root.name;
+                if is_loop || (has_new_origins && (overlaps || stream.is_mirror)) {
                     return refuse("detected cycle");
                 }
-            } else if !visited.contains(&origin.name) {
-                visited.push(origin.name.clone());
-                to_visit.extend(find(&origin.name, context).cloned());
+            } else if is_first_visit {
+                queue.extend(find(&origin.name, context));
             }
         }
     }

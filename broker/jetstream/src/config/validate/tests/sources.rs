@@ -216,3 +216,25 @@ fn a_consumer_that_a_person_made_decides_what_is_read() {
         assert_eq!(source.unwrap_err().err_code, 10215, "{fields}");
     }
 }
+
+#[test]
+fn two_paths_from_one_origin_are_refused_unless_they_already_exist() {
+    let both = r#"{"name":"X","sources":[{"name":"O"},{"name":"COPY"}]}"#;
+    let both: StreamConfig = serde_json::from_str(both).unwrap();
+    let cases = [
+        (r#""mirror":{"name":"O"}"#, Some(10052)),
+        (r#""mirror":{"name":"O","filter_subject":"a"}"#, Some(10052)),
+        (r#""sources":[{"name":"O"}]"#, Some(10052)),
+        (r#""sources":[{"name":"O","filter_subject":"a"}]"#, None),
+        (r#""mirror":{"name":"F"}"#, None),
+    ];
+    for (fields, expected) in cases {
+        let mut context = context();
+        let copy = create_named("COPY", fields).unwrap();
+        context.streams.push(StreamSubjects::of(&copy));
+        let error = validate_create(&both, &context).err();
+        assert_eq!(error.map(|error| error.err_code), expected, "{fields}");
+        context.streams.push(StreamSubjects::of(&both));
+        validate_update(&both, &both, &context).unwrap();
+    }
+}
