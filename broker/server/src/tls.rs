@@ -173,6 +173,12 @@ fn dialling(
 /// TLS 1.3 cannot be chosen, as in nats-server.
 fn provider(tls: &Tls) -> anyhow::Result<Arc<CryptoProvider>> {
     let mut provider = aws_lc_rs::default_provider();
+    // AWS-LC seeds its generator from CPU jitter on first use. On a throttled CPU that can outlast
+    // the handshake timeout, so it must not be left to the first connection.
+    provider
+        .secure_random
+        .fill(&mut [0])
+        .map_err(rustls::Error::from)?;
     if !tls.cipher_suites.is_empty() {
         let (newer, older): (Vec<_>, Vec<_>) = provider
             .cipher_suites

@@ -1,4 +1,4 @@
-//! Why certificates are refused that nats-server takes, in words for the log.
+//! Why a certificate is refused, for the log and for the alert that the peer gets.
 
 use std::sync::Arc;
 
@@ -22,10 +22,23 @@ enum Reason {
 pub fn explained() -> Judge {
     Box::new(|verdict, _| {
         verdict.map_err(|error| match reason(&error) {
+            None if is_signed_by_unknown_key(&error) => CertificateError::UnknownIssuer.into(),
             None => error,
             Some(reason) => CertificateError::Other(OtherError(Arc::new(reason))).into(),
         })
     })
+}
+
+/// The issuer has the name of a trusted CA but another key, as after a CA was recreated. rustls
+/// would send `decrypt_error`, which hides that the CA is not trusted.
+fn is_signed_by_unknown_key(error: &Error) -> bool {
+    use CertificateError::{BadSignature, UnsupportedSignatureAlgorithmForPublicKeyContext};
+    matches!(
+        error,
+        Error::InvalidCertificate(
+            BadSignature | UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
+        )
+    )
 }
 
 fn reason(error: &Error) -> Option<Reason> {

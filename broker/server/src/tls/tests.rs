@@ -248,6 +248,31 @@ fn issued(dir: &TempDir, purpose: ExtendedKeyUsagePurpose, is_ca: IsCa) -> Tls {
     }
 }
 
+#[test]
+fn a_ca_with_a_trusted_name_and_another_key_is_unknown() {
+    let dir = tempfile::tempdir().unwrap();
+    let tls = Tls {
+        verify: true,
+        ..issued(
+            &dir,
+            ExtendedKeyUsagePurpose::ClientAuth,
+            IsCa::ExplicitNoCa,
+        )
+    };
+    let verifier = client_verifier(&tls, &provider(&tls).unwrap())
+        .unwrap()
+        .unwrap();
+    for algorithm in [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ED25519] {
+        let key = KeyPair::generate_for(algorithm).unwrap();
+        let namesake = Issuer::new(CertificateParams::default(), key);
+        let shown = host("one.example")
+            .signed_by(&KeyPair::generate().unwrap(), &namesake)
+            .unwrap();
+        let verdict = verifier.verify_client_cert(shown.der(), &[], UnixTime::now());
+        assert_eq!(verdict.unwrap_err(), CertificateError::UnknownIssuer.into());
+    }
+}
+
 #[tokio::test]
 async fn a_certificate_may_be_for_any_purpose() {
     let dir = tempfile::tempdir().unwrap();
