@@ -40,6 +40,7 @@ use crate::audit::{self, Audit};
 use crate::bus::{Handler, Outgoing, SubscriptionId};
 use crate::engine::Engine;
 use crate::env::Env;
+use crate::lead::ConsumerLock;
 use crate::meta::ReplyTo;
 
 pub use changes::check_consumers_here;
@@ -134,10 +135,11 @@ impl Job {
 pub enum Outcome {
     /// The response, complete with its type.
     Response(Vec<u8>),
-    /// The same, with a header block.
-    Marked {
+    /// The response about a created or updated consumer, which stays locked until this is sent.
+    Consumer {
         headers: Vec<u8>,
         response: Vec<u8>,
+        lock: ConsumerLock,
     },
     Refused(ApiError),
     /// The response, and what goes on after it.
@@ -260,6 +262,7 @@ pub async fn serve(engine: &Engine, job: Job) {
         engine.shared.proposed.take(&job.account, &job.reply);
     }
     let mut work = None;
+    let mut consumer_lock = None;
     let mut is_refused = false;
     let mut refuse = |error: &ApiError| {
         is_refused = true;
@@ -271,7 +274,14 @@ pub async fn serve(engine: &Engine, job: Job) {
             return early::ask_next_leader(engine, job);
         }
         Outcome::Response(response) => (Vec::new(), response),
-        Outcome::Marked { headers, response } => (headers, response),
+        Outcome::Consumer {
+            headers,
+            response,
+            lock,
+        } => {
+            consumer_lock = Some(lock);
+            (headers, response)
+        }
         Outcome::Begun {
             response,
             work: begun,
@@ -295,6 +305,7 @@ pub async fn serve(engine: &Engine, job: Job) {
         .env()
         .bus
         .publish(&job.account, std::slice::from_ref(&message));
+    drop(consumer_lock);
     if job.is_audited && !is_read {
         audit::tell(
             engine,
@@ -340,7 +351,7 @@ async fn dispatch(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outco
     if !is_allowed {
         let answers = match of_system {
             true => job.connection != 0,
-            false => engine.meta().is_leader(),
+            false => engine.meta().is_leader() && !engine.is_imported(&job.account, &job.subject),
         };
         return match answers {
             true => ApiError::NOT_ENABLED_FOR_ACCOUNT.into(),

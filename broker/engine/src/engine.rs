@@ -115,9 +115,12 @@ pub(crate) struct Shared {
     streams_changed: Notify,
 }
 
+#[derive(Default)]
 struct Account {
     /// What it may use; `None` without JetStream, which it is told when it asks.
     allowance: Option<Allowance>,
+    /// Without JetStream: the subjects of the services it imports.
+    imports: Vec<String>,
     subscriptions: Vec<SubscriptionId>,
     requests: ApiCounters,
 }

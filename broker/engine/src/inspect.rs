@@ -82,7 +82,7 @@ impl Engine {
         });
         live.with_consumers(asset, |consumers| {
             for numbers in &mut numbers {
-                if let Some(delivery) = consumers.delivery(&numbers.name) {
+                if let Some(delivery) = consumers.inspect(asset, &numbers.name) {
                     let live = delivery.live_info();
                     numbers.num_pending = live.num_pending;
                     numbers.num_waiting = live.num_waiting;

@@ -5,6 +5,7 @@
 //! A round is bounded and yields to other streams.
 
 mod atomic;
+mod consumer_lock;
 mod consumers;
 mod copying;
 mod early;
@@ -38,6 +39,7 @@ use crate::inbox::{Inbox, RequestKind, SETTLE_MAX};
 use crate::meta::MetaState;
 use crate::traces;
 
+pub use consumer_lock::ConsumerLock;
 pub use consumers::Consumers;
 pub use copying::Copying;
 pub use early::until_awaited;
@@ -53,7 +55,7 @@ use subscriptions::Subscriptions;
 
 /// Publish commands proposed in one round.
 const MAX_BATCHES_PER_ROUND: usize = 16;
-/// Longest sleep of a leader that has consumers, so that lost interest and clock jumps are noticed.
+/// Longest sleep of a leader that has consumers, so that clock jumps are noticed.
 const MAX_SLEEP: Duration = Duration::from_millis(500);
 /// Longest wait of who changed a stream for its leader to work by that.
 const MAX_FOLLOWING: Duration = Duration::from_secs(1);
@@ -67,6 +69,7 @@ pub struct Live {
     pub since_ns: i64,
     pub inbox: Inbox,
     consumers: Mutex<Consumers>,
+    consumer_locks: consumer_lock::ConsumerLocks,
     /// What the stream's mirror or sources bring.
     pub copying: Mutex<Copying>,
     events: Mutex<Vec<LiveEvent>>,
@@ -273,6 +276,7 @@ pub(crate) fn begin(asset: &Arc<Asset>, term: u64) -> Arc<Live> {
         since_ns: asset.env.now_ns(),
         inbox: Inbox::new(&asset.env.offer().ceilings),
         consumers: Mutex::default(),
+        consumer_locks: consumer_lock::ConsumerLocks::default(),
         copying: Mutex::default(),
         events: Mutex::default(),
         is_renewing: AtomicBool::new(false),

@@ -333,7 +333,7 @@ impl Hub {
 
     /// Whether anybody in the cluster is subscribed to this literal subject.
     pub fn has_interest(&self, account: &Account, subject: &str) -> bool {
-        account.has_interest(subject.as_bytes())
+        account.has_recipient(subject.as_bytes())
     }
 
     /// Whether anybody in the cluster is subscribed to exactly this subject, and not only to a

@@ -125,7 +125,7 @@ pub fn update(
         let granted = with_jetstream(after);
         for (account, _) in with_jetstream(before) {
             if !granted.iter().any(|(name, _)| *name == account) {
-                engine.disable_account(&account);
+                engine.disable_account(&account, Vec::new());
             }
         }
         grant_jetstream(after, engine);
@@ -159,7 +159,8 @@ pub fn grant_jetstream(options: &Options, engine: &Engine) {
     let system = system_account(options);
     for account in &options.accounts {
         if account.name != system && granted.iter().all(|(name, _)| *name != account.name) {
-            engine.disable_account(&account.name);
+            let imports = sharing::imported_services(&sharing::configured(account));
+            engine.disable_account(&account.name, imports);
         }
     }
     for (account, limits) in granted {

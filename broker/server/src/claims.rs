@@ -68,6 +68,7 @@ impl Claims {
         let sharing = sharing::claimed(claims);
         let mappings = accounts::claimed_mappings(claims);
         let mappings = self.domain.load().add_to(account, &sharing, mappings);
+        let imports = sharing::imported_services(&sharing);
         hub.set_sharing(account, sharing);
         if let Err(error) = hub.set_mappings(account, &mappings) {
             tracing::warn!(account, %error, "mappings of an account token are not used");
@@ -78,7 +79,7 @@ impl Claims {
         {
             match allowance_of_claims(claims) {
                 Some(allowance) => engine.enable_account(account, allowance),
-                None => engine.disable_account(account),
+                None => engine.disable_account(account, imports),
             }
         }
         // Users may have been revoked, permissions and limits may be others.

@@ -1,10 +1,11 @@
 //! Lets clients reach JetStream by the name of its domain: what they publish to `$JS.<domain>.API.…`
 //! is mapped to `$JS.API.…`, and the keys of buckets with it.
 
-use hub::{Destination, Mapping, ShareKind, Sharing};
+use hub::{Destination, Mapping, Sharing};
 use settings::Options;
 
 use crate::accounts::system_account;
+use crate::sharing::imported_services;
 
 /// What follows `$JS.<domain>.API.`, and where it goes.
 const SUBJECTS: &[(&str, &str)] = &[
@@ -73,14 +74,9 @@ impl Domain {
 }
 
 fn uses_another(sharing: &Sharing) -> bool {
-    let mut services = sharing
-        .imports
+    imported_services(sharing)
         .iter()
-        .filter(|import| import.kind == ShareKind::Service);
-    services.any(|import| {
-        let subject = import.local.as_ref().unwrap_or(&import.subject);
-        subject::matches(subject.as_bytes(), b"$JS.API.INFO")
-    })
+        .any(|import| subject::matches(import.as_bytes(), b"$JS.API.INFO"))
 }
 
 #[cfg(test)]

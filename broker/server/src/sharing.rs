@@ -6,6 +6,15 @@ use hub::{Access, Export, Import, Latency, ResponseKind, Sampling, ShareKind, Sh
 use identity::jwt::{self, AccountClaims, ActivationClaims};
 use settings::options;
 
+/// The subjects on which an account's clients reach the services it imports.
+pub fn imported_services(sharing: &Sharing) -> Vec<String> {
+    let imports = sharing.imports.iter();
+    imports
+        .filter(|import| import.kind == ShareKind::Service)
+        .map(|import| import.local.as_ref().unwrap_or(&import.subject).clone())
+        .collect()
+}
+
 /// What a configured account shares.
 pub fn configured(account: &options::Account) -> Sharing {
     Sharing {

@@ -1,4 +1,4 @@
-//! What clients that wait for messages notice of a change of leader.
+//! What clients that wait for messages notice of a change of leader, and when their consumers expire.
 
 use std::time::Duration;
 
@@ -142,5 +142,62 @@ fn who_asks_while_nobody_leads_is_served_by_the_next_leader() {
             assert_eq!(next(&mut inbox, SOON).await.as_deref(), Some("x"));
             assert_eq!(next(&mut inbox, A_MOMENT).await, None, "it was told once");
         }
+    });
+}
+
+/// Creates the consumer `C` on an empty stream. Returns a broker that does not lead it.
+async fn expiring(cluster: &Cluster, client: &mut Client, mut config: serde_json::Value) -> NodeId {
+    let stream = json!({ "name": "S", "subjects": ["s"], "num_replicas": 3 });
+    ask(client, "STREAM.CREATE.S", &stream).await;
+    config["name"] = "C".into();
+    let create = json!({ "stream_name": "S", "config": config });
+    let created = ask(client, "CONSUMER.CREATE.S.C", &create).await;
+    assert_eq!(created["name"], "C", "{created}");
+    let other = cluster
+        .nodes()
+        .into_iter()
+        .find(|node| Some(*node) != leader(cluster));
+    other.expect("there are three")
+}
+
+/// Looks at the leader's state, since a request would wake the leader.
+async fn exists_after(cluster: &Cluster, millis: u64) -> bool {
+    tokio::time::sleep(Duration::from_millis(millis)).await;
+    let engine = leader(cluster).and_then(|node| cluster.brokers[&node].engine());
+    let asset = engine.and_then(|engine| engine.asset(ACCOUNT, "S"));
+    asset
+        .expect("it has a leader")
+        .read(|machine| machine.consumers().contains_key("C"))
+}
+
+#[test]
+fn an_unused_consumer_expires_at_its_threshold() {
+    play(async |cluster| {
+        let mut client = client(cluster, "one");
+        for deliver_subject in ["push", ""] {
+            let config =
+                json!({ "deliver_subject": deliver_subject, "inactive_threshold": 200_000_000 });
+            expiring(cluster, &mut client, config).await;
+            assert!(exists_after(cluster, 150).await);
+            assert!(!exists_after(cluster, 250).await);
+        }
+    });
+}
+
+#[test]
+fn a_pull_request_keeps_a_consumer_only_while_its_client_listens() {
+    play(async |cluster| {
+        let mut client = client(cluster, "one");
+        let other = expiring(
+            cluster,
+            &mut client,
+            json!({ "inactive_threshold": 200_000_000 }),
+        )
+        .await;
+        let inbox = client.inbox(other);
+        pull(&mut client, other, &inbox);
+        assert!(exists_after(cluster, 5_000).await);
+        drop(inbox);
+        assert!(!exists_after(cluster, 1_100).await);
     });
 }

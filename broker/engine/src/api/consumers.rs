@@ -22,6 +22,7 @@ use super::{Job, Outcome, account, leaders};
 use crate::asset::Asset;
 use crate::bus::Outgoing;
 use crate::engine::Engine;
+use crate::lead::ConsumerLock;
 use crate::random::Random;
 
 /// The header in which streams that copy each other say which stream of a name they mean.
@@ -36,26 +37,41 @@ pub async fn create(
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
-    let outcome = created(engine, asset, job, request).await;
-    match (wire::headers::get(&job.headers, IDENTITY), outcome) {
-        (Some(_), Outcome::Response(response)) => {
-            let headers = identity_header(asset);
-            Outcome::Marked { headers, response }
+    let body = match parse_create(engine, asset, job, request) {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let Some(lock) = ConsumerLock::acquire(asset, &body.config.name).await else {
+        return Outcome::Leaderless;
+    };
+    match create_locked(engine, asset, request, body, &lock).await {
+        Outcome::Response(response) => {
+            let asked = wire::headers::get(&job.headers, IDENTITY);
+            let headers = asked.map_or(Vec::new(), |_| identity_header(asset));
+            Outcome::Consumer {
+                headers,
+                response,
+                lock,
+            }
         }
-        (_, outcome) => outcome,
+        outcome => outcome,
     }
 }
 
-async fn created(
+async fn create_locked(
     engine: &Engine,
     asset: &Arc<Asset>,
-    job: &Job,
     request: &ApiRequest<'_>,
+    body: CreateRequest,
+    lock: &ConsumerLock,
 ) -> Outcome {
-    let prepared = match prepared(engine, asset, job, request) {
+    let prepared = match prepare(engine, asset, body, lock) {
         Ok(prepared) => prepared,
         Err(error) => return error.into(),
     };
+    if !matches!(prepared, Prepared::Unchanged(_)) {
+        lock.begin_change();
+    }
     match prepared {
         Prepared::Unchanged(name) => {
             crate::advisory::consumer_still_paused(asset, &name);
@@ -111,12 +127,13 @@ enum Prepared {
     },
 }
 
-fn prepared(
+/// Reads a create request and settles the consumer's name.
+fn parse_create(
     engine: &Engine,
     asset: &Asset,
     job: &Job,
     request: &ApiRequest<'_>,
-) -> Result<Prepared, ApiError> {
+) -> Result<CreateRequest, ApiError> {
     let body: CreateRequest = job.read(jetstream::json::parse)?;
     if body.stream_name != request.stream {
         return Err(ApiError::STREAM_MISMATCH);
@@ -137,6 +154,17 @@ fn prepared(
         }
     };
     config.adapt_to_origin(asset.config().retention, &chosen_name(&engine.env().random));
+    Ok(CreateRequest { config, ..body })
+}
+
+fn prepare(
+    engine: &Engine,
+    asset: &Asset,
+    body: CreateRequest,
+    lock: &ConsumerLock,
+) -> Result<Prepared, ApiError> {
+    let mut config = body.config;
+    let mut in_flight = lock.changes_in_flight();
     let replicas = asset.read(|machine| config.replicas(machine.config()));
     let limits = limits(engine, asset, replicas, body.pedantic);
     asset.read(|machine| {
@@ -148,9 +176,11 @@ fn prepared(
             .filter(|(other, _)| **other != name)
             .map(|(_, consumer)| &consumer.config)
             .collect();
+        // Consumers that are proposed but not applied count towards the limits too.
+        in_flight.retain(|other| !machine.consumers().contains_key(other));
         let facts = StreamFacts {
             config: machine.config(),
-            consumer_count: machine.own_consumers().count() as u64,
+            consumer_count: (machine.own_consumers().count() + in_flight.len()) as u64,
             others: &others,
         };
         let Some(existing) = existing else {
@@ -356,6 +386,9 @@ pub async fn pause(asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> O
         Err(error) => return error.into(),
     };
     let name = request.consumer.to_owned();
+    let Some(_lock) = ConsumerLock::acquire(asset, &name).await else {
+        return Outcome::Leaderless;
+    };
     let config = asset.read(|machine| {
         machine
             .consumers()
@@ -509,7 +542,7 @@ pub fn consumer_info(
 fn live_consumer(asset: &Asset, name: &str) -> Option<(LiveInfo, State)> {
     let live = asset.live()?;
     live.with_settled_consumers(asset, |consumers| {
-        let delivery = consumers.delivery(name)?;
+        let delivery = consumers.inspect(asset, name)?;
         Some((delivery.live_info(), delivery.state().clone()))
     })
 }

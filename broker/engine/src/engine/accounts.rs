@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jetstream::api::account::AccountLimits;
 
-use super::{Account, ApiCounters, Engine};
+use super::Engine;
 use crate::allowance::{self, Allowance, TierUsage};
 use crate::api;
 use crate::peer::AccountReport;
@@ -12,29 +12,38 @@ use crate::peer::AccountReport;
 impl Engine {
     /// Lets an account use JetStream, or changes its limits.
     pub fn enable_account(&self, name: &str, allowance: impl Into<Allowance>) {
-        self.set_allowance(name, Some(allowance.into()));
+        self.set_access(name, Some(allowance.into()), Vec::new());
     }
 
     /// Takes JetStream away from an account, or refuses it. Its streams stay and come back with it.
-    pub fn disable_account(&self, name: &str) {
-        self.set_allowance(name, None);
+    ///
+    /// `imports` are the local subjects of its service imports; requests on them are left to the
+    /// exporter. If they cover `$JS.API.INFO` the account uses another account's JetStream, and the
+    /// rest of the API has no responders, which clients tell apart from "not enabled".
+    pub fn disable_account(&self, name: &str, imports: Vec<String>) {
+        self.set_access(name, None, imports);
     }
 
-    fn set_allowance(&self, name: &str, allowance: Option<Allowance>) {
+    fn set_access(&self, name: &str, allowance: Option<Allowance>, imports: Vec<String>) {
         let mut accounts = self.shared.accounts.write();
-        if let Some(account) = accounts.get_mut(name) {
-            account.allowance = allowance;
-            return;
+        let account = accounts.entry(name.to_owned()).or_default();
+        account.allowance = allowance;
+        account.imports = imports;
+        if covers(&account.imports, "$JS.API.INFO") {
+            for id in account.subscriptions.drain(..) {
+                self.shared.env.bus.unsubscribe(id);
+            }
+        } else if account.subscriptions.is_empty() {
+            account.subscriptions = api::subscribe(&self.shared.env, name, &self.shared.requests);
         }
-        let subscriptions = api::subscribe(&self.shared.env, name, &self.shared.requests);
-        accounts.insert(
-            name.to_owned(),
-            Account {
-                allowance,
-                subscriptions,
-                requests: ApiCounters::default(),
-            },
-        );
+    }
+
+    /// Whether an account without JetStream imports this API subject from another account.
+    pub(crate) fn is_imported(&self, account: &str, subject: &str) -> bool {
+        let accounts = self.shared.accounts.read();
+        accounts
+            .get(account)
+            .is_some_and(|account| covers(&account.imports, subject))
     }
 
     /// Serves the calls that only users of the system account may make.
@@ -131,4 +140,10 @@ impl Engine {
             account.requests.count(is_refused);
         }
     }
+}
+
+fn covers(filters: &[String], subject: &str) -> bool {
+    filters
+        .iter()
+        .any(|filter| subject::matches(filter.as_bytes(), subject.as_bytes()))
 }

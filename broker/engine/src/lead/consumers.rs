@@ -1,6 +1,7 @@
 //! The live deliveries of a led stream's consumers.
 
 mod actions;
+mod inactivity;
 mod pauses;
 mod requests;
 mod upkeep;
@@ -23,10 +24,6 @@ use super::interest::InterestWatch;
 use crate::asset::Asset;
 use crate::bus::Outgoing;
 
-/// How often a leader looks whether somebody still listens, in nanoseconds.
-const INTEREST_CHECK_NS: i64 = 250_000_000;
-/// How often a leader looks for consumers that nobody uses, in nanoseconds.
-const INACTIVITY_CHECK_NS: i64 = 1_000_000_000;
 /// Pause before a message that could not be read is tried again, in nanoseconds.
 const READ_RETRY_NS: i64 = 100_000_000;
 /// Deliveries that run in one round.
@@ -46,8 +43,13 @@ pub struct Consumers {
     pub(super) with_readers: BTreeSet<String>,
     /// Confirmations of acknowledgements and resets, due when the progress collected with them is committed.
     confirmations: Vec<Outgoing>,
-    next_interest_check_ns: i64,
-    next_inactivity_check_ns: i64,
+    /// Consumers that do not deliver until a request that creates or updates them is answered.
+    held: BTreeSet<String>,
+    /// Push consumers whose interest is polled once at `next_interest_poll_ns`.
+    polled: BTreeSet<String>,
+    next_interest_poll_ns: i64,
+    /// When to check whether a consumer has passed its inactivity threshold.
+    inactivity_checks: BTreeSet<(i64, String)>,
     config_changes: u64,
     /// Outcomes of copying, for whoever copies.
     copied: Vec<(String, Option<ApiError>)>,
@@ -69,6 +71,10 @@ struct Consumer {
     delivery: Delivery,
     filters: Filters,
     deadline_ns: Option<i64>,
+    /// Its entry in `inactivity_checks`.
+    inactivity_check_ns: Option<i64>,
+    /// Its deletion for inactivity has been proposed.
+    is_expiring: bool,
     /// The end of a pause that is not told yet.
     paused_until: Option<Timestamp>,
     /// Watches the deliver subject of a push consumer.
@@ -196,6 +202,8 @@ impl Consumers {
                     delivery,
                     filters,
                     deadline_ns: None,
+                    inactivity_check_ns: None,
+                    is_expiring: false,
                     paused_until: None,
                     interest: None,
                 };
@@ -216,6 +224,9 @@ impl Consumers {
         if let Some(mut consumer) = self.by_name.remove(name) {
             if let Some(due_ns) = consumer.deadline_ns {
                 self.deadlines.remove(&(due_ns, name.to_owned()));
+            }
+            if let Some(due_ns) = consumer.inactivity_check_ns {
+                self.inactivity_checks.remove(&(due_ns, name.to_owned()));
             }
             let mut actions = Vec::new();
             consumer.delivery.end(End::ConsumerDeleted, &mut actions);
@@ -333,6 +344,38 @@ impl Consumers {
         Some(is_known)
     }
 
+    /// Suspends deliveries and expiry of a consumer, which need not exist yet.
+    pub(super) fn hold(&mut self, name: &str) {
+        self.held.insert(name.to_owned());
+    }
+
+    /// Ends a hold, if there is one. The consumer's inactivity period starts now.
+    pub(super) fn release(&mut self, name: &str, now_ns: i64) {
+        if self.held.remove(name)
+            && let Some(consumer) = self.by_name.get_mut(name)
+        {
+            consumer.delivery.mark_used(now_ns);
+            self.ready.insert(name.to_owned());
+        }
+    }
+
+    pub(super) fn held(&self) -> &BTreeSet<String> {
+        &self.held
+    }
+
+    /// A consumer's delivery for reporting, without the pull requests whose client has gone.
+    pub fn inspect(&mut self, asset: &Asset, name: &str) -> Option<&Delivery> {
+        let has_pulls = self.delivery(name)?.waiting().next().is_some();
+        if has_pulls
+            && self.with_source(asset, name, |consumer, source| {
+                consumer.delivery.drop_abandoned_pulls(source)
+            })?
+        {
+            self.ready.insert(name.to_owned());
+        }
+        self.delivery(name)
+    }
+
     /// Sends a message once all that happened so far is committed.
     pub fn confirm(&mut self, message: Outgoing) {
         self.confirmations.push(message);
@@ -353,7 +396,9 @@ impl Consumers {
             let Some(name) = self.ready.pop_first() else {
                 return Rest::Nothing;
             };
-            self.run_one(asset, &name, now_ns, out);
+            if !self.held.contains(&name) {
+                self.run_one(asset, &name, now_ns, out);
+            }
         }
         Rest::More
     }
@@ -392,6 +437,9 @@ impl Consumers {
             }
             consumer.deadline_ns = due_ns;
         }
+        if let Some(due_ns) = consumer.earlier_inactivity_check(now_ns) {
+            self.schedule_inactivity_check(name, due_ns);
+        }
         if again {
             self.ready.insert(name.to_owned());
         }
@@ -418,11 +466,10 @@ impl Consumers {
         if self.is_empty() {
             return None;
         }
-        let first = self.deadlines.first().map(|(due_ns, _)| *due_ns);
-        let checks = self
-            .next_interest_check_ns
-            .min(self.next_inactivity_check_ns);
-        Some(first.map_or(checks, |first| first.min(checks)))
+        let timers = [self.deadlines.first(), self.inactivity_checks.first()];
+        let timers = timers.into_iter().flatten().map(|(due_ns, _)| *due_ns);
+        let poll = (!self.polled.is_empty()).then_some(self.next_interest_poll_ns);
+        Some(timers.chain(poll).min().unwrap_or(i64::MAX))
     }
 
     /// Says goodbye to waiting clients.

@@ -46,6 +46,11 @@ impl InterestWatch {
         self.subject == subject
     }
 
+    /// False if the bus reports no changes and has to be polled.
+    pub fn is_supported(&self) -> bool {
+        self.id.is_some()
+    }
+
     /// To be called before the interest is looked at.
     pub fn look(&self) {
         self.noted.store(false, Ordering::Release);

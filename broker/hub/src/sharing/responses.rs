@@ -34,6 +34,8 @@ use crate::{
 /// Letters of an account's prefix and of a token.
 const PREFIX_LEN: usize = 6;
 const TOKEN_LEN: usize = 11;
+/// Imports through which a reply subject is followed back to its requester.
+const MAX_REPLY_HOPS: usize = 8;
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 /// The answers one account owes.
@@ -75,6 +77,27 @@ impl Account {
             batch::run(|| self.insert(&sub));
         }
         responses.clone()
+    }
+
+    /// Whether a message on `subject` reaches a subscriber. The reply subject of a request that this
+    /// server imported counts only while the requester still listens.
+    pub(crate) fn has_recipient(&self, subject: &[u8]) -> bool {
+        self.has_recipient_within(subject, MAX_REPLY_HOPS)
+    }
+
+    fn has_recipient_within(&self, subject: &[u8], hops: usize) -> bool {
+        let responses = self.owed.get().filter(|_| hops > 0);
+        let Some((responses, token)) =
+            responses.and_then(|owed| Some((owed, owed.token(subject)?)))
+        else {
+            return self.has_interest(subject);
+        };
+        let requester = |expected: &Expected| (expected.account.clone(), expected.reply.clone());
+        let requester = responses.waiting.lock().get(token).map(requester);
+        requester.is_some_and(|(account, reply)| {
+            let mapped = account.mapped(&reply);
+            account.has_recipient_within(mapped.as_deref().unwrap_or(&reply), hops - 1)
+        })
     }
 
     /// Gives up answers that took too long, and those nobody waits for any more.

@@ -85,6 +85,10 @@ impl Waiting {
         expected.map(|(token, (expected, _))| (*token, expected))
     }
 
+    pub fn get(&self, token: Token) -> Option<&Expected> {
+        self.expected.get(&token).map(|(expected, _)| expected)
+    }
+
     pub fn remove(&mut self, token: Token) -> Option<Expected> {
         let (expected, _) = self.expected.remove(&token)?;
         let asker = expected.asker();

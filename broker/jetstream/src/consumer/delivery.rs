@@ -9,6 +9,7 @@
 
 mod acks;
 mod choice;
+mod inactivity;
 mod pace;
 mod priority;
 mod pulls;
@@ -283,27 +284,6 @@ impl Delivery {
         .into_iter()
         .flatten()
         .min()
-    }
-
-    /// Since when nobody uses the consumer, nanoseconds since 1970; `None` while it is in use.
-    /// The engine deletes it [`expires_after_ns`](ConsumerConfig::expires_after_ns) later.
-    pub fn inactive_since(&mut self, source: &dyn MessageSource) -> Option<i64> {
-        match &mut self.mode {
-            Mode::Push(push) if push.is_active() => None,
-            Mode::Push(_) => Some(self.last_used_ns),
-            Mode::Pull(pulls) => {
-                pulls.remove_uninterested(source);
-                // A client may be busy with a message until its ack wait ends. Then the message waits as long for who
-                // takes it next.
-                let waits = self.state.pending().values().map(|pending| {
-                    let wait_ns = self.config.ack_wait_of_ns(pending.deliveries);
-                    pending.time_ns.saturating_add(wait_ns.saturating_mul(2))
-                });
-                pulls
-                    .is_empty()
-                    .then(|| waits.fold(self.last_used_ns, i64::max))
-            }
-        }
     }
 
     /// Says goodbye to waiting clients. The delivery is of no use afterwards.

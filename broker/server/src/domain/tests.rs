@@ -106,7 +106,7 @@ fn an_account_that_uses_another_ones_jetstream_keeps_its_mappings() {
     // What the account says itself counts.
     assert_eq!(domain.add_to("A", &Sharing::default(), own.clone()), own);
     let import = hub::Import {
-        kind: ShareKind::Service,
+        kind: hub::ShareKind::Service,
         account: "J".to_owned(),
         subject: "$JS.API.>".to_owned(),
         local: None,

@@ -95,6 +95,8 @@ impl Consumers {
             let delivery = &mut consumer.delivery;
             delivery.undelivered(now_ns, &message.subject, stream_seq);
         });
+        // A push consumer now counts as unbound. If its subscription still exists, no watch fires.
+        self.polled.insert(name.to_owned());
         self.ready.insert(name.to_owned());
     }
 

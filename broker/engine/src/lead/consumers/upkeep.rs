@@ -1,11 +1,13 @@
-//! What time does to the deliveries: deadlines, lost interest, consumers nobody uses.
+//! What time does to the deliveries: deadlines and changes of interest.
 
-use jetstream::command::Action as Command;
 use jetstream::consumer::ConsumerConfig;
 
 use super::super::interest::InterestWatch;
-use super::{Consumers, INACTIVITY_CHECK_NS, INTEREST_CHECK_NS};
+use super::Consumers;
 use crate::asset::Asset;
+
+/// Interval between polls of interest that no watch reports, in nanoseconds.
+const INTEREST_POLL_NS: i64 = 250_000_000;
 
 impl Consumers {
     pub(super) fn check_time(&mut self, asset: &Asset, now_ns: i64) {
@@ -18,21 +20,13 @@ impl Consumers {
             }
             self.ready.insert(name);
         }
-        if now_ns >= self.next_interest_check_ns {
-            self.next_interest_check_ns = now_ns + INTEREST_CHECK_NS;
-            let push = self
-                .by_name
-                .iter()
-                .filter(|(_, c)| c.delivery.config().is_push());
-            let names: Vec<String> = push.map(|(name, _)| name.clone()).collect();
-            for name in names {
+        if now_ns >= self.next_interest_poll_ns {
+            self.next_interest_poll_ns = now_ns + INTEREST_POLL_NS;
+            for name in std::mem::take(&mut self.polled) {
                 self.check_push_interest(asset, &name, now_ns);
             }
         }
-        if now_ns >= self.next_inactivity_check_ns {
-            self.next_inactivity_check_ns = now_ns + INACTIVITY_CHECK_NS;
-            self.delete_inactive(asset, now_ns);
-        }
+        self.delete_inactive(asset, now_ns);
     }
 
     pub(super) fn watch_push_interest(&mut self, asset: &Asset, name: &str) {
@@ -55,31 +49,17 @@ impl Consumers {
         if !config.is_push() {
             return;
         }
-        if let Some(watch) = &consumer.interest {
-            watch.look();
+        match &consumer.interest {
+            Some(watch) if watch.is_supported() => watch.look(),
+            _ => {
+                self.polled.insert(name.to_owned());
+            }
         }
         let interest = has_reader(asset, &config);
         let was_bound = consumer.delivery.live_info().push_bound;
         consumer.delivery.set_push_interest(now_ns, interest);
         if interest != was_bound {
             self.ready.insert(name.to_owned());
-        }
-    }
-
-    fn delete_inactive(&mut self, asset: &Asset, now_ns: i64) {
-        let temporary = self.by_name.iter().filter_map(|(name, consumer)| {
-            Some((name.clone(), consumer.delivery.config().expires_after_ns()?))
-        });
-        let temporary: Vec<(String, i64)> = temporary.collect();
-        for (name, after_ns) in temporary {
-            let since = self
-                .with_source(asset, &name, |consumer, source| {
-                    consumer.delivery.inactive_since(source)
-                })
-                .flatten();
-            if since.is_some_and(|since_ns| now_ns - since_ns >= after_ns) {
-                asset.propose(Command::DeleteConsumer { name }, None).ok();
-            }
         }
     }
 }

@@ -32,6 +32,7 @@ impl Delivery {
         if token.stream_seq == 0 {
             return;
         }
+        self.mark_used(now_ns);
         let answer = match AckVerb::parse(payload) {
             AckVerb::Ack => self.acknowledge(now_ns, token, out),
             AckVerb::Next(request) => {

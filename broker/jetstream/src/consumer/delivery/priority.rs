@@ -117,14 +117,14 @@ impl Pinning {
         }
     }
 
-    /// Pins the client that is served next.
+    /// Pins the client that is served next, and returns its pin id.
     pub(super) fn begin(
         &mut self,
         now_ns: i64,
         seed: &[u8],
         config: &ConsumerConfig,
         out: &mut Vec<Action>,
-    ) {
+    ) -> String {
         self.count += 1;
         let hash = |part: usize| {
             let unique = [seed, format!(" {now_ns} {} {part}", self.count).as_bytes()].concat();
@@ -137,10 +137,11 @@ impl Pinning {
             id: id.clone(),
         }));
         self.pin = Some(Pin {
-            id: Bytes::from(id),
+            id: Bytes::from(id.clone()),
             since_ns: now_ns,
             until_ns: now_ns.saturating_add(config.priority_timeout_ns),
         });
+        id
     }
 
     /// Unpins a client that has been silent for too long.

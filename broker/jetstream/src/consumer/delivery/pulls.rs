@@ -14,8 +14,9 @@ use crate::duration;
 use super::End;
 use super::priority::{self, Load, Pinning, Terms};
 
-/// A full queue is searched for requests without interest at most this often.
-const SWEEP_INTERVAL_NS: i64 = 1_000_000_000;
+/// After a sweep of a full queue that freed nothing, the next one waits this long for each queued
+/// request. This bounds the share of time spent on sweeps at any queue length.
+const SWEEP_BACKOFF_NS: i64 = 2_000;
 /// Most requests that wait at one consumer, whatever it is configured to.
 const MAX_WAITING: usize = 100_000;
 
@@ -51,7 +52,8 @@ pub(super) struct Pulls {
     no_wait: usize,
     /// Nothing is due before this time.
     deadline_ns: Option<i64>,
-    swept_ns: i64,
+    /// A full queue is not swept before this time.
+    next_sweep_ns: i64,
     pub(super) pinning: Pinning,
 }
 
@@ -164,10 +166,12 @@ impl Pulls {
             self.pinning.refresh(now_ns, config);
         }
         let most = capacity(config);
-        if self.len() >= most && now_ns.saturating_sub(self.swept_ns) > SWEEP_INTERVAL_NS {
-            self.swept_ns = now_ns;
+        if self.len() >= most && now_ns >= self.next_sweep_ns {
             self.expire(now_ns, out);
             self.remove_uninterested(source);
+            if self.len() >= most {
+                self.next_sweep_ns = now_ns.saturating_add(SWEEP_BACKOFF_NS * most as i64);
+            }
         }
         if request.no_wait {
             if available == 0 && request.expires_ns == 0 {
@@ -232,7 +236,7 @@ impl Pulls {
                 .waiting
                 .iter()
                 .position(|waiting| waiting.terms.are_met(offer.load)),
-            PriorityPolicy::PinnedClient => self.pinned_request(offer, out),
+            PriorityPolicy::PinnedClient => self.pinned_request(out),
         };
         let served = index.and_then(|index| self.waiting.remove(index));
         let is_served = served.is_some();
@@ -243,21 +247,15 @@ impl Pulls {
         is_served
     }
 
-    /// The first request of the pinned client. If no client is pinned the first that waits is.
-    fn pinned_request(&mut self, offer: &Offer<'_>, out: &mut Vec<Action>) -> Option<usize> {
+    /// The first request of the pinned client or, without a pin, the first candidate for it.
+    fn pinned_request(&mut self, out: &mut Vec<Action>) -> Option<usize> {
         if self.pinning.pin().is_none() {
-            self.waiting.front()?;
-            let (now_ns, config) = (offer.now_ns, offer.config);
             // Requests of a client that was pinned before are answered, so that it asks anew.
             self.remove_if(
                 |waiting| !waiting.terms.pin_id.is_empty(),
                 |waiting| waiting.send(status::WRONG_PIN_ID, out),
             );
-            let first = self.waiting.front_mut()?;
-            self.pinning.begin(now_ns, offer.seed, config, out);
-            let pin = self.pinning.pin()?;
-            first.terms.pin_id = String::from_utf8_lossy(&pin.id).into_owned();
-            return Some(0);
+            return (!self.waiting.is_empty()).then_some(0);
         }
         let pinning = &self.pinning;
         self.waiting
@@ -289,6 +287,12 @@ impl Pulls {
                     if *bytes == 0 {
                         front.batch = 1;
                     }
+                }
+                // A client learns its pin id from a message, so only a request that gets one is pinned.
+                if offer.config.priority_policy == PriorityPolicy::PinnedClient
+                    && self.pinning.pin().is_none()
+                {
+                    front.terms.pin_id = self.pinning.begin(now_ns, offer.seed, offer.config, out);
                 }
                 let to = front.reply.clone();
                 self.pinning.refresh(now_ns, offer.config);
@@ -386,8 +390,9 @@ impl Pulls {
         self.remove_if(|waiting| waiting.reply == reply, drop);
     }
 
-    pub(super) fn remove_uninterested(&mut self, source: &dyn MessageSource) {
-        self.remove_if(|waiting| !source.has_interest(&waiting.reply), drop);
+    /// Drops the requests whose client has gone. True if there were any.
+    pub(super) fn remove_uninterested(&mut self, source: &dyn MessageSource) -> bool {
+        self.remove_if(|waiting| !source.has_interest(&waiting.reply), drop)
     }
 
     pub(super) fn end(&mut self, end: End, out: &mut Vec<Action>) {

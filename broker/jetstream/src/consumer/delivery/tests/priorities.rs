@@ -138,3 +138,31 @@ fn a_better_priority_is_served_first() {
         ]
     );
 }
+
+#[test]
+fn every_policy_skips_abandoned_requests() {
+    use PriorityPolicy::{Overflow, PinnedClient, Prioritized};
+    for policy in [Overflow, PinnedClient, Prioritized] {
+        let mut bench = Bench::new(group(policy), 0);
+        bench.pull(r#"{"group":"A"}"#, "gone");
+        bench.pull(r#"{"group":"A","priority":5}"#, "live");
+        bench.stream.deaf.insert("gone".into());
+        bench.publish("a");
+        let expected: &[&str] = match policy {
+            PinnedClient => &["pinned A", "live <- 1.1.1/0"],
+            _ => &["live <- 1.1.1/0"],
+        };
+        assert_eq!(bench.run(), expected, "{policy:?}");
+    }
+}
+
+#[test]
+fn a_request_that_gets_no_message_gets_no_pin() {
+    let mut bench = Bench::new(group(PriorityPolicy::PinnedClient), 1);
+    let refused = bench.pull(r#"{"group":"A","max_bytes":1}"#, "small");
+    assert!(refused[0].starts_with("small: 409"), "{refused:?}");
+    assert_eq!(
+        bench.pull(r#"{"group":"A"}"#, "next"),
+        ["pinned A", "next <- 1.1.1/0"]
+    );
+}

@@ -284,7 +284,8 @@ fn a_consumer_is_inactive_without_requests_and_pending_acks() {
     bench.ack("1.1.1", "", "");
     assert_eq!(
         bench.delivery.inactive_since(&bench.stream),
-        Some(start_ns + 2 * SECOND)
+        Some(bench.now_ns),
+        "an acknowledgement is activity"
     );
 }
 
@@ -306,4 +307,24 @@ fn one_run_does_a_bounded_share_of_work() {
     );
     let progress = bench.delivery.take_progress().unwrap();
     assert_eq!(progress.len(), 1, "a batch is one fact");
+}
+
+#[test]
+fn abandoned_requests_never_fill_the_queue() {
+    let mut bench = Bench::new(
+        ConsumerConfig {
+            max_waiting: 1,
+            ..explicit()
+        },
+        0,
+    );
+    for reply in ["a", "b", "c"] {
+        assert!(bench.pull("1", reply).is_empty(), "{reply}");
+        bench.stream.deaf.insert(reply.into());
+    }
+    assert!(bench.pull("1", "live").is_empty());
+    assert_eq!(bench.pull("1", "r"), ["r: 409 Exceeded MaxWaiting"]);
+    bench.stream.deaf.insert("live".into());
+    bench.after(MS);
+    assert!(bench.pull("1", "r").is_empty());
 }
