@@ -1,8 +1,9 @@
-//! What a broker cannot start with is said in words that help.
+//! What a broker starts with, what it refuses, and how it explains that.
 
 use std::path::Path;
 
-use e2e::{Broker, Setup};
+use e2e::{Broker, DEADLINE, Setup, until, weir_server};
+use tokio::process::Command;
 
 /// Starts a broker that must not start, and returns what it said.
 async fn refusal(setup: Setup) -> String {
@@ -87,4 +88,122 @@ async fn a_port_that_is_taken() {
     let log = refusal(setup).await;
     assert_says(&log, &["client connections", &port]);
     first.stop().await;
+}
+
+/// Runs the server in `dir` until it exits. Returns whether it succeeded, and its standard error.
+async fn run(dir: &Path, config: &str, flags: &[&str]) -> (bool, String) {
+    let config = format!("listen: \"127.0.0.1:-1\"\n{config}\n");
+    std::fs::write(dir.join("server.conf"), &config).expect("files can be written");
+    let mut command = Command::new(weir_server());
+    command
+        .current_dir(dir)
+        .args(["-c", "server.conf"])
+        .args(flags)
+        .kill_on_drop(true);
+    let output = tokio::time::timeout(DEADLINE, command.output()).await;
+    let output = output.expect(&config).expect("weir-server can be started");
+    (
+        output.status.success(),
+        String::from_utf8_lossy(&output.stderr).into_owned(),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_configuration_test_refuses_what_start_refuses() {
+    let files = tempfile::tempdir().expect("temporary directories can be made");
+    let cases = [
+        ("leafnodes { port: -1 }", "not served"),
+        ("max_payload: 2MB, max_pending: 1MB", "max_pending"),
+        ("no_auth_user: nobody", "no_auth_user"),
+        ("system_account: MISSING", "account missing"),
+        ("operator: server.conf", "operator"),
+        (
+            "tls { cert_file: server.conf, key_file: server.conf }",
+            "no certificate",
+        ),
+        ("http_port: -1, https_port: -1", "https_port"),
+        ("websocket { port: -1 }", "requires TLS"),
+        ("remote_syslog: nowhere", "remote_syslog"),
+        (
+            "jetstream { store_dir: store }, cluster { port: -1 }",
+            "server_name",
+        ),
+    ];
+    for (config, reason) in cases {
+        for flags in [&["-t"][..], &[]] {
+            let (is_accepted, log) = run(files.path(), config, flags).await;
+            assert!(
+                !is_accepted && log.contains(reason),
+                "{config} {flags:?}: {log}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_configuration_test_binds_and_writes_nothing() {
+    let files = tempfile::tempdir().expect("temporary directories can be made");
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let port = taken.local_addr().expect("it is bound").port();
+    let config = format!(
+        "http_port: {port}, log_file: log, pid_file: pid, resolver {{ type: full, dir: jwt }}
+         jetstream {{ store_dir: store, archive {{ url: \"file://{}/archive\" }} }}",
+        files.path().display()
+    );
+    let (is_accepted, log) = run(files.path(), &config, &["-t"]).await;
+    assert!(is_accepted, "{log}");
+    assert_eq!(files.path().read_dir().expect("it exists").count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_launcher_starts_several_brokers_under_another_name_without_a_store_directory() {
+    let files = tempfile::tempdir().expect("temporary directories can be made");
+    let brokers = ["a.log", "b.log"].map(|log| {
+        let port = e2e::free_port();
+        let mut command = Command::new(weir_server());
+        command
+            .arg0("/opt/nats-server")
+            .current_dir(files.path())
+            .env("TMPDIR", files.path())
+            .args(["-js", "-a", "127.0.0.1", "-p", &port.to_string()])
+            .args(["-l", log, "--ports_file_dir", "."])
+            .kill_on_drop(true);
+        (
+            command.spawn().expect("weir-server can be started"),
+            port,
+            log,
+        )
+    });
+    for (child, port, log) in &brokers {
+        let connect = async || std::net::TcpStream::connect(("127.0.0.1", *port));
+        e2e::within(
+            DEADLINE,
+            std::time::Duration::ZERO,
+            "the port opens",
+            connect,
+        )
+        .await;
+        let log = std::fs::read_to_string(files.path().join(log)).expect("there is a log");
+        assert_says(&log, &["Store Directory"]);
+        let ports = format!("nats-server_{}.ports", child.id().expect("it runs"));
+        until("the ports file is written", async || {
+            files.path().join(&ports).metadata()
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_member_without_quorum_serves_core_nats() {
+    use futures::StreamExt;
+    let files = tempfile::tempdir().expect("temporary directories can be made");
+    let broker = Broker::start(e2e::Cluster::setups(3, files.path()).remove(0)).await;
+    let client = broker.client().await;
+    let mut subscriber = client.subscribe("a").await.expect("it is connected");
+    client
+        .publish("a", "x".into())
+        .await
+        .expect("it is connected");
+    let message = tokio::time::timeout(DEADLINE, subscriber.next()).await;
+    assert_eq!(message.ok().flatten().expect("it arrives").payload, "x");
 }

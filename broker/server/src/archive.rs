@@ -42,6 +42,14 @@ pub fn open(options: &options::Archive, node: NodeId) -> anyhow::Result<Arc<Arch
     Ok(Arc::new(Archive::new(storage, node, rules(options))))
 }
 
+/// Validates the options without creating a directory or sending a request.
+pub fn check(options: &options::Archive) -> anyhow::Result<()> {
+    if !options.url.starts_with("file://") {
+        storage(options)?;
+    }
+    Ok(())
+}
+
 pub fn rules(options: &options::Archive) -> Rules {
     Rules {
         after: options.after,

@@ -54,7 +54,8 @@ struct Written {
 impl Written {
     fn wanted(options: &Options) -> Self {
         let ports_file = options.ports_file_dir.as_ref().map(|dir| {
-            let program = std::env::current_exe().ok();
+            // Launchers know the name they started, which may be a symbolic link.
+            let program = std::env::args_os().next().map(PathBuf::from);
             let name = program.as_ref().and_then(|path| path.file_name());
             let name = name.and_then(|name| name.to_str()).unwrap_or("nats-server");
             dir.join(format!("{name}_{}.ports", std::process::id()))

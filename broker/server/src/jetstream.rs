@@ -27,7 +27,10 @@ use crate::links::{Calls, Links, Presence};
 use crate::peers::Peers;
 use crate::routes;
 
+mod default_store;
 mod foreign;
+
+pub use default_store::DefaultStore;
 
 /// How long the first servers wait for the rest once a majority is there.
 const FOUNDING_SETTLE: Duration = Duration::from_secs(1);
@@ -48,13 +51,16 @@ impl JetStream {
     ///
     /// # Errors
     /// Nothing runs then, and no file is open.
-    pub async fn start(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<Self> {
+    pub async fn start(
+        options: &Options,
+        hub: &Arc<Hub>,
+        store_dir: PathBuf,
+    ) -> anyhow::Result<Self> {
         let cluster = match (&options.cluster.port, &options.server_name) {
             (None, _) => None,
             (Some(_), Some(name)) => Some(name.clone()),
             (Some(_), None) => bail!("jetstream cluster requires `server_name` to be set"),
         };
-        let store_dir = options.jetstream.data_dir(&std::env::temp_dir());
         DiskFs.create_dir_all(&store_dir).with_context(|| {
             format!("could not create storage directory {}", store_dir.display())
         })?;

@@ -10,6 +10,7 @@ mod archive;
 mod auth;
 mod bus;
 mod callout;
+mod check;
 mod claims;
 mod client_port;
 mod descriptors;
@@ -66,16 +67,15 @@ pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => fail(&format!("{error:#}")),
         },
-        Action::Test(flags) => match with_source(|source| Options::check(&flags, source)) {
-            Ok(options) => {
+        Action::Test(flags) => match with_source(|source| check::configuration(&flags, source)) {
+            Ok(digest) => {
                 let file = flags.config_file.unwrap_or_default();
                 say(&format!(
-                    "weir-server: configuration file {} is valid ({})",
+                    "weir-server: configuration file {} is valid ({digest})",
                     file.display(),
-                    options.config_digest
                 ))
             }
-            Err(problems) => fail(&problems.to_string()),
+            Err(error) => fail(&format!("{error:#}")),
         },
         Action::Run(flags) => {
             match with_source(|source| Options::from_flags_and_file(&flags, source)) {

@@ -1,5 +1,6 @@
 //! Sockets that wait for connections.
 
+use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
 
 use anyhow::Context;
@@ -10,38 +11,72 @@ use tokio::net::TcpListener;
 /// Connections the system keeps ready before they are accepted.
 const BACKLOG: i32 = 1024;
 
-/// Listens on a host, which may be in brackets. The address that means "all" in one family means
-/// all of both: whoever configures `0.0.0.0` expects clients that come over IPv6 to be served.
-pub async fn bind(host: &str, port: Port, purpose: &str) -> anyhow::Result<TcpListener> {
-    let host = host.trim_matches(['[', ']']);
-    let port = port.to_bind();
-    if matches!(host, "" | "0.0.0.0" | "::")
-        && let Ok(listener) = both_families(port)
-    {
-        return Ok(listener);
-    }
-    let host = if host.is_empty() { "0.0.0.0" } else { host };
-    one_address(host, port)
-        .await
-        .with_context(|| format!("Error listening on port: {port}, {purpose} on {host}"))
+/// A bound socket that refuses connections until [`Reserved::listen`] is called.
+pub struct Reserved {
+    socket: Socket,
+    pub address: SocketAddr,
+    error_context: String,
 }
 
-/// A name can have addresses of both families. The first of IPv4 is taken if there is one: that is
-/// where clients of `localhost` look.
-async fn one_address(host: &str, port: u16) -> std::io::Result<TcpListener> {
+impl Reserved {
+    pub fn listen(self) -> anyhow::Result<TcpListener> {
+        self.socket.listen(BACKLOG).context(self.error_context)?;
+        Ok(TcpListener::from_std(self.socket.into())?)
+    }
+}
+
+/// Reserves a port and listens on it at once.
+pub async fn bind(host: &str, port: Port, purpose: &str) -> anyhow::Result<TcpListener> {
+    reserve(host, port, purpose).await?.listen()
+}
+
+/// Binds to a host, which may be in brackets. The wildcard address of either family covers both:
+/// whoever configures `0.0.0.0` expects IPv6 clients to be served.
+pub async fn reserve(host: &str, port: Port, purpose: &str) -> anyhow::Result<Reserved> {
+    let host = host.trim_matches(['[', ']']);
+    let host = if host.is_empty() { "0.0.0.0" } else { host };
+    let port = port.to_bind();
+    let error_context = format!("Error listening on port: {port}, {purpose} on {host}");
+    let socket = bind_host(host, port).await.context(error_context.clone())?;
+    let address = socket
+        .local_addr()?
+        .as_socket()
+        .context("not an IP socket")?;
+    Ok(Reserved {
+        socket,
+        address,
+        error_context,
+    })
+}
+
+/// A name can have addresses of both families. IPv4 is preferred: that is where clients of
+/// `localhost` look.
+async fn bind_host(host: &str, port: u16) -> io::Result<Socket> {
     let mut addresses: Vec<SocketAddr> = tokio::net::lookup_host((host, port)).await?.collect();
     addresses.sort_by_key(SocketAddr::is_ipv6);
-    TcpListener::bind(&addresses[..]).await
+    if host == "0.0.0.0" {
+        addresses.insert(0, (Ipv6Addr::UNSPECIFIED, port).into());
+    }
+    let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
+    for address in addresses {
+        bound = bound.or_else(|_| bind_address(address));
+    }
+    bound
 }
 
-fn both_families(port: u16) -> std::io::Result<TcpListener> {
-    let socket = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP))?;
-    socket.set_only_v6(false)?;
+fn bind_address(address: SocketAddr) -> io::Result<Socket> {
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::STREAM,
+        Some(Protocol::TCP),
+    )?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
-    socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
-    socket.listen(BACKLOG)?;
-    TcpListener::from_std(socket.into())
+    socket.bind(&address.into())?;
+    Ok(socket)
 }
 
 #[cfg(test)]
@@ -49,6 +84,16 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_reserved_port_refuses_connections_until_it_listens() {
+        let reserved = reserve("127.0.0.1", Port::Random, "tests").await.unwrap();
+        let address = reserved.address;
+        let refused = TcpStream::connect(address).await.unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+        let _listener = reserved.listen().unwrap();
+        TcpStream::connect(address).await.unwrap();
+    }
 
     #[tokio::test]
     async fn all_addresses_are_those_of_both_families() {

@@ -8,36 +8,49 @@ use settings::options::{Port, Tls};
 use tokio::net::TcpListener;
 
 use crate::files::{self, Ports};
+use crate::listen::Reserved;
 use crate::{listen, routes, websocket};
 
 /// Everything that serves messages; monitoring has sockets of its own.
-pub struct Listeners {
-    clients: TcpListener,
-    routes: Option<TcpListener>,
-    websockets: Option<TcpListener>,
+pub struct Listeners<Socket> {
+    clients: Socket,
+    routes: Option<Socket>,
+    websockets: Option<Socket>,
 }
 
-impl Listeners {
-    /// Opens what is configured. The options learn the ports that the system chose.
-    pub async fn bind(options: &mut Options) -> anyhow::Result<Listeners> {
-        let clients = listen::bind(&options.host, options.port, "client connections").await?;
-        options.port = Port::Fixed(port_of(&clients)?);
+impl Listeners<Reserved> {
+    /// Binds the configured ports, so that a conflict shows before the store is opened. The options
+    /// learn the ports that the system chose.
+    pub async fn reserve(options: &mut Options) -> anyhow::Result<Self> {
+        let clients = listen::reserve(&options.host, options.port, "client connections").await?;
+        options.port = Port::Fixed(clients.address.port());
         let routes = match options.cluster.port {
             None => None,
             Some(port) => {
                 let host = routes::host(options);
-                let listener = listen::bind(host, port, "route connections").await?;
-                options.cluster.port = Some(Port::Fixed(port_of(&listener)?));
+                let listener = listen::reserve(host, port, "route connections").await?;
+                options.cluster.port = Some(Port::Fixed(listener.address.port()));
                 Some(listener)
             }
         };
         Ok(Listeners {
             clients,
             routes,
-            websockets: websocket::bind(options).await?,
+            websockets: websocket::reserve(options).await?,
         })
     }
 
+    /// Opens the ports. Launchers and TCP probes take an open port for a ready server.
+    pub fn listen(self) -> anyhow::Result<Listeners<TcpListener>> {
+        Ok(Listeners {
+            routes: self.routes.map(Reserved::listen).transpose()?,
+            websockets: self.websockets.map(Reserved::listen).transpose()?,
+            clients: self.clients.listen()?,
+        })
+    }
+}
+
+impl Listeners<TcpListener> {
     /// Where they are reached.
     pub fn ports(&self, options: &Options) -> anyhow::Result<Ports> {
         let urls = |scheme: &str, listener: &TcpListener| {

@@ -182,6 +182,14 @@ pub fn start(options: &Logging) -> anyhow::Result<Log> {
     Ok(log)
 }
 
+/// Validates the options without opening the log.
+pub fn check(options: &Logging) -> anyhow::Result<()> {
+    if let (None, Some(url)) = (&options.file, &options.remote_syslog) {
+        Address::parse(url)?;
+    }
+    Ok(())
+}
+
 impl<'a> MakeWriter<'a> for Log {
     type Writer = LogWriter;
 

@@ -182,8 +182,10 @@ fn limits(configured: &options::JetStreamLimits) -> JetStreamLimits {
     }
 }
 
-/// The monitoring listener, if one is configured.
-pub async fn bind(options: &Options) -> anyhow::Result<Option<Endpoint>> {
+/// The monitoring port, with its certificates if it uses TLS.
+pub fn configured(
+    options: &Options,
+) -> anyhow::Result<Option<(options::Port, Option<Certificates>)>> {
     let monitoring = &options.monitoring;
     let (port, certificates) = match (monitoring.http_port, monitoring.https_port) {
         (None, None) => return Ok(None),
@@ -193,6 +195,14 @@ pub async fn bind(options: &Options) -> anyhow::Result<Option<Endpoint>> {
             let config = https::config(options.tls.as_ref())?;
             (port, Some(Arc::new(ArcSwap::new(config))))
         }
+    };
+    Ok(Some((port, certificates)))
+}
+
+/// The monitoring listener, if one is configured.
+pub async fn bind(options: &Options) -> anyhow::Result<Option<Endpoint>> {
+    let Some((port, certificates)) = configured(options)? else {
+        return Ok(None);
     };
     let listener = listen::bind(&http_host(options), port, "monitoring").await?;
     Ok(Some(Endpoint {

@@ -126,6 +126,19 @@ impl Drop for Stapling {
 }
 
 impl Staples {
+    /// Validates the certificates that need a staple without asking a responder.
+    pub fn check(options: &Options) -> anyhow::Result<()> {
+        for one in wanted(options)? {
+            if options.ocsp.urls.is_empty() && message::responders(&one.certificate).is_empty() {
+                bail!(
+                    "no available ocsp servers for certificate at '{}'",
+                    one.file.display()
+                );
+            }
+        }
+        Ok(())
+    }
+
     /// Gets a staple for each certificate that needs one, from disk or from its authority.
     pub async fn get(options: &Options) -> anyhow::Result<Staples> {
         let mut staples = Staples::default();

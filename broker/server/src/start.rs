@@ -45,7 +45,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let mut options = configured.clone();
     let trust = Trust::open(&mut options, server_key).await?;
     refuse_missing_system_account(&options, |account| trust.resolver.may_have(account))?;
-    let listeners = Listeners::bind(&mut options).await?;
+    let listeners = Listeners::reserve(&mut options).await?;
     let hub = trust.open_hub(&options, server_id)?;
     accounts::create(&options, &hub)?;
     let jetstream = Arc::new(Switch::new(&hub));
@@ -58,6 +58,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let sources = monitoring::sources(&options, &hub, &jetstream, endpoint.as_ref());
     trust.show_in(&sources);
     let profiles = monitoring::profile(&options, &sources, &hub).await?;
+    let listeners = listeners.listen()?;
     let ports = ports(listeners.ports(&options)?, endpoint.as_ref(), profiles)?;
     let parts = Parts {
         hub: hub.clone(),
@@ -98,7 +99,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     Ok(())
 }
 
-fn refuse_unserved(options: &Options) -> anyhow::Result<()> {
+pub(crate) fn refuse_unserved(options: &Options) -> anyhow::Result<()> {
     tell_warnings(options);
     if let Some(reason) = unserved::find(options) {
         bail!(reason);
@@ -107,7 +108,7 @@ fn refuse_unserved(options: &Options) -> anyhow::Result<()> {
 }
 
 /// Without the account that is named nobody could ask the server anything.
-fn refuse_missing_system_account(
+pub(crate) fn refuse_missing_system_account(
     options: &Options,
     has_token: impl Fn(&str) -> bool,
 ) -> anyhow::Result<()> {

@@ -1,5 +1,6 @@
 //! Turns JetStream on and off: when the server starts and ends, and when its configuration says something else.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,7 +13,7 @@ use settings::options::Cipher;
 use tokio::sync::Mutex;
 
 use crate::accounts;
-use crate::jetstream::JetStream;
+use crate::jetstream::{DefaultStore, JetStream};
 
 /// How long tasks and readers of a JetStream that was turned off may keep its files open.
 const REMAINS_MAX: Duration = Duration::from_secs(10);
@@ -35,6 +36,22 @@ struct State {
     remains: Remains,
     /// The server ends.
     is_over: bool,
+    /// Kept while JetStream is off, so that it comes back with the same store.
+    default_store: Option<DefaultStore>,
+}
+
+impl State {
+    fn store_dir(&mut self, options: &Options) -> anyhow::Result<PathBuf> {
+        let dir = options.jetstream.data_dir(&std::env::temp_dir());
+        if options.jetstream.store_dir.is_some() {
+            return Ok(dir);
+        }
+        let store = match self.default_store.take() {
+            Some(store) => store,
+            None => DefaultStore::claim(&dir, options.server_name.as_deref())?,
+        };
+        Ok(self.default_store.insert(store).dir.clone())
+    }
 }
 
 impl Switch {
@@ -72,7 +89,7 @@ impl Switch {
             bail!("files of the JetStream that was turned off are still in use");
         }
         tracing::info!("Starting JetStream");
-        let jetstream = JetStream::start(options, &self.hub).await?;
+        let jetstream = JetStream::start(options, &self.hub, state.store_dir(options)?).await?;
         tell_offer(options, &jetstream);
         accounts::admit(options, &jetstream.engine);
         self.running.set(Some(jetstream.engine.clone()));

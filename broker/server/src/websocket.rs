@@ -18,12 +18,12 @@ use crate::{accounts, listen, ocsp, tls};
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The listener, if one is configured. The options learn the port if the system chose it.
-pub async fn bind(options: &mut Options) -> anyhow::Result<Option<TcpListener>> {
+pub async fn reserve(options: &mut Options) -> anyhow::Result<Option<listen::Reserved>> {
     let Some(port) = options.websocket.port else {
         return Ok(None);
     };
-    let listener = listen::bind(host(options), port, "websocket connections").await?;
-    options.websocket.port = Some(Port::Fixed(listener.local_addr()?.port()));
+    let listener = listen::reserve(host(options), port, "websocket connections").await?;
+    options.websocket.port = Some(Port::Fixed(listener.address.port()));
     Ok(Some(listener))
 }
 

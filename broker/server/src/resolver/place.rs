@@ -25,12 +25,14 @@ pub struct Place {
 }
 
 impl Place {
+    /// Validates the options without creating a directory or sending a request.
+    pub fn check(settings: &Options) -> anyhow::Result<()> {
+        source(settings).map(drop)
+    }
+
     /// Opens what is configured, and finds out whether a web server that is to be asked is there.
     pub async fn open(settings: &Options, rules: &CurrentRules) -> anyhow::Result<Place> {
-        let source = Source::new(settings)?;
-        if matches!(source, Source::Web(_)) && !settings.resolver_preload.is_empty() {
-            bail!("resolver_preload needs a resolver that can keep tokens, not one of type URL");
-        }
+        let source = source(settings)?;
         source.check().await?;
         let store = match StoreRules::of(settings) {
             Some((dir, rules)) => Some(Store::open(dir.clone(), rules)?),
@@ -70,6 +72,14 @@ impl Place {
     pub(super) fn keeps_all(&self) -> bool {
         self.store.is_some() && !self.is_cache
     }
+}
+
+fn source(settings: &Options) -> anyhow::Result<Source> {
+    let source = Source::new(settings)?;
+    if matches!(source, Source::Web(_)) && !settings.resolver_preload.is_empty() {
+        bail!("resolver_preload needs a resolver that can keep tokens, not one of type URL");
+    }
+    Ok(source)
 }
 
 fn directory(resolver: &options::Resolver) -> Option<(DirectoryKind, &Path)> {

@@ -1,0 +1,56 @@
+//! `-t`: a dry run of start-up that binds no port, writes no file and contacts no other host.
+
+use anyhow::Context;
+use identity::nkey::{KeyPair, Kind};
+use settings::flags::Flags;
+use settings::options::{OcspMode, Resolver};
+use settings::{Options, Source};
+
+use crate::ocsp::Staples;
+use crate::resolver::Place;
+use crate::trust::Trust;
+use crate::{accounts, archive, logging, monitoring, operators, routes, start};
+
+/// Refuses every configuration that start-up refuses. Returns the digest of a valid one.
+pub fn configuration(flags: &Flags, source: &Source<'_>) -> anyhow::Result<String> {
+    let digest = Options::check(flags, source)?.config_digest;
+    let options = Options::from_flags_and_file(flags, source)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(dry_run(options))?;
+    Ok(digest)
+}
+
+async fn dry_run(mut options: Options) -> anyhow::Result<()> {
+    logging::check(&options.logging)?;
+    start::refuse_unserved(&options)?;
+    let operators = operators::read(&options)?;
+    operators::complete(&mut options, &operators)?;
+
+    // Resolvers and OCSP stapling use the disk and the network: check them, then go on without.
+    Place::check(&options)?;
+    Staples::check(&options)?;
+    let fetches_accounts = !matches!(options.resolver, None | Some(Resolver::Memory));
+    options.resolver = options.resolver.and(Some(Resolver::Memory));
+    options.ocsp.mode = OcspMode::Never;
+
+    let server_key = KeyPair::from_entropy(Kind::Server, rand::random());
+    let server_id = server_key.public_key();
+    let trust = Trust::open(&mut options, server_key).await?;
+    start::refuse_missing_system_account(&options, |account| {
+        fetches_accounts || trust.resolver.may_have(account)
+    })?;
+    let hub = trust.open_hub(&options, server_id)?;
+    accounts::create(&options, &hub)?;
+    if options.jetstream.enabled
+        && let Some(archive) = &options.jetstream.archive
+    {
+        archive::check(archive).context("jetstream archive")?;
+    }
+    monitoring::configured(&options)?;
+    if options.cluster.port.is_some() {
+        routes::urls(&options)?;
+    }
+    Ok(())
+}
