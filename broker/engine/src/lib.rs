@@ -34,6 +34,7 @@ mod meta_group;
 mod meta_plan;
 pub mod peer;
 pub mod placement;
+mod promotion;
 mod proposals;
 pub mod random;
 mod reliance;

@@ -20,6 +20,9 @@ pub const MAX_BATCH_BYTES: usize = 512 * 1024;
 /// Most messages in one atomic batch, whatever a server allows.
 pub const MAX_ATOMIC_MESSAGES: usize = 100_000;
 
+/// Most message ids in one command.
+pub const MAX_BATCH_IDS: usize = 16_384;
+
 /// Names one proposal, so that the server that made it can answer its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ProposalId {
@@ -60,6 +63,8 @@ pub enum Action {
     },
     /// Messages that the leader read from the stream's mirror or from one of its sources.
     Copy(Copied),
+    /// Add ids of stored messages to the duplicate window. Needs feature level 2.
+    RememberIds(Vec<MessageId>),
     /// Remove one message.
     DeleteMsg { seq: u64, no_erase: bool },
     /// Remove messages.
@@ -115,6 +120,17 @@ pub struct Copied {
     /// The stretch ends with this sequence of the origin.
     pub up_to: u64,
     pub messages: Vec<CopiedMessage>,
+    /// A mirror adds the ids of these messages to its duplicate window. Needs feature level 2.
+    pub remembers_ids: bool,
+}
+
+/// The `Nats-Msg-Id` of a stored message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MessageId {
+    pub id: Bytes,
+    pub seq: u64,
+    /// When the message was stored, nanoseconds since 1970.
+    pub time_ns: i64,
 }
 
 /// One message of an origin.

@@ -377,6 +377,7 @@ impl Copier {
             _ => self.seen_seq,
         };
         Some(Copied {
+            remembers_ids: false,
             source: self.key.clone(),
             identity: self.handed.identity.clone(),
             after,

@@ -40,6 +40,7 @@ use crate::config::StreamConfig;
 
 pub use consumers::Consumer;
 pub use copy::Position;
+pub use dedupe::message_id;
 pub use effect::{Answer, BatchReply, Effect, PubAck, StoredBatch};
 pub use publish::MAX_HEADER_BYTES;
 pub use restore::Restoration;

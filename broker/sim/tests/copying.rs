@@ -1,4 +1,5 @@
-//! What becomes of messages that a mirror has not copied yet, and that nobody else wants.
+//! What becomes of messages that a mirror has not copied yet, and that nobody else wants; and of
+//! their ids when the mirror is promoted.
 
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use sim::scenario::{PATIENCE, TRIES, ask, client, play};
 const ABSENCE: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(500);
 const LOOKS: usize = 240;
+const HOUR_NS: u64 = 3_600_000_000_000;
 
 /// A stream that keeps only what somebody is interested in, and its mirror on one broker.
 async fn create(client: &mut Client, retention: &str) {
@@ -185,5 +187,99 @@ fn nothing_waits_for_a_mirror_that_was_deleted_while_its_origin_was_away() {
             o["state"]["messages"] == 0
         })
         .await;
+    });
+}
+
+/// Publishes a message with an id; the sequence in its acknowledgement.
+async fn publish_id(client: &mut Client, subject: &'static str, id: u64) -> u64 {
+    let message = Outgoing {
+        headers: format!("NATS/1.0\r\nNats-Msg-Id: {id}\r\n\r\n").into(),
+        ..Outgoing::new(subject, "x")
+    };
+    for _ in 0..TRIES {
+        if let Some(ack) = client.request(message.clone(), PATIENCE).await {
+            let ack: Value = serde_json::from_slice(&ack.payload).expect("it is JSON");
+            return ack["seq"].as_u64().expect("it is accepted");
+        }
+    }
+    panic!("nobody stores a message");
+}
+
+/// Creates a mirror of messages with the ids 1 to 3. Returns the configuration that promotes it.
+async fn mirror_with_ids(client: &mut Client, replicas: u64, mut mirror: Value) -> Value {
+    let origin = json!({ "name": "O", "subjects": ["o"], "num_replicas": 3 });
+    ask(client, "STREAM.CREATE.O", &origin).await;
+    for id in 1..=3 {
+        publish_id(client, "o", id).await;
+    }
+    // A new cluster first raises its feature level.
+    tokio::time::sleep(PATIENCE).await;
+    mirror["name"] = "M".into();
+    mirror["mirror"] = json!({ "name": "O" });
+    mirror["num_replicas"] = replicas.into();
+    ask(client, "STREAM.CREATE.M", &mirror).await;
+    until(client, "STREAM.INFO.M", |m| m["state"]["last_seq"] == 3).await;
+    json!({ "name": "M", "subjects": ["m"], "num_replicas": replicas, "duplicate_window": HOUR_NS })
+}
+
+async fn assert_ids_are_known(client: &mut Client) {
+    for id in [3, 2, 1, 4] {
+        assert_eq!(publish_id(client, "m", id).await, id);
+    }
+}
+
+#[test]
+fn a_promoted_mirror_detects_duplicates() {
+    for replicas in [1, 3] {
+        // The first has recorded no ids; the second has removed messages whose ids it recorded.
+        for mirror in [
+            json!({}),
+            json!({ "duplicate_window": HOUR_NS, "max_msgs": 1 }),
+        ] {
+            play(async |cluster| {
+                let mut client = client(cluster, "one");
+                let mut promoted = mirror_with_ids(&mut client, replicas, mirror).await;
+                ask(&mut client, "STREAM.UPDATE.M", &promoted).await;
+                assert_ids_are_known(&mut client).await;
+
+                cluster.power_failure().await;
+                cluster.heal().await;
+                assert_ids_are_known(&mut client).await;
+
+                promoted["num_replicas"] = 3.into();
+                ask(&mut client, "STREAM.UPDATE.M", &promoted).await;
+                tokio::time::sleep(PATIENCE * 2).await;
+                let leader = cluster.leader_of("M").expect("it has a leader");
+                cluster.crash(leader).await;
+                assert_ids_are_known(&mut client).await;
+            });
+        }
+    }
+}
+
+#[test]
+fn the_next_leader_completes_an_interrupted_promotion() {
+    play(async |cluster| {
+        let mut client = client(cluster, "one");
+        let promoted = mirror_with_ids(&mut client, 3, json!({})).await;
+        let leader = cluster.leader_of("M").expect("it has a leader");
+        let engine = cluster.brokers[&leader].engine();
+        let asset = engine
+            .and_then(|engine| engine.asset(sim::broker::ACCOUNT, "M"))
+            .expect("the leader holds it");
+        client
+            .api("STREAM.UPDATE.M", &promoted, Duration::ZERO)
+            .await;
+        let detached = async move {
+            while asset.config().mirror.is_some() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            assert!(asset.config().subjects.is_empty());
+        };
+        tokio::time::timeout(PATIENCE, detached)
+            .await
+            .expect("the promotion begins");
+        cluster.crash(leader).await;
+        assert_ids_are_known(&mut client).await;
     });
 }

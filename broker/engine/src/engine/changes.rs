@@ -199,6 +199,9 @@ pub async fn conform(engine: &Engine, asset: &Asset) {
 }
 
 async fn conform_config(engine: &Engine, asset: &Asset) {
+    if crate::promotion::prepare(asset).await.is_none() {
+        return;
+    }
     let config = asset.assignment.read().config.clone();
     if asset.config() != config {
         if config.retention != Retention::Limits {

@@ -256,9 +256,10 @@ impl Running {
         let max_bytes = asset.env.consensus.limits().command_bytes_max / 2;
         while self.in_flight < MAX_IN_FLIGHT && asset.share().fits(1) && !asset.is_full() {
             let held = self.held.take().map(|(copied, _)| copied);
-            let Some(copied) = held.or_else(|| self.copier.take_stretch(max_bytes)) else {
+            let Some(mut copied) = held.or_else(|| self.copier.take_stretch(max_bytes)) else {
                 return;
             };
+            copied.remembers_ids = crate::promotion::tracks_ids(asset);
             if asset.propose(Action::Copy(copied.clone()), None).is_err() {
                 self.held = Some((copied, asset.now_ns() + BUSY_NS));
                 return;

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use super::{
     Action, BatchBounds, Command, ConsumerProgress, Copied, CopiedMessage, MAX_ATOMIC_MESSAGES,
-    MAX_BATCH_MESSAGES, ProposalId, Publish, Purge, Restore,
+    MAX_BATCH_IDS, MAX_BATCH_MESSAGES, MessageId, ProposalId, Publish, Purge, Restore,
 };
 use crate::codec::{Damaged, Reader, Writer};
 use crate::consumer::{ConsumerConfig, Progress, State};
@@ -34,6 +34,8 @@ const ATOMIC_BATCH: u8 = 10;
 const COPY: u8 = 11;
 const RESTORE: u8 = 12;
 const FAST_BATCH: u8 = 13;
+const COPY_REMEMBERING_IDS: u8 = 14;
+const REMEMBER_IDS: u8 = 15;
 
 const RESTORE_BEGIN: u8 = 1;
 const RESTORE_CONSUMER: u8 = 2;
@@ -130,7 +132,9 @@ impl Action {
             Action::PublishBatch(_) => PUBLISH_BATCH,
             Action::FastBatch { .. } => FAST_BATCH,
             Action::AtomicBatch { .. } => ATOMIC_BATCH,
+            Action::Copy(copied) if copied.remembers_ids => COPY_REMEMBERING_IDS,
             Action::Copy(_) => COPY,
+            Action::RememberIds(_) => REMEMBER_IDS,
             Action::DeleteMsg { .. } => DELETE_MSG,
             Action::Purge(_) => PURGE,
             Action::UpdateConfig(_) => UPDATE_CONFIG,
@@ -164,6 +168,7 @@ fn write_action(out: &mut Writer, action: &Action) {
             write_messages(out, messages);
         }
         Action::Copy(copied) => write_copied(out, copied),
+        Action::RememberIds(ids) => write_ids(out, ids),
         Action::DeleteMsg { seq, no_erase } => {
             out.u64(*seq);
             out.bool(*no_erase);
@@ -199,7 +204,8 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
             id: read_name(input)?,
             messages: read_messages(input, MAX_ATOMIC_MESSAGES)?,
         },
-        COPY => Action::Copy(read_copied(input)?),
+        COPY | COPY_REMEMBERING_IDS => Action::Copy(read_copied(kind, input)?),
+        REMEMBER_IDS => Action::RememberIds(read_ids(input)?),
         DELETE_MSG => Action::DeleteMsg {
             seq: input.u64("sequence")?,
             no_erase: input.bool("erase")?,
@@ -287,13 +293,35 @@ fn write_copies(out: &mut Writer, copies: &[CopiedMessage]) {
     }
 }
 
-fn read_copied(input: &mut Reader) -> Result<Copied, Damaged> {
+fn write_ids(out: &mut Writer, ids: &[MessageId]) {
+    out.u64(ids.len() as u64);
+    for id in ids {
+        out.bytes(&id.id);
+        out.u64(id.seq);
+        out.i64(id.time_ns);
+    }
+}
+
+fn read_ids(input: &mut Reader) -> Result<Vec<MessageId>, Damaged> {
+    let mut ids = Vec::new();
+    for _ in 0..input.count(MAX_BATCH_IDS, "message id count")? {
+        ids.push(MessageId {
+            id: input.bytes(MAX_NAME_BYTES, "message id")?,
+            seq: input.u64("message id sequence")?,
+            time_ns: input.i64("message id time")?,
+        });
+    }
+    Ok(ids)
+}
+
+fn read_copied(kind: u8, input: &mut Reader) -> Result<Copied, Damaged> {
     Ok(Copied {
         source: input.string(MAX_FIELD_BYTES, "source")?,
         identity: read_name(input)?,
         after: input.u64("begin of copies")?,
         up_to: input.u64("end of copies")?,
         messages: read_copies(input)?,
+        remembers_ids: kind == COPY_REMEMBERING_IDS,
     })
 }
 

@@ -50,6 +50,16 @@ fn every_command_is_read_back() {
                 idle_ns: 10,
             },
         },
+        Action::Copy(Copied::default()),
+        Action::Copy(Copied {
+            remembers_ids: true,
+            ..Copied::default()
+        }),
+        Action::RememberIds(vec![MessageId {
+            id: "id".into(),
+            seq: 4,
+            time_ns: 5,
+        }]),
         Action::DeleteMsg {
             seq: 300,
             no_erase: true,

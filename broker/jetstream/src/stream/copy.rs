@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 
 use super::StreamMachine;
 use super::ahead::Ahead;
+use super::dedupe::message_id;
 use super::effect::{Changes, Effect};
 use super::headers::{self, PublishHeaders};
 use super::publish::{Origin, Refusal, Rollup};
 use super::republish::Place;
 use crate::codec::{Damaged, Reader, Writer};
-use crate::command::{Copied, CopiedMessage};
+use crate::command::{Copied, CopiedMessage, MessageId};
 use crate::error::ApiError;
 
 /// Most origins whose position is remembered. Those that are no sources any more are forgotten
@@ -95,9 +96,22 @@ impl StreamMachine {
                 Err(Refusal::Rule(error)) => return Ok(Some(error)),
                 Err(Refusal::Store(error)) => return Err(error),
             }
+            if copied.remembers_ids
+                && let Some(id) = message_id(&copy.message.headers)
+            {
+                self.dedupe.remember(id, copy.seq, copy.time_ns);
+            }
         }
         self.store.skip_to(copied.up_to.saturating_add(1));
         Ok(None)
+    }
+
+    /// Adds ids that the leader read from a mirror's messages before its promotion.
+    pub(super) fn remember_ids(&mut self, ids: &[MessageId]) {
+        self.dedupe.merge(ids);
+        if let Some(last) = ids.last().filter(|id| id.seq == self.store.last_seq()) {
+            self.last_msg_id = last.id.to_vec();
+        }
     }
 
     /// Stores a message under its sequence and time at the origin.

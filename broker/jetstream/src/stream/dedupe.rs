@@ -3,12 +3,21 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use super::headers::PublishHeaders;
 use crate::codec::{Damaged, Reader, Writer};
+use crate::command::MessageId;
 
 /// Most message ids remembered; beyond it the oldest are forgotten before their window ends.
 pub const MAX_MESSAGE_IDS: usize = 8 * 1024 * 1024;
 /// Longest message id, bytes; bounded by the size of a header block.
 const MAX_ID_BYTES: usize = 64 * 1024;
+
+/// The id in a header block by which a stream detects duplicates.
+pub fn message_id(headers: &[u8]) -> Option<&[u8]> {
+    PublishHeaders::parse(headers)
+        .msg_id
+        .filter(|id| id.len() <= MAX_ID_BYTES)
+}
 
 /// The message ids of the last while, oldest first.
 #[derive(Debug, Default)]
@@ -36,6 +45,20 @@ impl Dedupe {
         self.by_age.push_back(Entry { id, seq, time_ns });
         if self.by_age.len() > MAX_MESSAGE_IDS {
             self.forget_oldest();
+        }
+    }
+
+    /// Adds ids that may be known already, or older than known ones. The newest use of an id counts.
+    pub(super) fn merge(&mut self, ids: &[MessageId]) {
+        let mut is_sorted = true;
+        for MessageId { id, seq, time_ns } in ids {
+            if self.seen(id).is_none_or(|known| known < *seq) {
+                is_sorted &= self.by_age.back().is_none_or(|newest| newest.seq < *seq);
+                self.remember(id, *seq, *time_ns);
+            }
+        }
+        if !is_sorted {
+            self.by_age.make_contiguous().sort_by_key(|entry| entry.seq);
         }
     }
 

@@ -74,6 +74,8 @@ pub enum Answer {
     ConsumerUpdated,
     /// The consumer is gone.
     ConsumerDeleted,
+    /// The message ids are in the duplicate window.
+    IdsRemembered,
     /// The part of the backup is in the stream.
     Restored,
 }

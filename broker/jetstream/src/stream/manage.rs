@@ -30,6 +30,10 @@ impl StreamMachine {
                 self.update_consumer(name, config, changes, effects)
             }
             Action::DeleteConsumer { name } => self.delete_consumer(name, changes, effects),
+            Action::RememberIds(ids) => {
+                self.remember_ids(ids);
+                Ok(Ok(Answer::IdsRemembered))
+            }
             Action::Restore(part) => self.restore(part, changes),
             Action::PublishBatch(_)
             | Action::FastBatch { .. }

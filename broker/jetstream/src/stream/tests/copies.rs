@@ -1,5 +1,5 @@
 use super::*;
-use crate::command::{Copied, CopiedMessage};
+use crate::command::{Copied, CopiedMessage, MessageId};
 use crate::config::{Republish, StreamSource};
 
 fn origin(name: &str) -> StreamSource {
@@ -36,6 +36,7 @@ fn stretch(source: &str, after: u64, seqs: &[u64], up_to: u64) -> Copied {
         after,
         up_to,
         messages: messages.collect(),
+        remembers_ids: false,
     }
 }
 
@@ -264,4 +265,34 @@ fn a_sourced_counter_replaces_its_share() {
         wire::headers::get(&last.headers, "Nats-Incr"),
         Some(&b"2"[..])
     );
+}
+
+/// Logs written before feature level 2 must replay to the acknowledgements they produced then.
+#[test]
+fn a_mirror_remembers_ids_only_when_the_command_says_so() {
+    for (remembers_ids, seq) in [(true, 1), (false, 2)] {
+        let (mut stream, id) = (mirror(), [("Nats-Msg-Id", "a")]);
+        stream.copy(Copied {
+            remembers_ids,
+            ..mirrored(1, "a", &id)
+        });
+        stream.apply(Action::UpdateConfig(Box::new(config())));
+        assert_eq!(stream.publish("a", &id, "x").unwrap().seq, seq);
+    }
+}
+
+#[test]
+fn ids_added_out_of_order_expire_by_their_own_age() {
+    let mut stream = mirror();
+    stream.copy(stretch("O", 0, &[1, 2, 3], 3));
+    for (id, seq) in [("new", 3), ("new", 1), ("old", 2)] {
+        let (id, time_ns) = (id.into(), seq as i64 * SECOND);
+        stream.apply(Action::RememberIds(vec![MessageId { id, seq, time_ns }]));
+    }
+    stream.apply(Action::UpdateConfig(Box::new(config())));
+    stream.now_ns = 122 * SECOND;
+    for (id, seq) in [("new", 3), ("old", 4)] {
+        let headers = [("Nats-Msg-Id", id), ("Nats-Expected-Last-Msg-Id", "new")];
+        assert_eq!(stream.publish("a", &headers, "x").unwrap().seq, seq);
+    }
 }
