@@ -46,8 +46,8 @@ spec:
             properties:
               allowedNamespaces:
                 description: |-
-                  Other namespaces whose Accounts may be on these servers, with the limits that they give themselves. `*` stands
-                  for all. Default: none.
+                  Other namespaces whose Accounts may be on these servers. `*` stands for all. Removing one suspends its accounts and
+                  revokes their credentials; their data stay. Default: none.
                 items:
                   maxLength: 63
                   minLength: 1
@@ -610,6 +610,45 @@ spec:
                 - Debug
                 - Trace
                 type: string
+              namespaceQuotas:
+                description: 'Quotas for the Accounts of each namespace. Default: Accounts choose their own limits.'
+                items:
+                  description: Caps the sum of the limits of a namespace's Accounts. An omitted field caps nothing.
+                  properties:
+                    connections:
+                      description: Number of client connections.
+                      maximum: 4294967295.0
+                      minimum: 0.0
+                      type: integer
+                    fileStore:
+                      description: Bytes of file storage, all replicas counted.
+                      minimum: 0.0
+                      pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      x-kubernetes-int-or-string: true
+                    memoryStore:
+                      description: Bytes of memory storage, all replicas counted.
+                      minimum: 0.0
+                      pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      x-kubernetes-int-or-string: true
+                    namespace:
+                      description: The namespace. `*` applies separately to each namespace without an entry, except the Cluster's own.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$
+                      type: string
+                    streams:
+                      description: Number of streams, buckets included.
+                      maximum: 4294967295.0
+                      minimum: 0.0
+                      type: integer
+                  required:
+                  - namespace
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-map-keys:
+                - namespace
+                x-kubernetes-list-type: map
               networkPolicy:
                 default:
                   enabled: true

@@ -47,9 +47,13 @@ spec:
     fileStore: 512Mi
   exports:
   - subject: payments.settled
+    importers:
+    - accountRef:
+        name: audit
 ---
 # Its credentials are in the Secret `cashier`: user.creds, url, and ca.crt, by which clients know the brokers. New ones
-# are there ten days before the old ones end. Deleting the User locks out whoever still has them.
+# are there ten days before the old ones end. Deleting the User locks out whoever still has them. Deleting the
+# Secret rotates them: the old ones are revoked two minutes later (rotationOverlap).
 apiVersion: weir.dev/v1alpha1
 kind: User
 metadata:

@@ -6,6 +6,7 @@
 //! - `objects`: looking at resources and waiting for what they say.
 //! - `evidence`: what explains a failure.
 //! - `lab`: a Cluster of its own for what would disturb the others.
+//! - `tenant`: a namespace of its own on the main Cluster.
 //! - `machine`: how long it lets a process wait.
 //! - `publishing`: the client that publishes, and what it is owed.
 //! - `prometheus`: a Prometheus of this machine that scrapes brokers and operator.
@@ -18,6 +19,7 @@ mod programs;
 mod prometheus;
 mod publishing;
 mod scenarios;
+mod tenant;
 mod world;
 
 use std::panic::AssertUnwindSafe;

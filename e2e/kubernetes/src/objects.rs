@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams};
+use kube::api::{
+    ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams,
+};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
@@ -69,6 +71,15 @@ impl Objects {
         let list = self.api.list(&ListParams::default()).await?;
         let names = list.items.into_iter();
         Ok(names.filter_map(|object| object.metadata.name).collect())
+    }
+
+    pub async fn create(&self, name: &str, spec: Value) -> anyhow::Result<()> {
+        let object = serde_json::from_value(json!({
+            "apiVersion": format!("{}/{}", self.kind.group, self.kind.version),
+            "kind": self.kind.kind, "metadata": {"name": name}, "spec": spec,
+        }))?;
+        self.api.create(&PostParams::default(), &object).await?;
+        Ok(())
     }
 
     /// Changes fields as `kubectl patch --type merge` does.

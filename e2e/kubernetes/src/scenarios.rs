@@ -5,6 +5,7 @@ mod full_volume;
 mod gitops;
 mod imported;
 mod install;
+mod isolation;
 mod losses;
 mod monitoring;
 mod placement;
@@ -12,6 +13,7 @@ mod plugin;
 mod pools;
 mod refusals;
 mod repairs;
+mod revocation;
 mod rolls;
 mod scaling;
 mod secrets;
@@ -142,6 +144,20 @@ pub const ALL: &[Scenario] = &[
         Box::pin(scaling::up_and_down(world))
     }),
     shown("uninstall", |world| Box::pin(uninstall::keeps_data(world))),
+    // From here on the operator watches all namespaces.
+    shown("revocation", |world| Box::pin(revocation::every_way(world))),
+    shown("revocation while brokers are down", |world| {
+        Box::pin(revocation::brokers_down(world))
+    }),
+    shown("isolation of imports", |world| {
+        Box::pin(isolation::imports(world))
+    }),
+    shown("isolation by quota", |world| {
+        Box::pin(isolation::quota(world))
+    }),
+    shown("isolation of Secrets", |world| {
+        Box::pin(isolation::secrets(world))
+    }),
     shown("encryption", |world| Box::pin(tls::renewed(world))),
     needed("nothing acknowledged is lost", |world| {
         Box::pin(uninstall::settle(world))

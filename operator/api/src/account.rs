@@ -5,6 +5,7 @@ mod exchange;
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,9 @@ use crate::{
 };
 
 pub use authorization::{ANY_ACCOUNT, Authorization};
-pub use exchange::{Destination, ExchangeType, Export, Import, Latency, Mapping, ResponseType};
+pub use exchange::{
+    Destination, ExchangeType, Export, Import, Importer, Latency, Mapping, ResponseType,
+};
 
 /// What an account may use.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -94,6 +97,10 @@ pub struct AccountSpec {
     /// key signs them. Once there are such keys, the last one goes on signing although this is taken back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signing_keys: Option<SigningKeys>,
+    /// Revokes all credentials issued before this time, whoever issued them. Users get new ones. A future time takes effect
+    /// when it comes. Removing the field restores nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revoke_issued_before: Option<Time>,
     /// The name that servers show. Default: the resource's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
@@ -134,7 +141,8 @@ pub struct AccountSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["subject"]))]
     pub mappings: Vec<Mapping>,
-    /// Other namespaces whose resources may belong to the account. `*` stands for all.
+    /// Other namespaces whose resources may belong to the account, and whose Accounts may import exports without
+    /// `importers`. `*` stands for all. Removing one revokes the credentials of its Users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
     pub allowed_namespaces: Vec<String>,
@@ -267,6 +275,21 @@ pub struct AccountUsage {
 
 fn one_day() -> Duration {
     Duration::from_secs(86400)
+}
+
+impl Account {
+    /// The public key in its status.
+    pub fn public_key(&self) -> Option<&str> {
+        self.status.as_ref()?.public_key.as_deref()
+    }
+
+    /// Whether resources of a namespace may refer to it.
+    pub fn allows(&self, namespace: &str) -> bool {
+        let own = self.metadata.namespace.as_deref();
+        let mut allowed = self.spec.allowed_namespaces.iter();
+        own.unwrap_or(crate::DEFAULT_NAMESPACE) == namespace
+            || allowed.any(|name| name == "*" || name == namespace)
+    }
 }
 
 impl AccountSpec {

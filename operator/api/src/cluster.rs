@@ -2,6 +2,7 @@
 
 mod expose;
 mod pods;
+mod quota;
 mod settings;
 mod status;
 mod tls;
@@ -17,6 +18,7 @@ pub use pods::{
     Amount, NetworkPolicy, PodDisruptionBudget, PodTemplate, Pool, PullPolicy, Resources,
     Retention, Storage, VolumeRetention,
 };
+pub use quota::NamespaceQuota;
 pub use settings::{
     Archive, Cipher, ClientListener, Encryption, JetStream, JetStreamCeilings, Limits, Listeners,
     LogLevel, RouteListener, ServerTags, WebSocketListener,
@@ -164,11 +166,15 @@ pub struct ClusterSpec {
     /// Who may connect.
     #[serde(default)]
     pub network_policy: NetworkPolicy,
-    /// Other namespaces whose Accounts may be on these servers, with the limits that they give themselves. `*` stands
-    /// for all. Default: none.
+    /// Other namespaces whose Accounts may be on these servers. `*` stands for all. Removing one suspends its accounts and
+    /// revokes their credentials; their data stay. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
     pub allowed_namespaces: Vec<String>,
+    /// Quotas for the Accounts of each namespace. Default: Accounts choose their own limits.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]
+    pub namespace_quotas: Vec<NamespaceQuota>,
     /// How changes that need a restart reach the servers.
     #[serde(default)]
     pub update: Update,

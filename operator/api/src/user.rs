@@ -11,6 +11,9 @@ use crate::{AccountRef, DeletionPolicy, Duration, Quantity, SyncStatus};
 
 pub use secret::{ExtraKey, SecretEntry, SecretTemplate};
 
+/// Long enough for the kubelet to update a mounted Secret.
+const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
+
 /// A user of an account. Its credentials are kept where the program that reconciles keeps secrets.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
@@ -90,7 +93,11 @@ pub struct UserSpec {
     /// How long before they expire credentials are renewed. Default: a third of `expiresAfter`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotate_before: Option<Duration>,
-    /// Whether deleting the resource, or giving it another key, revokes the credentials that clients still hold.
+    /// How long the old credentials stay valid after a rotation: when the Secret is deleted, or `expiresAfter` is shortened.
+    /// Narrowing permissions and deleting the User revoke at once. Default: `2m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rotation_overlap: Option<Duration>,
+    /// Whether deleting the resource, or changing `publicKey` or `authMethod`, revokes the credentials that clients still hold.
     #[serde(default = "delete")]
     pub deletion_policy: DeletionPolicy,
 }
@@ -245,6 +252,30 @@ pub struct UserStatus {
     /// When the credentials expire.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
+    /// When credentials that a rotation replaced are revoked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overlap_ends_at: Option<Time>,
+    /// Public key of the account that the credentials belong to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub account_key: Option<String>,
+    /// The Cluster that accepts the credentials, as `namespace/name`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+}
+
+impl User {
+    /// The public key in its status.
+    pub fn public_key(&self) -> Option<&str> {
+        self.status.as_ref()?.public_key.as_deref()
+    }
+}
+
+impl UserSpec {
+    /// `rotationOverlap` or its default, in seconds.
+    pub fn rotation_overlap_s(&self) -> i64 {
+        let overlap = self.rotation_overlap.unwrap_or(DEFAULT_ROTATION_OVERLAP);
+        i64::try_from(overlap.as_secs()).unwrap_or(i64::MAX)
+    }
 }
 
 fn delete() -> DeletionPolicy {

@@ -71,6 +71,16 @@ impl Kubernetes {
         if path.contains("/events") {
             return respond(StatusCode::CREATED, &body);
         }
+        let namespace = path
+            .rsplit_once('/')
+            .and_then(|(namespace, _)| state.objects.get(namespace));
+        if parts.method == Method::POST
+            && namespace.is_some_and(|found| found["status"]["phase"] == "Terminating")
+        {
+            let causes = json!([{"reason": "NamespaceTerminating"}]);
+            let status = json!({"status": "Failure", "code": 403, "details": {"causes": causes}});
+            return respond(StatusCode::FORBIDDEN, &status);
+        }
         if parts.method != Method::GET {
             state.writes.push(format!("{} {path}", parts.method));
         }
@@ -96,7 +106,7 @@ impl Kubernetes {
             Method::PATCH if part.is_empty() && is_applied(&parts.headers) => {
                 let former = state.applied.insert(path.clone(), body.clone());
                 let found = state.objects.entry(path).or_insert(Value::Null);
-                if is_outdated(found, &body) {
+                if !found.is_null() && is_outdated(found, &body) {
                     return conflict();
                 }
                 forget(found, &former.unwrap_or_default(), &body);

@@ -1,5 +1,6 @@
 //! Secrets of a Kubernetes cluster as the place where keys are kept.
 
+mod ownership;
 mod user;
 
 use std::collections::{BTreeMap, HashMap};
@@ -11,26 +12,24 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt};
 use parking_lot::Mutex;
 use reconcile::{Entry, KeyStore, KeyStoreError, Secret};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cluster::names;
 use crate::context::MANAGER;
 
+use ownership::{
+    ACCOUNT_KEY, LEDGER_KEY, OPERATOR_KEY, SIGNING_KEYS, SYSTEM_KEY, TOKEN_KEY, entries,
+    is_key_entry, is_key_store,
+};
+
+pub use ownership::MANAGED_BY;
 pub use user::{Surroundings, UserSecret};
 
-/// Says who writes a Secret. Others are read and never changed, but for the keys of clusters and accounts.
-pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Thousands of streams of an account need its seed, one after the other.
 const SEEDS_HELD: Duration = Duration::from_secs(15);
-
-const OPERATOR_KEY: &str = "operator.nk";
-const SYSTEM_KEY: &str = "system.nk";
-const ACCOUNT_KEY: &str = "account.nk";
-const SIGNING_KEYS: &str = "signing.nk";
-const TOKEN_KEY: &str = "account.jwt";
 
 /// Keeps keys in Secrets: those of a cluster of brokers beside it, those of accounts beside them. [`UserSecret`] does
 /// it for users.
@@ -82,6 +81,10 @@ impl Secrets {
             Entry::AccountToken { namespace, name } => {
                 place(namespace, format!("{name}-account"), TOKEN_KEY)
             }
+            Entry::Ledger { account } => {
+                let secret = format!("{}-ledger-{}", self.cluster_name, account.to_lowercase());
+                place(&self.cluster_namespace, secret, LEDGER_KEY)
+            }
             // Where they are unless the User says something else.
             Entry::UserCreds { namespace, name } | Entry::UserToken { namespace, name } => place(
                 namespace,
@@ -100,6 +103,34 @@ impl Secrets {
         Api::namespaced(self.client.clone(), &place.namespace)
     }
 
+    /// The Secrets that may hold an entry, the one to write first. If `ACCOUNT-account` is somebody else's, such as a seed
+    /// that was given or restored by hand, the account's other entries go to `ACCOUNT-account-state`.
+    async fn locate(&self, entry: &Entry) -> Result<Vec<(Place, Option<core::Secret>)>, String> {
+        let get = async |place: Place| {
+            let found = self.api(&place).get_opt(&place.secret).await;
+            found
+                .map(|found| (place, found))
+                .map_err(|error| error.to_string())
+        };
+        let usual = get(self.place_of(entry)).await?;
+        if !matches!(
+            entry,
+            Entry::AccountToken { .. } | Entry::SigningSeeds { .. }
+        ) {
+            return Ok(vec![usual]);
+        }
+        let mut state = self.place_of(entry);
+        state.secret.push_str("-state");
+        let state = get(state).await?;
+        let is_moved = state.1.as_ref().is_some_and(is_key_store);
+        Ok(
+            match !is_moved && usual.1.as_ref().is_none_or(is_key_store) {
+                true => vec![usual],
+                false => vec![state, usual],
+            },
+        )
+    }
+
     async fn read(&self, entry: &Entry) -> Result<Option<Secret>, String> {
         let is_seed = matches!(entry, Entry::AccountSeed { .. } | Entry::Given { .. });
         if is_seed
@@ -108,10 +139,8 @@ impl Secrets {
         {
             return Ok(Some(seed.clone()));
         }
-        let place = self.place_of(entry);
-        let found = self.api(&place).get_opt(&place.secret).await;
-        let found = found.map_err(|error| error.to_string())?;
-        let data = found.and_then(|found| found.data?.remove(&place.key));
+        let mut places = self.locate(entry).await?.into_iter();
+        let data = places.find_map(|(place, found)| found?.data?.remove(&place.key));
         let Some(ByteString(bytes)) = data else {
             return Ok(None);
         };
@@ -127,54 +156,81 @@ impl Secrets {
 
     /// Creates the Secret, or changes the one that was read just before: nobody's seed is overwritten by one
     /// that was made at the same time.
-    async fn write(&self, entry: &Entry, secret: &Secret) -> Result<(), String> {
-        let place = self.place_of(entry);
+    async fn write(&self, entry: &Entry, secret: &Secret) -> Result<(), KeyStoreError> {
+        let places = self.locate(entry).await;
+        let (place, found) = places.map_err(|reason| fail(entry, reason))?.swap_remove(0);
         let api = self.api(&place);
-        let found = api.get_opt(&place.secret).await;
-        let Some(found) = found.map_err(|error| error.to_string())? else {
-            let new = new_secret(&place, secret);
-            let created = api.create(&PostParams::default(), &new).await;
-            return created.map(drop).map_err(|error| error.to_string());
+        let written = match found {
+            None => {
+                api.create(&PostParams::default(), &new_secret(&place, secret))
+                    .await
+            }
+            Some(found) if is_key_store(&found) => {
+                let patch = json!({
+                    "metadata": { "resourceVersion": found.metadata.resource_version },
+                    "data": { place.key: ByteString(secret.expose().as_bytes().to_vec()) },
+                });
+                api.patch(&place.secret, &params(), &Patch::Merge(patch))
+                    .await
+            }
+            Some(_) => {
+                return Err(KeyStoreError::Taken(format!(
+                    "Secret {} belongs to something else, so {} is not stored in it; rename this resource or, if the Secret is a User's, set secretTemplate.name there",
+                    place.secret, place.key
+                )));
+            }
         };
-        let patch = json!({
-            "metadata": { "resourceVersion": found.metadata.resource_version },
-            "data": { place.key: ByteString(secret.expose().as_bytes().to_vec()) },
-        });
-        let patched = api
-            .patch(&place.secret, &params(), &Patch::Merge(patch))
-            .await;
-        patched.map(drop).map_err(|error| error.to_string())
+        written
+            .map(drop)
+            .map_err(|error| fail(entry, error.to_string()))
     }
 
     async fn delete(&self, entry: &Entry) -> Result<(), String> {
         self.seeds.lock().remove(entry);
-        let place = self.place_of(entry);
-        let api = self.api(&place);
-        let found = api.get_opt(&place.secret).await;
-        let found = match found.map_err(|error| error.to_string())? {
-            Some(found) if is_managed(&found) => found,
-            _ => return Ok(()),
-        };
-        let is_whole = matches!(entry, Entry::AccountSeed { .. });
-        let outcome = if is_whole {
-            let params = DeleteParams {
-                preconditions: Some(Preconditions {
-                    uid: found.metadata.uid,
-                    resource_version: None,
-                }),
-                ..DeleteParams::default()
+        for (place, found) in self.locate(entry).await? {
+            // An account's other entries are of no use without its seed.
+            let goes = |name: &str| match entry {
+                Entry::AccountSeed { .. } => is_key_entry(name),
+                _ => name == place.key,
             };
-            api.delete(&place.secret, &params).await.map(drop)
-        } else {
-            let patch = json!({ "data": { place.key: null } });
-            api.patch(&place.secret, &params(), &Patch::Merge(patch))
-                .await
-                .map(drop)
-        };
-        match outcome {
-            Err(error) if !is_missing(&error) => Err(error.to_string()),
-            _ => Ok(()),
+            if let Some(found) = found.filter(is_key_store) {
+                remove_entries(&self.api(&place), &found, goes, json!({})).await?;
+            }
         }
+        Ok(())
+    }
+}
+
+/// Removes entries and patches the metadata, or deletes the Secret if nothing else is in it. Fails if it has changed since
+/// it was read.
+async fn remove_entries(
+    api: &Api<core::Secret>,
+    secret: &core::Secret,
+    goes: impl Fn(&str) -> bool,
+    mut metadata: Value,
+) -> Result<(), String> {
+    let name = secret.name_any();
+    let outcome = if entries(secret).all(&goes) {
+        let params = DeleteParams {
+            preconditions: Some(Preconditions {
+                uid: secret.uid(),
+                resource_version: secret.resource_version(),
+            }),
+            ..DeleteParams::default()
+        };
+        api.delete(&name, &params).await.map(drop)
+    } else {
+        let data: BTreeMap<&str, ()> = entries(secret)
+            .filter(|name| goes(name))
+            .map(|name| (name, ()))
+            .collect();
+        metadata["resourceVersion"] = json!(secret.resource_version());
+        let patch = Patch::Merge(json!({ "metadata": metadata, "data": data }));
+        api.patch(&name, &params(), &patch).await.map(drop)
+    };
+    match outcome {
+        Err(error) if !is_missing(&error) => Err(error.to_string()),
+        _ => Ok(()),
     }
 }
 
@@ -191,11 +247,7 @@ impl KeyStore for Secrets {
         entry: &'a Entry,
         secret: &'a Secret,
     ) -> BoxFuture<'a, Result<(), KeyStoreError>> {
-        async move {
-            let written = self.write(entry, secret).await;
-            written.map_err(|reason| fail(entry, reason))
-        }
-        .boxed()
+        self.write(entry, secret).boxed()
     }
 
     fn remove<'a>(&'a self, entry: &'a Entry) -> BoxFuture<'a, Result<(), KeyStoreError>> {
@@ -241,14 +293,6 @@ fn new_secret(place: &Place, secret: &Secret) -> core::Secret {
         data: Some(BTreeMap::from([(place.key.clone(), value)])),
         ..core::Secret::default()
     }
-}
-
-fn is_managed(secret: &core::Secret) -> bool {
-    let labels = secret.metadata.labels.as_ref();
-    labels
-        .and_then(|labels| labels.get(MANAGED_BY))
-        .map(String::as_str)
-        == Some(MANAGER)
 }
 
 /// Whether an error says that there is nothing of that name.

@@ -2,16 +2,19 @@
 //!
 //! Each kind has a controller. All go through the same steps, those of `reconcile`, one object at a time:
 //! `object` finds the servers (`world`, `clusters`, `sites`), takes the steps, and writes what came of
-//! it (`writing`).
+//! it (`writing`). Beside them, `enforcement` withdraws access that no resource justifies any more.
 
 mod clusters;
+mod enforcement;
 mod kinds;
 mod object;
 mod reading;
 mod sites;
+mod tenancy;
 #[cfg(test)]
 mod tests;
 mod triggers;
+mod users;
 mod world;
 mod writing;
 
@@ -123,7 +126,15 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
     let mut all = watching;
     all.extend(run.tell(&run.accounts, triggers::interest_in_account));
     all.extend(run.tell(&run.streams, triggers::interest_in_stream));
-    all.extend(run.all(accounts, |controller, _| controller));
+    let access_changes = futures::stream::select(
+        triggers::changes(changes.subscribe()).map(drop),
+        triggers::changes(run.accounts.subscribe()).map(drop),
+    );
+    all.push(enforcement::run(Arc::clone(&topology), access_changes, stop.clone()).boxed());
+    all.extend(run.all(accounts, |controller, run| {
+        let (accounts, store) = (run.accounts.subscribe(), controller.store());
+        controller.reconcile_on(triggers::concerned(accounts, store, triggers::depends_on))
+    }));
     all.extend(run.all(users, |controller, run| run.on_accounts(controller)));
     all.extend(run.all(streams, |controller, run| run.on_accounts(controller)));
     all.extend(run.all(kv_buckets, |controller, run| run.on_accounts(controller)));

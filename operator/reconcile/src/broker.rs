@@ -15,8 +15,6 @@ pub use nats::{Servers, Tls};
 
 /// How long one request may take.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait for claims that may be on no server.
-pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// As whom a request is made.
 #[derive(Clone, Debug)]

@@ -131,9 +131,12 @@ fn exporters(
     if importer.metadata.deletion_timestamp.is_none() {
         let imports = importer.spec.imports.iter();
         for points in imports.filter_map(|import| import.account_ref.as_ref()) {
-            if let Place::Account(exporter) = account(lookup, namespace, points)?.place {
-                exporters.push(exporter);
-            }
+            // Whether the exporter allows it is decided import by import.
+            let id = account_id(namespace, points);
+            let Some(Resource::Account(exporter)) = lookup.find(&id) else {
+                return Err(DereferenceError::NotFound(id));
+            };
+            exporters.push(AccountPlace::of(&exporter));
         }
     }
     Ok(References {
@@ -187,8 +190,7 @@ fn account(
     let Some(Resource::Account(account)) = lookup.find(&id) else {
         return Err(DereferenceError::NotFound(id));
     };
-    let allowed = &account.spec.allowed_namespaces;
-    if id.namespace != namespace && !allowed.iter().any(|name| name == "*" || name == namespace) {
+    if !account.allows(namespace) {
         return Err(DereferenceError::NotAllowed {
             account: id,
             namespace: namespace.to_owned(),

@@ -1,28 +1,33 @@
 //! Accounts and users: claims that are signed here and checked by the servers.
 
+mod access;
 pub(crate) mod accounts;
 mod authorization;
 mod claims;
+pub(crate) mod enforce;
 mod former;
+mod imports;
+mod ledger;
+mod ledgers;
+mod permissions;
+mod quota;
+mod resolver;
 mod revocations;
+mod rotation;
 mod signing;
 pub(crate) mod usage;
 pub(crate) mod users;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use api::ResourceId;
-use parking_lot::Mutex;
-
 use crate::bootstrap::{Roots, RootsError};
-use crate::broker::Broker;
+use crate::broker::{Broker, RequestError};
 use crate::environment::Environment;
 use crate::keys::{KeyStore, KeyStoreError};
 use crate::owner::OwnerId;
+use crate::set::Lookup;
 use crate::status::Verdict;
 
 pub(crate) use former::Looked;
+pub use ledgers::Ledgers;
 
 /// What signing and publishing claims needs.
 #[derive(Clone, Copy)]
@@ -31,7 +36,8 @@ pub(crate) struct Registry<'a> {
     pub(crate) store: &'a dyn KeyStore,
     pub(crate) environment: &'a Environment,
     pub(crate) roots: &'a Roots,
-    pub(crate) locks: &'a AccountLocks,
+    pub(crate) ledgers: &'a Ledgers,
+    pub(crate) resources: &'a dyn Lookup,
     pub(crate) owner: &'a OwnerId,
     pub(crate) looked: &'a Looked,
 }
@@ -54,17 +60,29 @@ impl Verdict {
     }
 }
 
-/// One lock for each account that was reconciled: claims are read, changed and signed again, which two
-/// tasks must not do at once. As large as the number of accounts.
-#[derive(Default)]
-pub(crate) struct AccountLocks(Mutex<BTreeMap<ResourceId, Arc<tokio::sync::Mutex<()>>>>);
-
-impl AccountLocks {
-    pub(crate) fn of(&self, account: &ResourceId) -> Arc<tokio::sync::Mutex<()>> {
-        Arc::clone(self.0.lock().entry(account.clone()).or_default())
+impl Registry<'_> {
+    fn now_s(&self) -> i64 {
+        self.environment.now().as_second()
     }
+}
 
-    pub(crate) fn forget(&self, account: &ResourceId) {
-        self.0.lock().remove(account);
+/// Why claims could not be brought to the servers.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    Keys(#[from] RootsError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("a broker still holds the account's previous claims; see its log")]
+    Unconfirmed,
+}
+
+impl Error {
+    fn verdict(&self) -> Verdict {
+        match self {
+            Error::Keys(error) => Verdict::of_keys(error),
+            Error::Request(error) => Verdict::of_request(error),
+            Error::Unconfirmed => Verdict::retrying("BrokerNotReady", self),
+        }
     }
 }

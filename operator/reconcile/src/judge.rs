@@ -1,6 +1,6 @@
 //! The five steps for one resource. Every driver goes through them.
 
-use api::{FieldDiff, Kind, Resource, SyncStatus};
+use api::{FieldDiff, Kind, Resource, SyncStatus, UserStatus};
 
 use crate::assets::{self, Session};
 use crate::bootstrap::RootsError;
@@ -13,7 +13,7 @@ use crate::owner::OwnerId;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
 use crate::status::{Verdict, sync_status};
-use crate::validate::{Validated, ValidatedAccount, ValidatedAsset, ValidatedUser, validate};
+use crate::validate::{Validated, ValidatedAccount, ValidatedAsset, validate};
 
 /// What judging a resource needs.
 #[derive(Clone, Copy)]
@@ -45,6 +45,14 @@ struct Judged {
 }
 
 impl Judged {
+    fn user((verdict, status): (Verdict, UserStatus)) -> Judged {
+        Judged {
+            verdict,
+            diff: Vec::new(),
+            status: Status::User(status),
+        }
+    }
+
     fn plain(kind: Kind, verdict: Verdict) -> Judged {
         Judged {
             verdict,
@@ -125,29 +133,28 @@ pub fn held_up(resource: &Resource, obstacle: Obstacle, environment: &Environmen
 impl Judge<'_> {
     async fn resource(self, resource: &Resource) -> Judged {
         let kind = resource.kind();
-        let references = match dereference(self.lookup, resource) {
-            Ok(references) => references,
-            // Without its account nothing of it can be reached, and nothing may be held up.
-            Err(DereferenceError::NotFound(_)) if resource.is_deleted() => {
-                return Judged::plain(kind, self.forget(resource).await);
-            }
-            Err(error) => {
-                return Judged::plain(kind, Verdict::stalled("ReferenceNotUsable", &error));
-            }
+        let references = dereference(self.lookup, resource);
+        // Without its account nothing of it can be reached, and nothing may be held up.
+        let may_go = resource.is_deleted()
+            && matches!(references, Ok(_) | Err(DereferenceError::NotFound(_)));
+        let validated = match references {
+            Ok(to) => validate(resource, to).map_err(|error| Verdict::stalled("Invalid", &error)),
+            Err(error) => Err(Verdict::stalled("ReferenceNotUsable", &error)),
         };
-        match (validate(resource, references), self.site) {
-            (Err(_), _) if resource.is_deleted() => {
-                Judged::plain(kind, self.forget(resource).await)
+        match (validated, self.site, resource) {
+            (Ok(Validated::User(wanted)), Site::Cluster(registry), Resource::User(user)) => {
+                Judged::user(users::reconcile(registry, (&resource.id(), user), Ok(wanted)).await)
             }
-            (Err(error), _) => Judged::plain(kind, Verdict::stalled("Invalid", &error)),
-            (Ok(Validated::Account(account)), Site::Cluster(registry)) => {
+            (Err(verdict), Site::Cluster(registry), Resource::User(user)) => {
+                Judged::user(users::reconcile(registry, (&resource.id(), user), Err(verdict)).await)
+            }
+            (Err(_), ..) if may_go => Judged::plain(kind, Verdict::Gone(None)),
+            (Err(verdict), ..) => Judged::plain(kind, verdict),
+            (Ok(Validated::Account(account)), Site::Cluster(registry), _) => {
                 Self::account(registry, resource, &account).await
             }
-            (Ok(Validated::User(user)), Site::Cluster(registry)) => {
-                Self::user(registry, resource, &user).await
-            }
-            (Ok(Validated::Asset(asset)), _) => self.asset(resource, asset).await,
-            (Ok(Validated::Account(_) | Validated::User(_)), Site::Servers { .. }) => {
+            (Ok(Validated::Asset(asset)), ..) => self.asset(resource, asset).await,
+            (Ok(Validated::Account(_) | Validated::User(_)), ..) => {
                 let message = "these servers do not take accounts from here";
                 Judged::plain(kind, Verdict::stalled("NotServed", &message))
             }
@@ -175,18 +182,6 @@ impl Judge<'_> {
             verdict: reconciled.verdict,
             diff: reconciled.diff,
             status: Status::Account(reconciled.status),
-        }
-    }
-
-    async fn user(registry: Registry<'_>, resource: &Resource, wanted: &ValidatedUser) -> Judged {
-        if resource.is_deleted() {
-            return Judged::plain(Kind::User, users::delete(registry, wanted).await);
-        }
-        let (verdict, status) = users::reconcile(registry, wanted).await;
-        Judged {
-            verdict,
-            diff: Vec::new(),
-            status: Status::User(status),
         }
     }
 
@@ -241,14 +236,6 @@ impl Judge<'_> {
             verdict: reconciled.verdict,
             diff: reconciled.diff,
             status: reconciled.status,
-        }
-    }
-
-    /// Cleans up what does not need the account.
-    async fn forget(self, resource: &Resource) -> Verdict {
-        match (resource.kind(), self.site) {
-            (Kind::User, Site::Cluster(registry)) => users::remove(registry, &resource.id()).await,
-            _ => Verdict::Gone(None),
         }
     }
 }

@@ -27,6 +27,8 @@ pub enum Entry {
     },
     /// The account's claims as they were signed last.
     AccountToken { namespace: String, name: String },
+    /// The credentials issued and revoked in the account of this public key. Stored with the cluster's keys.
+    Ledger { account: String },
     /// A user's seed and claims, as clients read them.
     UserCreds { namespace: String, name: String },
     /// A user's claims alone, for clients that have the seed themselves or need none.
@@ -98,6 +100,7 @@ impl fmt::Display for Entry {
                 key,
             } => write!(f, "given/{namespace}/{name}/{key}"),
             Entry::AccountToken { namespace, name } => write!(f, "accounts/{namespace}/{name}.jwt"),
+            Entry::Ledger { account } => write!(f, "ledgers/{account}.json"),
             Entry::UserCreds { namespace, name } => write!(f, "users/{namespace}/{name}.creds"),
             Entry::UserToken { namespace, name } => write!(f, "users/{namespace}/{name}.jwt"),
         }

@@ -13,6 +13,8 @@
 //! second one changes nothing. [`External`] does the same with servers that somebody else runs. Brokers, secrets, time
 //! and randomness come from outside ([`Broker`], [`KeyStore`], [`Environment`]).
 //!
+//! [`Reconciler::enforce`] starts from the brokers' accounts instead, and withdraws what no resource justifies any more.
+//!
 //! This crate must not know Kubernetes clients, nor how brokers are started. Start with
 //! [`Reconciler`].
 
@@ -40,6 +42,7 @@ pub use bootstrap::{Bootstrap, Roots, RootsError, system_creds};
 pub use broker::{Broker, Caller, RequestError, Servers, Tls, call};
 pub use environment::Environment;
 pub use export::{Export, Exported, Target, export};
+pub use identities::Ledgers;
 pub use judge::{Obstacle, held_up};
 pub use keys::{Directory, Entry, KeyStore, KeyStoreError, Secret};
 pub use owner::{APPLIED_KEY, OWNER_KEY, OwnerId};

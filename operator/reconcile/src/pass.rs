@@ -10,15 +10,15 @@ use std::time::Duration;
 use api::{Kind, Resource, ResourceId, SyncStatus};
 use parking_lot::Mutex;
 
-use crate::bootstrap::Roots;
+use crate::bootstrap::{Roots, RootsError};
 use crate::broker::{Broker, Caller};
 use crate::environment::Environment;
-use crate::identities::{AccountLocks, Looked, Registry};
+use crate::identities::{Ledgers, Looked, Registry, enforce, users};
 use crate::judge::{self, Judge, Site};
 use crate::keys::KeyStore;
 use crate::observe::Listings;
 use crate::owner::OwnerId;
-use crate::report::{Outcome, Report};
+use crate::report::{Outcome, Report, Status};
 use crate::set::{Lookup, ResourceSet};
 
 /// Makes a broker cluster hold what resources say.
@@ -28,7 +28,7 @@ pub struct Reconciler {
     environment: Environment,
     roots: Roots,
     owner: OwnerId,
-    locks: AccountLocks,
+    ledgers: Arc<Ledgers>,
     looked: Looked,
     listings: Listings,
     /// What passes reported before, for the times in conditions.
@@ -60,7 +60,7 @@ impl Reconciler {
             environment,
             roots,
             owner,
-            locks: AccountLocks::default(),
+            ledgers: Arc::default(),
             looked: Looked::default(),
             listings: Listings::new(Duration::ZERO),
             reported: Mutex::new(BTreeMap::new()),
@@ -74,6 +74,34 @@ impl Reconciler {
             listings: Listings::new(age_max),
             ..self
         }
+    }
+
+    /// Shares locks and cached ledgers with other reconcilers of the same cluster.
+    pub fn with_ledgers(self, ledgers: Arc<Ledgers>) -> Reconciler {
+        Reconciler { ledgers, ..self }
+    }
+
+    /// Records credentials from a release that kept no ledger, so that they are revoked even if their User was removed or
+    /// moved since. Only for key stores that tenants cannot write to.
+    ///
+    /// # Errors
+    /// Those of the key store.
+    pub async fn adopt(&self, users: &[ResourceId]) -> Result<(), RootsError> {
+        let none = ResourceSet::default();
+        for user in users {
+            users::adopt(self.registry(&*self.store, &none), user).await?;
+        }
+        Ok(())
+    }
+
+    /// Withdraws the credentials, imports and quota that no resource justifies any more, in all accounts on the brokers.
+    /// Returns what could not be delivered.
+    ///
+    /// # Errors
+    /// If the accounts could not be checked, and no revocation is known to be pending.
+    pub async fn enforce(&self, lookup: &dyn Lookup) -> Result<Vec<String>, String> {
+        let swept = enforce::sweep(self.registry(&*self.store, lookup)).await;
+        swept.map_err(|error| error.to_string())
     }
 
     /// Goes through all resources once. A second pass changes nothing, unless somebody else did.
@@ -93,6 +121,8 @@ impl Reconciler {
             outcome.retry &= !waits_in_vain(&report, resource);
             report.outcomes.push(outcome);
         }
+        let enforced = self.enforce(&after(set, &report)).await;
+        report.unenforced = enforced.unwrap_or_else(|error| vec![error]);
         self.remember(&report);
         report
     }
@@ -114,7 +144,7 @@ impl Reconciler {
             owner: &self.owner,
             environment: &self.environment,
             listings: &self.listings,
-            site: Site::Cluster(self.registry(store)),
+            site: Site::Cluster(self.registry(store, lookup)),
         };
         let before = self.before(resource);
         judge::reconcile(judge, resource, before.as_ref()).await
@@ -124,13 +154,14 @@ impl Reconciler {
         &self.environment
     }
 
-    fn registry<'a>(&'a self, store: &'a dyn KeyStore) -> Registry<'a> {
+    fn registry<'a>(&'a self, store: &'a dyn KeyStore, resources: &'a dyn Lookup) -> Registry<'a> {
         Registry {
             broker: &*self.broker,
             store,
             environment: &self.environment,
             roots: &self.roots,
-            locks: &self.locks,
+            ledgers: &self.ledgers,
+            resources,
             owner: &self.owner,
             looked: &self.looked,
         }
@@ -146,6 +177,21 @@ impl Reconciler {
         let reported = resource.sync_status().cloned();
         reported.or_else(|| self.reported.lock().get(&resource.id()).cloned())
     }
+}
+
+/// The resources that remain after a pass, Accounts with their status.
+fn after(set: &ResourceSet, report: &Report) -> ResourceSet {
+    let remaining = report.outcomes.iter().filter(|outcome| !outcome.is_gone);
+    let remaining = remaining.filter_map(|outcome| {
+        let mut resource = set.find(&outcome.id)?;
+        if let (Resource::Account(account), Status::Account(status)) =
+            (&mut resource, &outcome.status)
+        {
+            account.status = Some(status.clone());
+        }
+        Some(resource)
+    });
+    remaining.collect()
 }
 
 /// A consumer whose stream was refused does not come by trying again.

@@ -1,15 +1,20 @@
 //! What one pass did and found.
 
+use std::time::Duration;
+
 use api::{
     AccountStatus, ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, Resource,
     ResourceId, StreamStatus, SyncStatus, UserStatus, status,
 };
+use k8s_openapi::jiff::Timestamp;
 
 /// What one pass did and found, resource by resource.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
     /// In the order in which they were reconciled.
     pub outcomes: Vec<Outcome>,
+    /// Revocations and other restrictions that could not be delivered.
+    pub unenforced: Vec<String>,
 }
 
 /// What one pass did with one resource.
@@ -57,12 +62,12 @@ pub enum Status {
 impl Report {
     /// Whether the servers hold what every resource says.
     pub fn is_synced(&self) -> bool {
-        self.outcomes.iter().all(Outcome::is_synced)
+        self.unenforced.is_empty() && self.outcomes.iter().all(Outcome::is_synced)
     }
 
     /// Whether trying again soon may help although nobody changes anything.
     pub fn needs_retry(&self) -> bool {
-        self.outcomes.iter().any(|outcome| outcome.retry)
+        !self.unenforced.is_empty() || self.outcomes.iter().any(|outcome| outcome.retry)
     }
 
     /// The resources for which something was changed.
@@ -80,6 +85,15 @@ impl Report {
 impl Outcome {
     pub fn is_synced(&self) -> bool {
         self.is_gone || self.sync().is_true(status::SYNCED)
+    }
+
+    /// How long until a rotation's overlap ends and the resource must be reconciled again.
+    pub fn overlap_left(&self, now: Timestamp) -> Option<Duration> {
+        let Status::User(user) = &self.status else {
+            return None;
+        };
+        let end = user.overlap_ends_at.as_ref()?;
+        now.duration_until(end.0).try_into().ok()
     }
 
     /// The conditions, differences and times that every kind has.

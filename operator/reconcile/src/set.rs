@@ -2,15 +2,37 @@
 
 use std::collections::BTreeMap;
 
-use api::{AccountRef, Resource, ResourceId};
+use api::cluster::NamespaceQuota;
+use api::{Account, AccountRef, Resource, ResourceId};
 
-/// Where the resources are that others point to.
+/// Where the resources are that others point to, and what their cluster allows. The defaults describe a single cluster
+/// that is open to all.
 pub trait Lookup: Send + Sync {
     fn find(&self, id: &ResourceId) -> Option<Resource>;
 
     /// Whether there is certainly no such resource.
     fn is_gone(&self, id: &ResourceId) -> bool {
         self.find(id).is_none()
+    }
+
+    /// The Account of this cluster whose status has this public key.
+    fn account_with_key(&self, _key: &str) -> Option<ResourceId> {
+        None
+    }
+
+    /// Whether an Account is on another cluster.
+    fn is_elsewhere(&self, _account: &Account) -> bool {
+        false
+    }
+
+    /// Whether the cluster allows Accounts of a namespace.
+    fn admits(&self, _namespace: &str) -> bool {
+        true
+    }
+
+    /// The cluster's quota for a namespace.
+    fn quota(&self, _namespace: &str) -> Option<NamespaceQuota> {
+        None
     }
 }
 

@@ -77,7 +77,9 @@ pub fn failures(report: &Report) -> String {
         .outcomes
         .iter()
         .filter(|outcome| !outcome.is_synced());
-    failed.map(failure).collect()
+    let unenforced = report.unenforced.iter();
+    let unenforced = unenforced.map(|what| format!("  access rules not enforced yet: {what}\n"));
+    failed.map(failure).chain(unenforced).collect()
 }
 
 /// Whether something waits for servers that may still join.

@@ -104,6 +104,7 @@ struct Session {
 impl Session {
     /// Reconciles until it is interrupted, or with `--once` until all is done or time is up.
     async fn work(&mut self, layout: &Layout<'_>, keys: &Directory) -> anyhow::Result<()> {
+        self.reconciler.adopt(&keys.users()?).await?;
         let began = Instant::now();
         let mut welcomed = false;
         let mut pause = RETRY_MIN;
@@ -144,6 +145,12 @@ impl Session {
                 RETRY_MIN
             };
             let wait = if may_pass { pause } else { RESYNC };
+            let now = self.reconciler.environment().now();
+            let overlaps = report
+                .outcomes
+                .iter()
+                .filter_map(|outcome| outcome.overlap_left(now));
+            let wait = overlaps.fold(wait, Duration::min);
             tokio::select! {
                 () = sleep(wait) => {}
                 () = self.files.changed() => self.read_again(),

@@ -47,7 +47,9 @@ spec:
             description: What an account may use.
             properties:
               allowedNamespaces:
-                description: Other namespaces whose resources may belong to the account. `*` stands for all.
+                description: |-
+                  Other namespaces whose resources may belong to the account, and whose Accounts may import exports without
+                  `importers`. `*` stands for all. Removing one revokes the credentials of its Users.
                 items:
                   maxLength: 63
                   minLength: 1
@@ -220,6 +222,49 @@ spec:
                       description: What is exported.
                       maxLength: 4096
                       type: string
+                    importers:
+                      description: |-
+                        Who may import it; they need no entry in `allowedNamespaces`. An empty list allows nobody. Default: Accounts of this
+                        namespace and of `allowedNamespaces`.
+                      items:
+                        description: Who may import an export.
+                        properties:
+                          accountKey:
+                            description: One Account, by public key.
+                            maxLength: 56
+                            minLength: 56
+                            pattern: ^A[A-Z2-7]{55}$
+                            type: string
+                          accountRef:
+                            description: One Account, by name.
+                            properties:
+                              name:
+                                description: Name of the Account.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              namespace:
+                                description: |-
+                                  Namespace of the Account, if it is another one. The Account must allow it in
+                                  `allowedNamespaces`.
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          fromNamespace:
+                            description: Every Account of this namespace.
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set exactly one of accountRef, accountKey and fromNamespace
+                          rule: 'has(self.accountRef) ? !has(self.accountKey) && !has(self.fromNamespace) : has(self.accountKey) != has(self.fromNamespace)'
+                      maxItems: 64
+                      type: array
                     latency:
                       description: Measures how long answers take.
                       properties:
@@ -281,13 +326,13 @@ spec:
                   description: Subjects of another account that this one uses.
                   properties:
                     accountKey:
-                      description: Public key of an exporting account that has no resource here.
+                      description: Public key of the exporting account. If it is that of an Account, the rules of `accountRef` apply.
                       maxLength: 56
                       minLength: 56
                       pattern: ^A[A-Z2-7]{55}$
                       type: string
                     accountRef:
-                      description: The exporting Account. One of another namespace must allow this one in `allowedNamespaces`.
+                      description: The exporting Account. It must allow this one in the export's `importers` or, without those, by namespace.
                       properties:
                         name:
                           description: Name of the Account.
@@ -537,6 +582,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - subject
                 x-kubernetes-list-type: map
+              revokeIssuedBefore:
+                description: |-
+                  Revokes all credentials issued before this time, whoever issued them. Users get new ones. A future time takes effect
+                  when it comes. Removing the field restores nothing.
+                format: date-time
+                type: string
               signingKeys:
                 description: |-
                   Keys that sign the account's users, so that its own key signs nothing that can be stolen. Default: its own

@@ -73,7 +73,7 @@ spec:
                 type: string
               deletionPolicy:
                 default: Delete
-                description: Whether deleting the resource, or giving it another key, revokes the credentials that clients still hold.
+                description: Whether deleting the resource, or changing `publicKey` or `authMethod`, revokes the credentials that clients still hold.
                 enum:
                 - Delete
                 - Retain
@@ -236,6 +236,13 @@ spec:
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
+              rotationOverlap:
+                description: |-
+                  How long the old credentials stay valid after a rotation: when the Secret is deleted, or `expiresAfter` is shortened.
+                  Narrowing permissions and deleting the User revoke at once. Default: `2m`.
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
               secretTemplate:
                 description: 'What the Secret with the credentials looks like; on Kubernetes only. Default: it has the User''s name.'
                 properties:
@@ -317,6 +324,12 @@ spec:
           status:
             description: What is known about a user.
             properties:
+              accountKey:
+                description: Public key of the account that the credentials belong to.
+                type: string
+              cluster:
+                description: The Cluster that accepts the credentials, as `namespace/name`.
+                type: string
               conditions:
                 description: '`Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
                 items:
@@ -388,6 +401,10 @@ spec:
                 description: The generation of the resource that this status is about.
                 format: int64
                 type: integer
+              overlapEndsAt:
+                description: When credentials that a rotation replaced are revoked.
+                format: date-time
+                type: string
               publicKey:
                 description: The user's public key.
                 type: string

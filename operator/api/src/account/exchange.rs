@@ -33,6 +33,11 @@ pub struct Export {
     /// Whether messages flow out or requests flow in.
     #[serde(rename = "type", default)]
     pub type_: ExchangeType,
+    /// Who may import it; they need no entry in `allowedNamespaces`. An empty list allows nobody. Default: Accounts of this
+    /// namespace and of `allowedNamespaces`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub importers: Option<Vec<Importer>>,
     /// How many messages answer a request. Default: one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response_type: Option<ResponseType>,
@@ -53,6 +58,29 @@ pub struct Export {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4096))]
     pub description: Option<String>,
+}
+
+/// Who may import an export.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[x_kube(validation = Rule::new("has(self.accountRef) ? !has(self.accountKey) && !has(self.fromNamespace) : has(self.accountKey) != has(self.fromNamespace)").message(
+    "set exactly one of accountRef, accountKey and fromNamespace"
+))]
+#[serde(rename_all = "camelCase")]
+pub struct Importer {
+    /// One Account, by name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account_ref: Option<AccountRef>,
+    /// One Account, by public key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 56, max = 56), regex(pattern = "^A[A-Z2-7]{55}$"))]
+    pub account_key: Option<String>,
+    /// Every Account of this namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 63),
+        regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")
+    )]
+    pub from_namespace: Option<String>,
 }
 
 /// How many messages answer a request.
@@ -97,10 +125,10 @@ pub struct Import {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub name: Option<String>,
-    /// The exporting Account. One of another namespace must allow this one in `allowedNamespaces`.
+    /// The exporting Account. It must allow this one in the export's `importers` or, without those, by namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_ref: Option<AccountRef>,
-    /// Public key of an exporting account that has no resource here.
+    /// Public key of the exporting account. If it is that of an Account, the rules of `accountRef` apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 56, max = 56), regex(pattern = "^A[A-Z2-7]{55}$"))]
     pub account_key: Option<String>,

@@ -12,12 +12,14 @@ use futures::future::BoxFuture;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
+use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource, ResourceExt};
 use parking_lot::Mutex;
 use reconcile::{Entry, KeyStore, KeyStoreError, Secret};
+use serde_json::json;
 
-use super::{MANAGED_BY, Secrets, fail, is_missing};
+use super::ownership::{entries, is_key_entry};
+use super::{MANAGED_BY, Secrets, fail, remove_entries};
 use crate::cluster::apply::{APPLIED_ANNOTATION, hash, is_missing_something};
 use crate::context::MANAGER;
 
@@ -26,6 +28,11 @@ const TOKEN_KEY: &str = "user.jwt";
 const URL_KEY: &str = "url";
 const CA_KEY: &str = "ca.crt";
 const DEFAULT_TYPE: &str = "Opaque";
+/// Names the User in a Secret into which an earlier release also wrote keys. It replaces the owner reference, by which
+/// Kubernetes would delete the keys along with the User.
+const SHARED_WITH: &str = "weir.dev/shared-with-user";
+/// No Secret has this resource version, so applying it creates one or fails with a conflict.
+const CREATE_ONLY: &str = "1";
 
 /// What a User's Secret says beside the credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,6 +118,13 @@ impl UserSecret<'_> {
         }
     }
 
+    /// Whether the User's Secret also holds keys of an Account or a Cluster.
+    pub fn is_shared(&self) -> bool {
+        let found = self.found.lock();
+        let current = found.current.as_ref();
+        current.is_some_and(|secret| self.plan.owns(secret) && holds_keys(secret))
+    }
+
     /// Removes what is the User's.
     ///
     /// # Errors
@@ -134,7 +148,7 @@ impl UserSecret<'_> {
             && !self.plan.owns(current)
         {
             return Err(KeyStoreError::Taken(format!(
-                "Secret {} exists and is not this User's; choose another name in secretTemplate, or delete that Secret",
+                "Secret {} exists and is not this User's; choose another name in secretTemplate",
                 self.plan.name
             )));
         }
@@ -149,6 +163,13 @@ impl UserSecret<'_> {
     /// Makes the Secret hold these credentials, if it does not yet.
     async fn hold(&self, key: &'static str, credentials: ByteString) -> Result<(), String> {
         let mut wanted = self.plan.build(key, credentials);
+        if self.is_shared() {
+            wanted.metadata.owner_references = None;
+            let user = self.plan.owner.name.clone();
+            wanted
+                .annotations_mut()
+                .insert(SHARED_WITH.to_owned(), user);
+        }
         let hash = hash(&wanted);
         wanted
             .annotations_mut()
@@ -168,6 +189,8 @@ impl UserSecret<'_> {
             // Only what was read just before is changed.
             wanted.metadata.resource_version = current.metadata.resource_version;
             params = params.force();
+        } else {
+            wanted.metadata.resource_version = Some(CREATE_ONLY.to_owned());
         }
         let patch = Patch::Apply(&wanted);
         let applied = self.api.patch(&self.plan.name, &params, &patch).await;
@@ -176,19 +199,25 @@ impl UserSecret<'_> {
         Ok(())
     }
 
+    /// Deletes the Secret, or only the User's part of a shared one.
     async fn delete(&self, secret: &core::Secret) -> Result<(), String> {
-        let params = DeleteParams {
-            preconditions: Some(Preconditions {
-                uid: secret.metadata.uid.clone(),
-                resource_version: None,
-            }),
-            ..DeleteParams::default()
-        };
-        match self.api.delete(&secret.name_any(), &params).await {
-            Err(error) if !is_missing(&error) => Err(error.to_string()),
-            _ => Ok(()),
-        }
+        let disowned = json!({ "ownerReferences": null, "annotations": { SHARED_WITH: null } });
+        let is_shared = holds_keys(secret);
+        remove_entries(
+            &self.api,
+            secret,
+            |name| !(is_shared && is_key_entry(name)),
+            disowned,
+        )
+        .await
     }
+}
+
+/// Whether a Secret has keys that are no copies made by `extraKeys`.
+fn holds_keys(secret: &core::Secret) -> bool {
+    let value = |name: &str| secret.data.as_ref()?.get(name);
+    let own = [CREDS_KEY, TOKEN_KEY, URL_KEY, CA_KEY].map(value);
+    entries(secret).any(|name| is_key_entry(name) && !own.contains(&value(name)))
 }
 
 impl Plan {
@@ -207,10 +236,12 @@ impl Plan {
     /// A User that was restored from a backup has another id than its Secret says.
     fn owns(&self, secret: &core::Secret) -> bool {
         let mut owners = secret.owner_references().iter();
-        owners.any(|owner| {
-            let (group, _) = owner.api_version.split_once('/').unwrap_or_default();
-            (group, &owner.kind, &owner.name) == (api::GROUP, &self.owner.kind, &self.owner.name)
-        })
+        secret.annotations().get(SHARED_WITH) == Some(&self.owner.name)
+            || owners.any(|owner| {
+                let (group, _) = owner.api_version.split_once('/').unwrap_or_default();
+                (group, &owner.kind, &owner.name)
+                    == (api::GROUP, &self.owner.kind, &self.owner.name)
+            })
     }
 
     fn build(&self, key: &'static str, credentials: ByteString) -> core::Secret {

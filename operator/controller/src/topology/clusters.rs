@@ -1,6 +1,9 @@
 //! What topology needs to know about Clusters: where their brokers are, and whether they stay.
 
+use api::cluster::NamespaceQuota;
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::jiff::Timestamp;
+use kube::Resource as _;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use serde_json::Value;
 
@@ -10,7 +13,7 @@ pub type ClusterObject = DynamicObject;
 /// Clients' port of every broker.
 const CLIENT_PORT: u16 = 4222;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ClusterView {
     pub namespace: String,
     pub name: String,
@@ -24,6 +27,9 @@ pub struct ClusterView {
     pub created: Option<Timestamp>,
     /// Other namespaces whose accounts it takes.
     allowed_namespaces: Vec<String>,
+    quotas: Value,
+    /// For Events.
+    pub reference: ObjectReference,
 }
 
 impl ClusterView {
@@ -46,6 +52,8 @@ impl ClusterView {
             is_hibernated: spec["hibernated"] == true,
             is_deleted: object.metadata.deletion_timestamp.is_some()
                 && spec["deletionProtection"] != true,
+            quotas: spec["namespaceQuotas"].clone(),
+            reference: object.object_ref(&ClusterView::resource()),
             created: created.map(|time| time.0),
             allowed_namespaces: allowed
                 .filter_map(Value::as_str)
@@ -58,6 +66,20 @@ impl ClusterView {
     pub fn allows(&self, namespace: &str) -> bool {
         let mut allowed = self.allowed_namespaces.iter();
         self.namespace == namespace || allowed.any(|name| name == "*" || name == namespace)
+    }
+
+    /// As `namespace/name`.
+    pub fn id(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+
+    /// The quota for a namespace's Accounts.
+    pub fn quota(&self, namespace: &str) -> Option<NamespaceQuota> {
+        let quotas = self.quotas.as_array()?;
+        let named = |name: &str| quotas.iter().find(|quota| quota["namespace"] == name);
+        let default = named("*").filter(|_| namespace != self.namespace);
+        // The Cluster itself reports a quota that cannot be read.
+        serde_json::from_value(named(namespace).or(default)?.clone()).ok()
     }
 
     /// Where clients of this Kubernetes cluster connect: the Service of the brokers.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{DeletionPolicy, Kind, Resource, ResourceId, User};
+use api::{DeletionPolicy, Kind, Resource, ResourceId};
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
@@ -12,11 +12,13 @@ use kube::runtime::controller::Action;
 use reconcile::{Entry, KeyStore, Obstacle, Outcome, OwnerId, Status, held_up};
 use serde_json::{Value, json};
 
-use super::Topology;
+use super::clusters::ClusterView;
 use super::kinds::Topological;
 use super::sites::{ClusterSite, ExternalSite};
+use super::tenancy::Tenancy;
 use super::world::{NoCluster, is_known};
 use super::writing::{self, FINALIZER};
+use super::{Topology, users};
 use crate::context::MANAGER;
 use crate::misread;
 use crate::secrets::{Secrets, Surroundings, is_missing};
@@ -40,7 +42,7 @@ pub enum Error {
 
 /// Where a resource is brought.
 enum Site {
-    Cluster(Arc<ClusterSite>),
+    Cluster(Box<ClusterView>, Arc<ClusterSite>),
     External(Arc<ExternalSite>),
 }
 
@@ -92,7 +94,13 @@ impl<K: Topological> Reconciliation<'_, K> {
         self.report(&outcome).await?;
         match &outcome.error {
             Some(error) if outcome.retry => Err(Error::NotYet(error.clone())),
-            _ => Ok(Action::requeue(self.look_again(&outcome))),
+            _ => {
+                let overlap = outcome.overlap_left(self.topology.context.environment.now());
+                Ok(Action::requeue(
+                    self.look_again(&outcome)
+                        .min(overlap.unwrap_or(Duration::MAX)),
+                ))
+            }
         }
     }
 
@@ -111,7 +119,13 @@ impl<K: Topological> Reconciliation<'_, K> {
             )
         };
         self.report(&outcome).await?;
-        if outcome.is_gone {
+        let may_go = match &self.resource {
+            Resource::User(user) if !outcome.is_gone => {
+                users::defers_revocation(self.topology, user).await
+            }
+            _ => outcome.is_gone,
+        };
+        if may_go {
             self.set_finalizers(&finalizers).await?;
             self.topology.written.lock().remove(&self.resource.id());
             return Ok(Action::await_change());
@@ -127,11 +141,16 @@ impl<K: Topological> Reconciliation<'_, K> {
     async fn outcome(&self) -> Result<Outcome, Error> {
         let owner = self.topology.owner().await?;
         let outcome = match self.site(owner).await {
-            Ok(Site::Cluster(site)) => match &self.resource {
-                Resource::User(user) => self.user(&site, user).await?,
+            Ok(Site::Cluster(cluster, site)) => match &self.resource {
+                Resource::User(user) => {
+                    users::reconcile(self.topology, (&cluster, &site), user).await?
+                }
                 other => {
-                    let world = &self.topology.world;
-                    site.reconciler.reconcile_one(world, other).await
+                    let tenancy = Tenancy {
+                        world: &self.topology.world,
+                        cluster: &cluster,
+                    };
+                    site.reconciler.reconcile_one(&tenancy, other).await
                 }
             },
             Ok(Site::External(site)) => {
@@ -140,6 +159,12 @@ impl<K: Topological> Reconciliation<'_, K> {
                     .await
             }
             Err(obstacle) => {
+                if let Resource::User(user) = &self.resource
+                    && let Some(pending) =
+                        users::revoke_despite(self.topology, user, &obstacle).await?
+                {
+                    return Ok(pending);
+                }
                 if obstacle == Obstacle::Gone {
                     self.forget_keys().await?;
                 }
@@ -161,7 +186,7 @@ impl<K: Topological> Reconciliation<'_, K> {
         }
         topology
             .sites
-            .keep(|namespace, name| topology.world.has_cluster(namespace, name));
+            .keep(|namespace, name| topology.world.cluster(namespace, name).is_some());
         let is_deleted = self.resource.is_deleted();
         let Some(account) = topology.world.account_of(&self.resource) else {
             return Err(self.no_account());
@@ -209,7 +234,7 @@ impl<K: Topological> Reconciliation<'_, K> {
             return Err(retrying("AccountNotReady", message));
         }
         let site = topology.sites.cluster(&cluster, owner).await;
-        site.map(Site::Cluster)
+        site.map(|site| Site::Cluster(Box::new(cluster), site))
     }
 
     /// What an account that is not known means.
@@ -231,23 +256,6 @@ impl<K: Topological> Reconciliation<'_, K> {
         }
     }
 
-    /// A user's credentials are in a Secret that looks as the User says.
-    async fn user(&self, site: &ClusterSite, user: &User) -> Result<Outcome, Error> {
-        let secret = site.secrets.of_user(user, &site.surroundings).await?;
-        if !self.resource.is_deleted()
-            && let Err(reason) = secret.tidy().await
-        {
-            let obstacle = retrying("SecretNotWritten", reason);
-            let environment = &self.topology.context.environment;
-            return Ok(held_up(&self.resource, obstacle, environment));
-        }
-        let world = &self.topology.world;
-        let reconciled = site
-            .reconciler
-            .reconcile_with(&secret, world, &self.resource);
-        Ok(reconciled.await)
-    }
-
     /// Removes keys that nothing accepts any more.
     async fn forget_keys(&self) -> Result<(), Error> {
         let secrets = Secrets::new(self.topology.context.client.clone(), "", "");
@@ -256,7 +264,8 @@ impl<K: Topological> Reconciliation<'_, K> {
                 let secret = secrets.of_user(user, &Surroundings::default()).await?;
                 secret.remove_all().await
             }
-            Resource::Account(_) => {
+            // A seed that was given is never removed, whatever its Secret is called.
+            Resource::Account(account) if account.spec.key_secret_ref.is_none() => {
                 let ResourceId {
                     namespace, name, ..
                 } = self.resource.id();

@@ -10,8 +10,8 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
 use parking_lot::Mutex;
 use reconcile::{
-    Caller, Entry, Environment, External, KeyStore, Obstacle, OwnerId, Reconciler, Roots, Servers,
-    Tls,
+    Caller, Entry, Environment, External, KeyStore, Ledgers, Obstacle, OwnerId, Reconciler, Roots,
+    Servers, Tls,
 };
 
 use super::clusters::ClusterView;
@@ -31,6 +31,8 @@ pub struct Sites {
     client: Client,
     environment: Environment,
     clusters: Mutex<HashMap<(String, String), Arc<ClusterSite>>>,
+    /// By Cluster. They outlast its sites, of which several can be in use at once.
+    ledgers: Mutex<HashMap<(String, String), Arc<Ledgers>>>,
     externals: Mutex<HashMap<(String, Connection), Arc<ExternalSite>>>,
 }
 
@@ -65,6 +67,7 @@ impl Sites {
             client,
             environment,
             clusters: Mutex::new(HashMap::new()),
+            ledgers: Mutex::default(),
             externals: Mutex::new(HashMap::new()),
         }
     }
@@ -143,6 +146,8 @@ impl Sites {
     pub fn keep(&self, exists: impl Fn(&str, &str) -> bool) {
         let mut clusters = self.clusters.lock();
         clusters.retain(|(namespace, name), _| exists(namespace, name));
+        let mut ledgers = self.ledgers.lock();
+        ledgers.retain(|(namespace, name), _| exists(namespace, name));
     }
 
     async fn materials(
@@ -197,8 +202,10 @@ impl Sites {
             roots,
             owner.clone(),
         );
+        let id = (cluster.namespace.clone(), cluster.name.clone());
+        let ledgers = Arc::clone(self.ledgers.lock().entry(id).or_default());
         Ok(ClusterSite {
-            reconciler: reconciler.with_lists(LISTS_AGE),
+            reconciler: reconciler.with_lists(LISTS_AGE).with_ledgers(ledgers),
             secrets,
             surroundings: made_of.surroundings.clone(),
             made_of,

@@ -1,5 +1,7 @@
 //! Reconciliations against an API server that exists in memory only. Their servers can not be reached.
 
+mod ownership;
+mod revocation;
 mod secret;
 
 use api::{Resource, SyncStatus};

@@ -67,6 +67,18 @@ pub fn is_of_account<K: Topological>(object: &K, account: &ResourceId) -> bool {
     resource.target().0.is_some_and(belongs)
 }
 
+/// Whether an Account may import from another one, or wait for its share of their quota.
+pub fn depends_on(account: &Account, other: &ResourceId) -> bool {
+    let namespace = account.namespace().unwrap_or_default();
+    let imports = account.spec.imports.iter().any(|import| {
+        let named = import.account_ref.as_ref();
+        named.is_none_or(|named| account_id(&namespace, named) == *other)
+    });
+    let reported = account.status.as_ref();
+    let is_stalled = reported.is_some_and(|found| found.sync.is_true(status::STALLED));
+    imports || is_stalled && namespace == other.namespace
+}
+
 /// Whether a consumer reads from a stream.
 pub fn is_of_stream(consumer: &Consumer, stream: &ResourceId) -> bool {
     let points = consumer.spec.stream_ref.as_ref();
@@ -82,6 +94,7 @@ pub fn interest_in_account(account: &Account) -> Value {
         "generation": account.metadata.generation,
         "deleted": account.metadata.deletion_timestamp.is_some(),
         "key": key,
+        "observed": status.map(|status| status.sync.observed_generation),
     })
 }
 

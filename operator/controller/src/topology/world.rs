@@ -77,8 +77,7 @@ impl World {
     fn cluster_named(&self, points: &ClusterRef, of: String) -> Result<ClusterView, NoCluster> {
         let namespace = points.namespace.clone().unwrap_or_else(|| of.clone());
         let name = points.name.clone();
-        let mut clusters = self.clusters();
-        match clusters.find(|found| found.namespace == namespace && found.name == name) {
+        match self.cluster(&namespace, &name) {
             Some(found) if found.allows(&of) => Ok(found),
             Some(_) => Err(NoCluster::NotAllowed {
                 namespace,
@@ -104,9 +103,10 @@ impl World {
         }
     }
 
-    pub fn has_cluster(&self, namespace: &str, name: &str) -> bool {
-        let mut clusters = self.clusters();
-        clusters.any(|found| found.namespace == namespace && found.name == name)
+    pub fn cluster(&self, namespace: &str, name: &str) -> Option<ClusterView> {
+        let wanted = ObjectRef::new_with(name, ClusterView::resource()).within(namespace);
+        let found = self.clusters.iter().find_map(|store| store.get(&wanted))?;
+        Some(ClusterView::of(&found))
     }
 
     /// Whether there is such an object, understood or not.
@@ -168,7 +168,7 @@ impl World {
             + count(&self.consumers, &belongs)
     }
 
-    fn clusters(&self) -> impl Iterator<Item = ClusterView> {
+    pub fn clusters(&self) -> impl Iterator<Item = ClusterView> {
         let stores = self.clusters.iter();
         stores
             .flat_map(|store| store.state())

@@ -2,16 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use api::cluster::NamespaceQuota;
 use api::{AccountStatus, DeletionPolicy, FieldDiff, ResourceId};
 use identity::jwt::{AccountClaims, Generic, GenericClaims, Import};
 use identity::nkey::{KeyPair, Kind};
 use serde_json::json;
 
 use super::claims::{differences, hash};
+use super::imports::{Applicant, Decision, decide};
+use super::ledger::Ledger;
 use super::signing::Ring;
-use super::{Registry, authorization, revocations, signing};
+use super::{Error, Registry, access, authorization, quota, signing, usage};
 use crate::bootstrap::{RootsError, load, load_or_make};
-use crate::broker::{Caller, LOOKUP_TIMEOUT, REQUEST_TIMEOUT, RequestError, read_answer};
+use crate::broker::Caller;
 use crate::dereference::AccountPlace;
 use crate::keys::{Entry, Secret};
 use crate::report::Action;
@@ -23,24 +26,6 @@ pub(crate) struct Reconciled {
     pub(crate) verdict: Verdict,
     pub(crate) diff: Vec<FieldDiff>,
     pub(crate) status: AccountStatus,
-}
-
-/// Why claims could not be brought to the servers.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
-    #[error(transparent)]
-    Keys(#[from] RootsError),
-    #[error(transparent)]
-    Request(#[from] RequestError),
-}
-
-impl Error {
-    pub(crate) fn verdict(&self) -> Verdict {
-        match self {
-            Error::Keys(error) => Verdict::of_keys(error),
-            Error::Request(error) => Verdict::of_request(error),
-        }
-    }
 }
 
 impl Reconciled {
@@ -81,13 +66,19 @@ async fn try_reconcile(
     registry: Registry<'_>,
     wanted: &ValidatedAccount,
 ) -> Result<Reconciled, Error> {
-    let lock = registry.locks.of(&wanted.place.id);
-    let _alone = lock.lock().await;
+    let id = &wanted.place.id;
+    let quota = registry.resources.quota(&id.namespace);
+    let _quota_lock = match quota {
+        Some(_) => Some(registry.ledgers.lock(&id.namespace).await),
+        None => None,
+    };
     let Some(key) = key_for(registry, wanted).await? else {
         let message = "it does not exist, and managementPolicy Observe creates nothing";
         let verdict = Verdict::stalled("NotFound", &message);
         return Ok(Reconciled::not_begun(verdict));
     };
+    let mut open = registry.open_ledger(&key.public_key()).await?;
+    open.ledger.set_account(id);
     let imports = match imports(registry, wanted).await? {
         Imports::Known(imports) => imports,
         Imports::Awaiting(exporter) => {
@@ -102,10 +93,29 @@ async fn try_reconcile(
     };
     let may_change = wanted.may_change(earlier.served.is_some());
     let ring = ring(registry, wanted, &earlier, may_change).await?;
-    let now_s = registry.environment.now().as_second();
-    let mut claims = claims(wanted, &key, &earlier, now_s);
-    registry.name_resource(&mut claims, &wanted.place.id);
-    claims.body.imports = imports;
+    let mut claims = AccountClaims::new(&open.key);
+    claims.name.clone_from(&wanted.display_name);
+    claims.body = wanted.claims.clone();
+    registry.name_resource(&mut claims, id);
+    let served = earlier.served.as_ref();
+    let mut refusal = add_imports(registry, id, &mut claims, imports, served).await?;
+    if let Some(quota) = &quota {
+        let account = (id, &key, served);
+        refusal =
+            refusal.or(apply_quota(registry, quota, account, &mut claims, &mut open.ledger).await?);
+    }
+    for earlier in earlier.kept.iter().chain(served) {
+        open.ledger.revocations.absorb(earlier);
+    }
+    access::review_account(
+        registry.resources,
+        &open.key,
+        &mut open.ledger,
+        registry.now_s(),
+    );
+    registry.commit(&mut open).await?;
+    let is_suspended = access::is_suspended(registry.resources, &open.ledger);
+    open.ledger.revocations.write(&mut claims, is_suspended);
     claims.body.signing_keys = ring.claims();
     let mut without_key = None;
     if let Some(said) = &wanted.authorization {
@@ -120,7 +130,7 @@ async fn try_reconcile(
     };
     let signer = ring.signer(known_to_servers);
     Ok(Reconciled {
-        verdict: judged_by_authorization(verdict, without_key),
+        verdict: refusal.unwrap_or_else(|| judged_by_authorization(verdict, without_key)),
         diff,
         status: AccountStatus {
             public_key: Some(key.public_key()),
@@ -129,6 +139,50 @@ async fn try_reconcile(
             ..AccountStatus::default()
         },
     })
+}
+
+/// Adds the imports that their exporters allow. Returns the first refusal.
+async fn add_imports(
+    registry: Registry<'_>,
+    id: &ResourceId,
+    claims: &mut AccountClaims,
+    imports: Vec<Import>,
+    served: Option<&AccountClaims>,
+) -> Result<Option<Verdict>, Error> {
+    let applicant = Applicant {
+        id,
+        key: &claims.subject,
+        existing: served.map_or(&[], |served| &served.body.imports),
+    };
+    let mut refusal = None;
+    for import in imports {
+        match decide(registry, applicant, &import).await? {
+            Decision::Allowed => claims.body.imports.push(import),
+            Decision::Dormant => {}
+            Decision::Refused(why) => refusal = refusal.or(Some(why)),
+        }
+    }
+    Ok(refusal.map(|why| Verdict::stalled("ReferenceNotUsable", &why)))
+}
+
+/// Lowers the limits to what is left of the namespace's quota. Returns a refusal if they did not fit.
+async fn apply_quota(
+    registry: Registry<'_>,
+    quota: &NamespaceQuota,
+    (id, key, served): (&ResourceId, &KeyPair, Option<&AccountClaims>),
+    claims: &mut AccountClaims,
+    ledger: &mut Ledger,
+) -> Result<Option<Verdict>, Error> {
+    let shares = quota::shares(registry, &id.namespace, quota).await?;
+    let available = quota::available(quota, &shares, &claims.subject);
+    let limits = &mut claims.body.limits;
+    let excess = quota::excess(limits, available);
+    quota::clamp(limits, available);
+    if let Some(served) = served {
+        let info = usage::jetstream(registry, key.clone()).await;
+        ledger.overuse = quota::overuse(info.as_ref(), ledger.overuse, &served.body.limits, limits);
+    }
+    Ok(excess.map(|why| Verdict::stalled("QuotaExceeded", &why)))
 }
 
 /// The keys that sign the account's users, renewed if it is their time.
@@ -156,15 +210,21 @@ async fn publish(
     let served = earlier.served.as_ref();
     let diff = differences(claims, served);
     let is_trusted = |served: &AccountClaims| served.issuer == registry.roots.operator.public_key();
+    let kept = earlier.kept.as_ref();
     if diff.is_empty() && served.is_some_and(is_trusted) {
+        // The copy beside the seed carries revocations along when the account is restored on other brokers.
+        if kept.is_some_and(|kept| kept.body.revocations != claims.body.revocations) {
+            keep_token(registry, &wanted.place.id, registry.sign(claims, None)?).await?;
+        }
         return Ok((Verdict::Synced, diff));
     }
     if !may_change {
         let policy = crate::plan::Blocked::Policy(wanted.policies.management);
         return Ok((Verdict::of_blocked(policy), diff));
     }
-    registry.push(&wanted.place.id, claims).await?;
-    let kept = earlier.kept.as_ref();
+    let token = registry.sign(claims, served)?;
+    registry.push(token.clone()).await?;
+    keep_token(registry, &wanted.place.id, token).await?;
     let is_same_wish = kept.is_some_and(|kept| hash(kept) == hash(claims));
     Ok(match served {
         _ if is_same_wish => (Verdict::Changed(Action::Corrected), diff),
@@ -189,8 +249,8 @@ async fn imports(registry: Registry<'_>, wanted: &ValidatedAccount) -> Result<Im
     for (import, exporter) in &wanted.imports {
         let account = match exporter {
             Exporter::Key(key) => key.clone(),
-            Exporter::Account(place) => match key(registry, place).await? {
-                Some(key) => key.public_key(),
+            Exporter::Account(place) => match public_key(registry, place).await? {
+                Some(key) => key,
                 None => return Ok(Imports::Awaiting(place.id.clone())),
             },
         };
@@ -207,9 +267,6 @@ pub(crate) async fn delete(registry: Registry<'_>, wanted: &ValidatedAccount) ->
     if wanted.policies.deletion == DeletionPolicy::Retain || !wanted.may_change(false) {
         return Verdict::Gone(None);
     }
-    let lock = registry.locks.of(&wanted.place.id);
-    let _alone = lock.lock().await;
-    registry.locks.forget(&wanted.place.id);
     match try_delete(registry, wanted).await {
         Ok(action) => Verdict::Gone(action),
         Err(error) => error.verdict(),
@@ -230,6 +287,15 @@ async fn try_delete(
             None => return Ok(None),
         },
     };
+    // The account can come back: with a seed that was given, or from a broker that is down now.
+    let mut open = registry.open_ledger(&account).await?;
+    if let Some(served) = registry.lookup(&account).await? {
+        open.ledger.revocations.absorb(&served);
+    }
+    for user in open.ledger.users() {
+        open.ledger.revoke(&user, registry.now_s());
+    }
+    registry.commit(&mut open).await?;
     let operator = &registry.roots.operator;
     let mut request = GenericClaims::new(&operator.public_key());
     request.body = Generic(BTreeMap::from([("accounts".to_owned(), json!([&account]))]));
@@ -238,6 +304,13 @@ async fn try_delete(
     registry
         .claims_request("$SYS.REQ.CLAIMS.DELETE", token)
         .await?;
+    if open.ledger.revocations.is_empty() {
+        registry.remove_ledger(open).await?;
+    } else {
+        open.ledger.mark_delivered();
+        open.ledger.overuse = quota::Amounts::default();
+        registry.commit(&mut open).await?;
+    }
     if let Some(key) = key.filter(|key| key.public_key() == account) {
         let caller = Caller::Account(Box::new(key));
         registry.broker.forget(&caller).await;
@@ -260,43 +333,15 @@ async fn try_delete(
     Ok(Some(Action::Deleted))
 }
 
-/// Takes away from a user what it may do, also from those who still hold its credentials, the last of which end at
-/// `last_end_s`, if ever. An account that servers do not know has nothing to take away.
-pub(crate) async fn revoke(
+/// The public key of an account, which is known without its seed once it was reported.
+pub(super) async fn public_key(
     registry: Registry<'_>,
     account: &AccountPlace,
-    user: &str,
-    last_end_s: Option<i64>,
-) -> Result<(), Error> {
-    let lock = registry.locks.of(&account.id);
-    let _alone = lock.lock().await;
-    let key = match key(registry, account).await {
-        Ok(Some(key)) => key,
-        Ok(None) | Err(RootsError::Lost { .. }) => return Ok(()),
-        Err(error) => return Err(error.into()),
-    };
-    let kept = kept_claims(registry, &account.id).await?;
-    let served = registry.lookup(&key.public_key()).await?;
-    let Some(mut claims) = served.or(kept) else {
-        return Ok(());
-    };
-    let until_s = registry.environment.now().as_second();
-    let revoked = &claims.body.revocations.0;
-    if revoked.get(user).is_some_and(|until| *until >= until_s) {
-        return Ok(());
+) -> Result<Option<String>, RootsError> {
+    match &account.public_key {
+        Some(known) => Ok(Some(known.clone())),
+        None => Ok(key(registry, account).await?.map(|key| key.public_key())),
     }
-    revocations::revoke(&mut claims, user, until_s, last_end_s);
-    registry.push(&account.id, &claims).await
-}
-
-/// Up to when tokens of a user are revoked, if they are.
-pub(crate) async fn revoked_until(
-    registry: Registry<'_>,
-    account: &AccountPlace,
-    user: &str,
-) -> Result<Option<i64>, RootsError> {
-    let kept = kept_claims(registry, &account.id).await?;
-    Ok(kept.and_then(|claims| claims.body.revocations.0.get(user).copied()))
 }
 
 /// The key of an account, if it has one; an error if it had one and has it no more.
@@ -382,67 +427,13 @@ pub(super) async fn kept_claims(
     Ok(token.and_then(|token| AccountClaims::decode(token.expose()).ok()))
 }
 
-impl Registry<'_> {
-    pub(super) fn system(&self) -> Caller {
-        Caller::Account(Box::new(self.roots.system_account.clone()))
-    }
-
-    /// The claims that the servers have for an account.
-    pub(super) async fn lookup(
-        &self,
-        account: &str,
-    ) -> Result<Option<AccountClaims>, RequestError> {
-        let subject = format!("$SYS.REQ.ACCOUNT.{account}.CLAIMS.LOOKUP");
-        let answer = self
-            .broker
-            .request(&self.system(), &subject, Vec::new(), LOOKUP_TIMEOUT)
-            .await;
-        match answer {
-            // Some servers say nothing about claims that they do not have.
-            Err(RequestError::NoAnswer { .. }) => Ok(None),
-            Err(error) => Err(error),
-            Ok(token) => {
-                let token = String::from_utf8_lossy(&token);
-                Ok(AccountClaims::decode(token.trim()).ok())
-            }
-        }
-    }
-
-    async fn push(&self, id: &ResourceId, claims: &AccountClaims) -> Result<(), Error> {
-        let now_s = self.environment.now().as_second();
-        let token = claims
-            .encode(&self.roots.operator, now_s)
-            .map_err(RootsError::from)?;
-        self.claims_request("$SYS.REQ.CLAIMS.UPDATE", token.clone())
-            .await?;
-        let entry = token_entry(id);
-        let kept = self.store.save(&entry, &Secret::new(token)).await;
-        kept.map_err(RootsError::from)?;
-        Ok(())
-    }
-
-    async fn claims_request(&self, subject: &str, token: String) -> Result<(), RequestError> {
-        let answer = self
-            .broker
-            .request(&self.system(), subject, token.into_bytes(), REQUEST_TIMEOUT)
-            .await?;
-        read_answer(subject, &answer).map(drop)
-    }
-}
-
-/// What an account's claims should be. Revocations outlive the resources that caused them.
-fn claims(
-    wanted: &ValidatedAccount,
-    key: &KeyPair,
-    earlier: &Earlier,
-    now_s: i64,
-) -> AccountClaims {
-    let mut claims = AccountClaims::new(&key.public_key());
-    claims.name = wanted.display_name.clone();
-    claims.body = wanted.claims.clone();
-    let earlier = earlier.kept.iter().chain(&earlier.served);
-    revocations::keep(&mut claims, earlier, now_s);
-    claims
+async fn keep_token(
+    registry: Registry<'_>,
+    id: &ResourceId,
+    token: String,
+) -> Result<(), RootsError> {
+    let (entry, token) = (token_entry(id), Secret::new(token));
+    Ok(registry.store.save(&entry, &token).await?)
 }
 
 fn token_entry(id: &ResourceId) -> Entry {

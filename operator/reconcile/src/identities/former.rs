@@ -3,17 +3,17 @@
 //!
 //! A tag in the claims of each account names the resource that they were signed for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use api::ResourceId;
+use api::{Kind, ResourceId};
 use identity::jwt::AccountClaims;
 
-use super::Registry;
-use crate::broker::{REQUEST_TIMEOUT, RequestError, read_answer};
+use super::ledger::parse_id;
+use super::{Error, Registry};
+use crate::broker::RequestError;
 
 /// Begins the tag.
 const RESOURCE: &str = "weir-resource:";
-const LIST: &str = "$SYS.REQ.CLAIMS.LIST";
 
 /// The tags of accounts that were looked up, by public key. As large as the number of accounts.
 #[derive(Default)]
@@ -28,15 +28,9 @@ impl Registry<'_> {
     /// The public key by which servers know the account of a resource.
     pub(super) async fn former_key(&self, id: &ResourceId) -> Result<Option<String>, RequestError> {
         let mut looked = self.looked.0.lock().await;
-        let system = self.system();
-        let request = self
-            .broker
-            .request(&system, LIST, Vec::new(), REQUEST_TIMEOUT);
-        let answer = read_answer(LIST, &request.await?)?;
-        let known = answer["data"].as_array().into_iter().flatten();
-        let known: BTreeSet<&str> = known.filter_map(|account| account.as_str()).collect();
+        let known = self.list().await?;
         looked.retain(|account, _| known.contains(account.as_str()));
-        for account in known {
+        for account in &known {
             if !looked.contains_key(account) {
                 let claims = self.lookup(account).await?;
                 let tag = claims.and_then(|claims| tag_of(&claims));
@@ -47,6 +41,19 @@ impl Registry<'_> {
         let mut looked = looked.iter();
         let found = looked.find(|(_, tag)| **tag == wanted);
         Ok(found.map(|(account, _)| account.clone()))
+    }
+
+    /// The Account that manages or last managed the account of this key.
+    pub(super) async fn resource_of(&self, key: &str) -> Result<Option<ResourceId>, Error> {
+        let recorded = self.read_ledger(key).await?.account();
+        if let Some(id) = recorded.or_else(|| self.resources.account_with_key(key)) {
+            return Ok(Some(id));
+        }
+        let tag = self.lookup(key).await?.as_ref().and_then(tag_of);
+        Ok(tag.and_then(|tag| {
+            let (_kind, rest) = tag.split_once('/')?;
+            parse_id(Kind::Account, rest.split_once('@')?.0)
+        }))
     }
 
     fn tag(&self, id: &ResourceId) -> String {

@@ -1,99 +1,171 @@
-//! Users whose tokens count no longer although they have not expired. Pure.
+//! An account's revocation list. Pure.
 //!
-//! A revocation stays in the claims of the account until the last token that the user ever had has expired by itself. When
-//! that is, a tag of the user's token says, and then one of the account's. Without such a tag it stays for good.
+//! An entry stays until the last token of its key has expired. A tag in the user's token, and later one in the account's,
+//! says when that is. Beyond [`MAX_REVOCATIONS`] the oldest entries are merged into one that covers every key, so the list
+//! is bounded and no revoked token ever becomes valid again.
 
 use std::collections::BTreeMap;
 
-use identity::jwt::{AccountClaims, Revocations, UserClaims};
+use identity::jwt::{AccountClaims, UserClaims};
+use identity::nkey::Kind;
+use serde::{Deserialize, Serialize};
 
-/// Begins the tag of a user's token that says when its last one ends, in Unix seconds.
+/// Keeps an account's token below half of the default maximum payload.
+const MAX_REVOCATIONS: usize = 2048;
+/// Begins the tag of a user's token that says when its last one expires, in Unix seconds.
 const LAST_END: &str = "weir-last-end:";
-/// Begins the tag of an account that says the same of a user whose tokens are revoked: `PREFIX USER:SECONDS`.
+/// Begins the tag of an account that says the same of a revoked key: `PREFIX USER:SECONDS`.
 const REVOKED: &str = "weir-revoked:";
-/// Clocks of servers may be behind.
-const MARGIN_S: i64 = 3600;
+/// How far clocks may differ.
+pub(super) const CLOCK_SKEW_S: i64 = 3600;
+const EVERY_KEY: &str = "*";
+/// The cutoff of a suspended account. It also covers tokens that the holder of the account's seed postdates.
+const SUSPENDED: i64 = i64::MAX;
 
-/// Notes in a token when the last one of its user ends: this one, or one before, of which `earlier_s` is known.
+/// By user key: the issue time up to which tokens are revoked, and when the last of them expires, if ever.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct RevocationList(BTreeMap<String, (i64, Option<i64>)>);
+
+impl RevocationList {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn revoke(&mut self, key: &str, until_s: i64, end_s: Option<i64>) {
+        let entry = self.0.entry(key.to_owned()).or_insert((until_s, end_s));
+        *entry = (entry.0.max(until_s), later_end(entry.1, end_s));
+    }
+
+    pub(super) fn revoke_every_key(&mut self, until_s: i64) {
+        self.revoke(EVERY_KEY, until_s, None);
+    }
+
+    /// The issue time up to which a key's tokens are revoked.
+    pub(super) fn cutoff(&self, key: &str) -> Option<i64> {
+        let of = |key| self.0.get(key).map(|(until_s, _)| *until_s);
+        of(key).max(of(EVERY_KEY))
+    }
+
+    /// Tokens issued up to this time should be renewed: merging is half a list away from covering them.
+    pub(super) fn renewal_cutoff(&self) -> Option<i64> {
+        self.cutoff_leaving(MAX_REVOCATIONS / 2)
+    }
+
+    /// Adds the revocations of earlier claims. A suspension is not one of them.
+    pub(super) fn absorb(&mut self, claims: &AccountClaims) {
+        let ends = claims.tags.iter().filter_map(|tag| {
+            let (key, end_s) = tag.strip_prefix(REVOKED)?.split_once(':')?;
+            Some((key.to_uppercase(), end_s.parse().ok()?))
+        });
+        let ends: BTreeMap<String, i64> = ends.collect();
+        for (key, until_s) in &claims.body.revocations.0 {
+            let is_revocation = match key.as_str() {
+                EVERY_KEY => *until_s != SUSPENDED,
+                key => Kind::User.is_public_key(key),
+            };
+            if is_revocation {
+                self.revoke(key, *until_s, ends.get(key).copied());
+            }
+        }
+    }
+
+    /// Drops entries whose tokens have expired, and enforces the bound.
+    pub(super) fn compact(&mut self, now_s: i64) {
+        self.0.retain(|_, (_, end_s)| {
+            end_s.is_none_or(|end_s| now_s <= end_s.saturating_add(CLOCK_SKEW_S))
+        });
+        if let Some(until_s) = self.cutoff_leaving(MAX_REVOCATIONS) {
+            self.revoke_every_key(until_s);
+        }
+        let merged = self.cutoff(EVERY_KEY);
+        self.0
+            .retain(|key, (until_s, _)| key == EVERY_KEY || Some(*until_s) > merged);
+    }
+
+    /// Replaces the revocations in claims.
+    pub(super) fn write(&self, claims: &mut AccountClaims, is_suspended: bool) {
+        let mut entries = self.0.clone();
+        if is_suspended {
+            // Marked as expired, so that an operator that knows no suspension lifts it too.
+            entries.insert(EVERY_KEY.to_owned(), (SUSPENDED, Some(0)));
+        }
+        claims.tags.retain(|tag| !tag.starts_with(REVOKED));
+        claims.body.revocations.0.clear();
+        for (key, (until_s, end_s)) in entries {
+            let tag = end_s.map(|end_s| format!("{REVOKED}{}:{end_s}", key.to_lowercase()));
+            claims.tags.extend(tag);
+            claims.body.revocations.0.insert(key, until_s);
+        }
+    }
+
+    /// The earliest time that at most `count` entries are later than, if there are more.
+    fn cutoff_leaving(&self, count: usize) -> Option<i64> {
+        let index = self.0.len().checked_sub(count + 1)?;
+        let mut times: Vec<i64> = self.0.values().map(|(until_s, _)| *until_s).collect();
+        Some(*times.select_nth_unstable(index).1)
+    }
+}
+
+/// The later of two expiry times, where `None` is never.
+pub(super) fn later_end(one: Option<i64>, other: Option<i64>) -> Option<i64> {
+    one.zip(other).map(|(one, other)| one.max(other))
+}
+
+/// Notes in a token when the last one of its key expires: this one, or an earlier one at `earlier_s`.
 pub(super) fn note_last_end(claims: &mut UserClaims, earlier_s: Option<i64>) {
-    if let Some((own_s, earlier_s)) = claims.expires_at_s.zip(earlier_s) {
-        let last_s = own_s.max(earlier_s);
+    if let Some(last_s) = later_end(claims.expires_at_s, earlier_s) {
         claims.tags.push(format!("{LAST_END}{last_s}"));
     }
 }
 
-/// When the last token of a user ends; `None` if one never does, or nobody knows.
+/// When the last token of a key expires; `None` if one never does, or nobody knows.
 pub(super) fn last_end(claims: &UserClaims) -> Option<i64> {
     let mut tags = claims.tags.iter();
     tags.find_map(|tag| tag.strip_prefix(LAST_END)?.parse().ok())
 }
 
-/// Takes away what a user's tokens that were issued until then allow.
-pub(super) fn revoke(
-    claims: &mut AccountClaims,
-    user: &str,
-    until_s: i64,
-    last_end_s: Option<i64>,
-) {
-    claims.body.revocations.0.insert(user.to_owned(), until_s);
-    let tag = format!("{REVOKED}{}:", user.to_lowercase());
-    claims.tags.retain(|found| !found.starts_with(&tag));
-    claims
-        .tags
-        .extend(last_end_s.map(|end| format!("{tag}{end}")));
-}
-
-/// Takes over the revocations of earlier claims that are still of use.
-pub(super) fn keep<'a>(
-    claims: &mut AccountClaims,
-    earlier: impl Iterator<Item = &'a AccountClaims>,
-    now_s: i64,
-) {
-    let mut all: BTreeMap<&String, (i64, Option<i64>)> = BTreeMap::new();
-    for earlier in earlier {
-        let ends = ends(earlier);
-        for (user, until_s) in &earlier.body.revocations.0 {
-            let end_s = ends.get(&user.to_lowercase()).copied();
-            let kept = all.entry(user).or_insert((*until_s, end_s));
-            kept.0 = kept.0.max(*until_s);
-            kept.1 = kept.1.zip(end_s).map(|(one, other)| one.max(other));
-        }
-    }
-    claims.body.revocations = Revocations::default();
-    for (user, (until_s, end_s)) in all {
-        if end_s.is_none_or(|end_s| now_s <= end_s.saturating_add(MARGIN_S)) {
-            revoke(claims, user, until_s, end_s);
-        }
-    }
-}
-
-/// When the last tokens of revoked users end, as far as that is known, by their keys in small letters.
-fn ends(claims: &AccountClaims) -> BTreeMap<String, i64> {
-    let tags = claims.tags.iter();
-    let ends = tags.filter_map(|tag| {
-        let (user, end_s) = tag.strip_prefix(REVOKED)?.split_once(':')?;
-        Some((user.to_owned(), end_s.parse().ok()?))
-    });
-    ends.collect()
-}
-
 #[cfg(test)]
 mod tests {
+    use identity::nkey::KeyPair;
+
     use super::*;
 
     #[test]
     fn a_revocation_goes_when_the_last_token_has_expired() {
-        let mut earlier = AccountClaims::new("A");
-        revoke(&mut earlier, "UA", 100, Some(200));
-        revoke(&mut earlier, "UB", 100, None);
-        let kept = |now_s| {
-            let mut claims = AccountClaims::new("A");
-            keep(&mut claims, [&earlier, &earlier].into_iter(), now_s);
-            let users = claims.body.revocations.0.into_keys();
-            users.collect::<Vec<_>>()
+        let key = |number| KeyPair::from_entropy(Kind::User, [number; 32]).public_key();
+        let mut list = RevocationList::default();
+        list.revoke(&key(1), 100, Some(200));
+        list.revoke(&key(2), 100, None);
+        let mut claims = AccountClaims::new("A");
+        list.write(&mut claims, true);
+        let cutoffs = |now_s| {
+            let mut list = RevocationList::default();
+            list.absorb(&claims);
+            list.compact(now_s);
+            [1, 2].map(|number| list.cutoff(&key(number)))
         };
-        assert_eq!(kept(200 + MARGIN_S), ["UA", "UB"]);
-        assert_eq!(kept(201 + MARGIN_S), ["UB"]);
+        assert_eq!(cutoffs(200 + CLOCK_SKEW_S), [Some(100), Some(100)]);
+        assert_eq!(cutoffs(201 + CLOCK_SKEW_S), [None, Some(100)]);
+    }
+
+    #[test]
+    fn the_list_is_bounded_and_revives_nothing() {
+        let mut list = RevocationList::default();
+        let times = 0..3 * MAX_REVOCATIONS as i64;
+        for time in times.clone() {
+            list.revoke(&format!("U{time:055}"), time, Some(1 << 32));
+        }
+        list.compact(0);
+        let mut claims = AccountClaims::new("A");
+        list.write(&mut claims, false);
+        assert_eq!(claims.body.revocations.0.len(), MAX_REVOCATIONS + 1);
+        for time in times {
+            assert!(claims.is_revoked(&format!("U{time:055}"), time));
+        }
+        assert!(list.renewal_cutoff() > list.cutoff("live"));
+        let compacted = list.clone();
+        list.compact(0);
+        assert_eq!(list, compacted);
     }
 
     #[test]

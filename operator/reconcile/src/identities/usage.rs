@@ -50,7 +50,8 @@ async fn clients(registry: Registry<'_>, account: &str) -> Option<(u64, u64)> {
     Some(sum)
 }
 
-async fn jetstream(registry: Registry<'_>, key: KeyPair) -> Option<Value> {
+/// The answer to `$JS.API.INFO` in an account.
+pub(super) async fn jetstream(registry: Registry<'_>, key: KeyPair) -> Option<Value> {
     let caller = Caller::Account(Box::new(key));
     let answer = call(registry.broker, &caller, "$JS.API.INFO", &Value::Null);
     answer.await.ok()

@@ -3,7 +3,8 @@
 #[cfg(test)]
 mod tests;
 
-use api::{DeletionPolicy, ResourceId, UserStatus};
+use api::user::AuthMethod;
+use api::{DeletionPolicy, Resource, ResourceId, User, UserStatus};
 use identity::Creds;
 use identity::jwt::{UserClaims, UserLimits};
 use identity::nkey::{KeyPair, Kind};
@@ -11,10 +12,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use super::accounts::UserSigner;
-use super::{Registry, accounts, revocations};
+use super::ledger::Grant;
+use super::ledgers::OpenLedger;
+use super::rotation::{self, Stored};
+use super::{Error, Registry, access, accounts, enforce, revocations};
 use crate::bootstrap::RootsError;
-use crate::keys::{Entry, Secret};
+use crate::dereference::AccountPlace;
+use crate::keys::{Entry, KeyStoreError, Secret};
 use crate::report::Action;
+use crate::set::account_id;
 use crate::status::Verdict;
 use crate::validate::{Proof, ValidatedUser};
 
@@ -26,63 +32,204 @@ struct Credentials {
     key: Option<KeyPair>,
 }
 
-/// Makes the key store hold valid credentials.
+/// Revokes what a User may no longer have, then issues or removes its credentials. `wanted` is an error if none can be
+/// issued, which never prevents a revocation.
 pub(crate) async fn reconcile(
     registry: Registry<'_>,
-    wanted: &ValidatedUser,
+    (id, user): (&ResourceId, &User),
+    wanted: Result<ValidatedUser, Verdict>,
 ) -> (Verdict, UserStatus) {
-    match try_reconcile(registry, wanted).await {
-        Ok(reconciled) => reconciled,
-        Err(error) => (error.verdict(), UserStatus::default()),
-    }
+    let reconciled = try_reconcile(registry, (id, user), wanted).await;
+    reconciled.unwrap_or_else(|error| plain(error.verdict()))
 }
 
 async fn try_reconcile(
     registry: Registry<'_>,
-    wanted: &ValidatedUser,
-) -> Result<(Verdict, UserStatus), accounts::Error> {
-    let Some(signer) = accounts::user_signer(registry, &wanted.account).await? else {
-        let message = format!("{} has no key yet that servers know", wanted.account.id);
-        let verdict = Verdict::retrying("AccountNotReady", &message);
-        return Ok((verdict, UserStatus::default()));
+    (id, user): (&ResourceId, &User),
+    wanted: Result<ValidatedUser, Verdict>,
+) -> Result<(Verdict, UserStatus), Error> {
+    let is_deleted = user.metadata.deletion_timestamp.is_some();
+    let account = account_id(&id.namespace, &user.spec.account_ref);
+    let can_issue = wanted.is_ok() && !is_deleted;
+    let key = match wanted.is_err() && rotation::is_new(user) {
+        // A User that was never admitted must not touch the account's ledger.
+        true => None,
+        false => account_key(registry, &account, user, can_issue).await?,
     };
-    let now_s = registry.environment.now().as_second();
-    let (held, verdict) = match kept(registry, wanted).await? {
-        None => {
-            let issued = issue(registry, wanted, &signer, None).await?;
-            (issued, Verdict::Changed(Action::Created))
+    let Some(key) = key else {
+        return Ok(plain(match is_deleted {
+            true => remove(registry, id).await,
+            false => wanted.err().unwrap_or_else(|| not_ready(&account)),
+        }));
+    };
+    let mut open = registry.open_ledger(&key).await?;
+    if can_issue && !open.ledger.knows(id) && open.ledger.is_full() {
+        let message =
+            format!("the ledger of {account} is full; delete Users or use another Account");
+        return Ok(plain(Verdict::stalled("TooManyUsers", &message)));
+    }
+    let kept = kept(registry, id, user).await;
+    let (is_admitted, is_current) = review(registry, &mut open, (id, user), &kept);
+    registry.commit(&mut open).await?;
+    let (verdict, status) = match (wanted, kept) {
+        (Err(verdict), _) => plain(verdict),
+        (_, Err(error)) => plain(Verdict::of_keys(&error)),
+        (Ok(wanted), Ok(kept)) if is_admitted => {
+            let provided = provide(registry, &mut open, &wanted, kept, is_current).await;
+            provided.unwrap_or_else(|error| plain(error.verdict()))
         }
-        Some(kept) => match judge(wanted, &signer, &kept, now_s) {
-            Judgement::Valid => (kept, Verdict::Synced),
-            Judgement::Issue(action) => {
-                let issued = issue(registry, wanted, &signer, Some(&kept)).await?;
-                (issued, Verdict::Changed(action))
+        _ => {
+            let message = format!("{account} does not admit this User on this cluster");
+            plain(Verdict::stalled("ReferenceNotUsable", &message))
+        }
+    };
+    if open.ledger.is_pending(id)
+        && let Err(error) = enforce::deliver(registry, &mut open).await
+        // Retain is the way out of a deletion that waits. The ledger keeps the revocation.
+        && !(is_deleted && user.spec.deletion_policy == DeletionPolicy::Retain)
+    {
+        let message =
+            format!("the brokers have not confirmed that the old credentials are revoked: {error}");
+        return Ok((Verdict::retrying("RevocationPending", &message), status));
+    }
+    Ok(match is_deleted {
+        true => plain(remove(registry, id).await),
+        false => (verdict, status),
+    })
+}
+
+/// The public key of the account in which a User has credentials, or is to get them.
+async fn account_key(
+    registry: Registry<'_>,
+    account: &ResourceId,
+    user: &User,
+    can_issue: bool,
+) -> Result<Option<String>, Error> {
+    let reported = user
+        .status
+        .as_ref()
+        .and_then(|status| status.account_key.clone());
+    if reported.is_some() && !can_issue {
+        return Ok(reported);
+    }
+    if let Some(Resource::Account(found)) = registry.resources.find(account)
+        && let Some(key) = accounts::public_key(registry, &AccountPlace::of(&found)).await?
+    {
+        return Ok(Some(key));
+    }
+    match reported.is_some() || rotation::is_new(user) {
+        true => Ok(reported),
+        false => Ok(registry.former_key(account).await?),
+    }
+}
+
+/// Updates the ledger. Returns whether the User may have credentials, and whether the stored key may be used again.
+fn review(
+    registry: Registry<'_>,
+    open: &mut OpenLedger,
+    user: (&ResourceId, &User),
+    kept: &Result<Option<Credentials>, RootsError>,
+) -> (bool, bool) {
+    let (key, ledger, now_s) = (&open.key, &mut open.ledger, registry.now_s());
+    let token = kept.iter().flatten().find_map(Credentials::claims);
+    let token = token.filter(|token| {
+        account_of(token) == key
+            && token.name == user.0.name
+            && token.issued_at_s <= now_s + revocations::CLOCK_SKEW_S
+    });
+    let stored = match (&token, kept) {
+        (Some(token), _) => Stored::Token(token),
+        (None, Ok(_)) => Stored::Missing,
+        (None, Err(_)) => Stored::Unknown,
+    };
+    access::review_account(registry.resources, key, ledger, now_s);
+    rotation::track(ledger, user, stored, now_s);
+    let is_current = ledger.current(user.0).is_some();
+    rotation::restrict(ledger, user, stored, now_s);
+    let is_admitted = access::review_user(registry.resources, key, ledger, user, now_s);
+    (is_admitted, is_current)
+}
+
+/// Makes the key store hold valid credentials.
+async fn provide(
+    registry: Registry<'_>,
+    open: &mut OpenLedger,
+    wanted: &ValidatedUser,
+    kept: Option<Credentials>,
+    is_current: bool,
+) -> Result<(Verdict, UserStatus), Error> {
+    let signer = accounts::user_signer(registry, &wanted.account).await?;
+    let Some(signer) = signer.filter(|signer| signer.account == open.key) else {
+        return Ok(plain(not_ready(&wanted.account.id)));
+    };
+    let now_s = registry.now_s();
+    let is_due = |token: UserClaims| {
+        let merged_soon = open.ledger.revocations.renewal_cutoff();
+        open.ledger.is_superseded(&wanted.id, &token)
+            || merged_soon.is_some_and(|until_s| (token.issued_at_s..now_s).contains(&until_s))
+    };
+    let action = match &kept {
+        None => Action::Created,
+        Some(kept) => match judge(wanted, &signer, kept, now_s) {
+            Judgement::Issue(action) => action,
+            Judgement::Valid if !is_current || kept.claims().is_some_and(is_due) => Action::Renewed,
+            Judgement::Valid => {
+                return Ok((Verdict::Synced, status(registry, open, &wanted.id, kept)));
             }
         },
     };
-    Ok((verdict, status(registry, &wanted.id, &held)))
+    let kept = kept.filter(|_| is_current);
+    let issued = issue(registry, open, wanted, &signer, kept.as_ref()).await?;
+    Ok((
+        Verdict::Changed(action),
+        status(registry, open, &wanted.id, &issued),
+    ))
 }
 
-/// Makes credentials that clients may still hold worthless if the policy asks for it, and removes them.
-pub(crate) async fn delete(registry: Registry<'_>, wanted: &ValidatedUser) -> Verdict {
-    let kept = match kept(registry, wanted).await {
-        Ok(kept) => kept,
-        Err(error) => return Verdict::of_keys(&error),
+/// Records stored credentials in the ledger of the account that they name, if that ledger is new.
+pub(crate) async fn adopt(registry: Registry<'_>, id: &ResourceId) -> Result<(), RootsError> {
+    let stored = stored(registry, id).await?;
+    let token = stored.iter().flatten().find_map(Credentials::claims);
+    // A copy under another name is not a User of its own.
+    let Some(token) = token.filter(|token| token.name == id.name) else {
+        return Ok(());
     };
-    if let Some(kept) = kept
-        && let Err(error) = give_up(registry, wanted, &kept).await
+    let mut open = registry.open_ledger(account_of(&token)).await?;
+    // Once it names its Account, an unknown User was deleted, and its credentials may be retained on purpose.
+    if open.ledger.account().is_none()
+        && !open.ledger.knows(id)
+        && !open.ledger.is_superseded(id, &token)
     {
-        return error.verdict();
+        open.ledger.record(id, Grant::of(&token));
     }
-    remove(registry, &wanted.id).await
+    registry.commit(&mut open).await
+}
+
+fn account_of(token: &UserClaims) -> &str {
+    match token.body.issuer_account.as_str() {
+        "" => &token.issuer,
+        account => account,
+    }
+}
+
+fn not_ready(account: &ResourceId) -> Verdict {
+    let message = format!("{account} has no key yet that servers know");
+    Verdict::retrying("AccountNotReady", &message)
+}
+
+fn plain(verdict: Verdict) -> (Verdict, UserStatus) {
+    (verdict, UserStatus::default())
 }
 
 /// Removes the credentials.
-pub(crate) async fn remove(registry: Registry<'_>, id: &ResourceId) -> Verdict {
+async fn remove(registry: Registry<'_>, id: &ResourceId) -> Verdict {
     let removed = async {
         let mut was_there = false;
         for entry in [creds_entry(id), token_entry(id)] {
-            was_there |= registry.store.load(&entry).await?.is_some();
+            was_there |= match registry.store.load(&entry).await {
+                Err(KeyStoreError::Taken(_)) => false,
+                loaded => loaded?.is_some(),
+            };
             registry.store.remove(&entry).await?;
         }
         Ok(was_there.then_some(Action::Deleted))
@@ -140,10 +287,11 @@ fn judge(wanted: &ValidatedUser, signer: &UserSigner, kept: &Credentials, now_s:
 /// Signs credentials and keeps them in place of those that there are. The user stays the same one if it can.
 async fn issue(
     registry: Registry<'_>,
+    open: &mut OpenLedger,
     wanted: &ValidatedUser,
     signer: &UserSigner,
     kept: Option<&Credentials>,
-) -> Result<Credentials, accounts::Error> {
+) -> Result<Credentials, Error> {
     let make = || KeyPair::from_entropy(Kind::User, registry.environment.entropy());
     let former = kept.and_then(Credentials::user);
     let is_bearer = kept.is_some_and(|kept| kept.proves(&Proof::Bearer));
@@ -159,18 +307,15 @@ async fn issue(
             (same.unwrap_or_else(|| make().public_key()), None)
         }
     };
-    let (same, other) = match former.as_ref() == Some(&user) {
-        true => (kept, None),
-        false => (None, kept),
-    };
-    if let Some(other) = other {
-        // Before it is forgotten here.
-        give_up(registry, wanted, other).await?;
+    let same = kept.filter(|_| former.as_ref() == Some(&user));
+    let now_s = registry.now_s();
+    if kept.is_some() && same.is_none() {
+        open.ledger.release(&wanted.id, now_s);
+        registry.commit(open).await?;
     }
-    let now_s = registry.environment.now().as_second();
-    let revoked_s = accounts::revoked_until(registry, &wanted.account, &user).await?;
+    let revoked_s = open.ledger.cutoff(&wanted.id, &user);
     // A key that comes back at once is not taken for the one that was revoked.
-    let issued_s = revoked_s.map_or(now_s, |until_s| now_s.max(until_s + 1));
+    let issued_s = revoked_s.map_or(now_s, |until_s| now_s.max(until_s.saturating_add(1)));
     let mut claims = claims_of(wanted, signer, &user, now_s);
     let earlier_end_s = match (same, &wanted.proof) {
         (Some(same), _) => same.last_end(),
@@ -185,21 +330,11 @@ async fn issue(
         key,
     };
     save(registry, &wanted.id, &issued).await?;
+    // After a crash here, the next reconciliation records what it finds stored.
+    claims.issued_at_s = issued_s;
+    open.ledger.record(&wanted.id, Grant::of(&claims));
+    registry.commit(open).await?;
     Ok(issued)
-}
-
-/// Revokes what clients hold of a user that is no more, if the policy asks for it.
-async fn give_up(
-    registry: Registry<'_>,
-    wanted: &ValidatedUser,
-    held: &Credentials,
-) -> Result<(), accounts::Error> {
-    match (wanted.deletion, held.user()) {
-        (DeletionPolicy::Delete, Some(user)) => {
-            accounts::revoke(registry, &wanted.account, &user, held.last_end()).await
-        }
-        _ => Ok(()),
-    }
 }
 
 fn claims_of(wanted: &ValidatedUser, signer: &UserSigner, user: &str, now_s: i64) -> UserClaims {
@@ -257,12 +392,13 @@ impl Credentials {
 /// Damaged credentials are of no use to anybody, so new ones are made.
 async fn kept(
     registry: Registry<'_>,
-    wanted: &ValidatedUser,
+    id: &ResourceId,
+    user: &User,
 ) -> Result<Option<Credentials>, RootsError> {
-    let [creds, token] = stored(registry, &wanted.id).await?;
-    Ok(match wanted.proof {
-        Proof::Key => creds.or(token),
-        Proof::OwnKey(_) | Proof::Bearer => token.or(creds),
+    let [creds, token] = stored(registry, id).await?;
+    Ok(match user.spec.auth_method {
+        AuthMethod::Jwt => creds.or(token),
+        AuthMethod::NKey | AuthMethod::Bearer => token.or(creds),
     })
 }
 
@@ -315,7 +451,13 @@ async fn save(
     Ok(())
 }
 
-fn status(registry: Registry<'_>, id: &ResourceId, held: &Credentials) -> UserStatus {
+fn status(
+    registry: Registry<'_>,
+    open: &OpenLedger,
+    id: &ResourceId,
+    held: &Credentials,
+) -> UserStatus {
+    let time = |second| Timestamp::from_second(second).ok().map(Time);
     let expires = held.claims().and_then(|claims| claims.expires_at_s);
     let entry = match held.key {
         Some(_) => creds_entry(id),
@@ -324,9 +466,9 @@ fn status(registry: Registry<'_>, id: &ResourceId, held: &Credentials) -> UserSt
     UserStatus {
         public_key: held.user(),
         credentials: Some(registry.store.place(&entry)),
-        expires_at: expires
-            .and_then(|time| Timestamp::from_second(time).ok())
-            .map(Time),
+        expires_at: expires.and_then(time),
+        overlap_ends_at: open.ledger.next_due_s(id).and_then(time),
+        account_key: Some(open.key.clone()),
         ..UserStatus::default()
     }
 }

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use api::{Kind, ResourceId};
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 
@@ -30,6 +31,32 @@ impl Directory {
     /// The file of a secret, whether it exists or not.
     pub fn path(&self, entry: &Entry) -> PathBuf {
         self.root.join(entry.to_string())
+    }
+
+    /// The Users that have a file here.
+    ///
+    /// # Errors
+    /// If the folder cannot be read.
+    pub fn users(&self) -> io::Result<Vec<ResourceId>> {
+        let list = |folder: &Path| -> io::Result<Vec<PathBuf>> {
+            match folder.is_dir() {
+                true => fs::read_dir(folder)?
+                    .map(|entry| Ok(entry?.path()))
+                    .collect(),
+                false => Ok(Vec::new()),
+            }
+        };
+        let mut users = Vec::new();
+        for namespace in list(&self.root.join("users"))? {
+            users.extend(list(&namespace)?.iter().filter_map(|file| {
+                Some(ResourceId {
+                    kind: Kind::User,
+                    namespace: namespace.file_name()?.to_str()?.to_owned(),
+                    name: file.file_stem()?.to_str()?.to_owned(),
+                })
+            }));
+        }
+        Ok(users)
     }
 
     fn read(&self, entry: &Entry) -> io::Result<Option<Secret>> {

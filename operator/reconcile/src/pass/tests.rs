@@ -2,6 +2,8 @@
 
 mod broker;
 mod keys;
+mod revocation;
+mod tenancy;
 
 use std::sync::atomic::{AtomicI64, AtomicU8, Ordering};
 
@@ -13,6 +15,7 @@ use super::*;
 use crate::keys::{Directory, Entry, Secret};
 use crate::report::{Action, Status};
 use broker::FakeBroker;
+use identity::jwt::UserClaims;
 use identity::nkey::KeyPair;
 
 const ORDERS: &str = include_str!("../../../../examples/orders.yaml");
@@ -23,7 +26,7 @@ struct World {
     store: Arc<Directory>,
     clock: Arc<AtomicI64>,
     reconciler: Reconciler,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
 impl World {
@@ -51,8 +54,36 @@ impl World {
             store,
             clock,
             reconciler,
-            _folder: folder,
+            folder,
         }
+    }
+
+    /// Forgets all that is only in memory.
+    fn restart(&mut self) {
+        self.reconciler = Reconciler::new(
+            Arc::clone(&self.broker) as Arc<dyn Broker>,
+            Arc::clone(&self.store) as Arc<dyn KeyStore>,
+            self.reconciler.environment.clone(),
+            self.reconciler.roots.clone(),
+            OwnerId::new("here"),
+        );
+    }
+
+    /// The token that was issued to a User, by `namespace/name`.
+    fn token(&self, user: &str) -> UserClaims {
+        let read = |ending| {
+            std::fs::read_to_string(self.folder.path().join(format!("users/{user}.{ending}")))
+        };
+        let token = match read("creds") {
+            Ok(creds) => identity::Creds::parse(&creds).expect("credentials").jwt,
+            Err(_) => read("jwt").expect("a token"),
+        };
+        UserClaims::decode(token.trim()).expect("claims")
+    }
+
+    fn accepts(&self, token: &UserClaims) -> bool {
+        let account = self.broker.claims(&token.issuer);
+        !account.is_revoked(&token.subject, token.issued_at_s)
     }
 
     fn pass(&self, set: &ResourceSet) -> Report {
@@ -63,6 +94,18 @@ impl World {
 fn read(yaml: &str) -> ResourceSet {
     let found = api::parse_documents(yaml).unwrap_or_else(|problems| panic!("{problems:?}"));
     found.into_iter().map(|found| found.value).collect()
+}
+
+/// A resource, by `namespace/name`.
+fn document(kind: &str, id: &str, spec: &str) -> String {
+    let (namespace, name) = id.split_once('/').expect("a namespace");
+    format!(
+        "---\napiVersion: weir.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}, namespace: {namespace}}}\nspec: {{{spec}}}\n"
+    )
+}
+
+fn reason(outcome: &Outcome) -> &str {
+    &outcome.sync().conditions[0].reason
 }
 
 fn shop() -> Resource {
@@ -313,8 +356,8 @@ fn many_streams_are_compared_with_one_list() {
     world.broker.requests();
     let report = world.pass(&set);
     assert!(report.is_synced() && report.changed().count() == 0);
-    // The account's claims and usage, some streams one by one, then pages of two.
-    assert_eq!(world.broker.requests(), 3 + 15 + 20);
+    // The account's claims and usage, some streams one by one, pages of two, and the enforcement's list and claims.
+    assert_eq!(world.broker.requests(), 3 + 15 + 20 + 2);
     world.broker.meddle("s39", "max_age", 5.into());
     world.clock.fetch_add(1000, Ordering::Relaxed);
     let report = world.pass(&set);

@@ -143,7 +143,7 @@ fn claims_of_import(import: &Import) -> jwt::Import {
             .unwrap_or_else(|| import.subject.clone()),
         subject: import.subject.clone(),
         local_subject: import.local_subject.clone().unwrap_or_default(),
-        r#type: kind(import.type_),
+        r#type: export_kind(import.type_),
         share: import.share,
         allow_trace: import.allow_trace,
         ..jwt::Import::default()
@@ -170,7 +170,7 @@ fn export(export: &Export) -> jwt::Export {
             .clone()
             .unwrap_or_else(|| export.subject.clone()),
         subject: export.subject.clone(),
-        r#type: kind(export.type_),
+        r#type: export_kind(export.type_),
         response_type: response_type.to_owned(),
         response_threshold: threshold.map_or(0, |threshold| limit(Some(threshold.as_nanos()))),
         service_latency: latency,
@@ -181,7 +181,7 @@ fn export(export: &Export) -> jwt::Export {
     }
 }
 
-fn kind(type_: ExchangeType) -> jwt::ExportKind {
+pub(crate) fn export_kind(type_: ExchangeType) -> jwt::ExportKind {
     match type_ {
         ExchangeType::Stream => jwt::ExportKind::Stream,
         ExchangeType::Service => jwt::ExportKind::Service,

@@ -1,7 +1,7 @@
 //! Users: the claims they should have, and how long.
 
 use api::user::{AuthMethod, ConnectionType, TimeRange};
-use api::{DeletionPolicy, Duration, Resource, ResourceId, User, UserSpec};
+use api::{Duration, Resource, ResourceId, User, UserSpec};
 use identity::jwt;
 use identity::nkey::Kind;
 
@@ -21,7 +21,6 @@ pub(crate) struct ValidatedUser {
     pub(crate) proof: Proof,
     pub(crate) claims: jwt::User,
     pub(crate) life: Option<Life>,
-    pub(crate) deletion: DeletionPolicy,
 }
 
 /// What clients prove with that they are the user, beside its claims.
@@ -47,23 +46,9 @@ pub(super) fn validate(user: &User, to: References) -> Result<ValidatedUser, Inv
     let Place::Account(account) = to.place else {
         return Err(invalid("accountRef", "is missing"));
     };
-    let (publish, subscribe, responses) = claims(spec.permissions.as_ref());
-    let limits = spec.limits.clone().unwrap_or_default();
     let proof = proof(spec)?;
     let claims = jwt::User {
-        limits: jwt::UserLimits {
-            publish,
-            subscribe,
-            responses,
-            src: limits.allowed_networks,
-            times: limits.allowed_times.iter().map(time_range).collect(),
-            times_location: limits.time_zone.unwrap_or_default(),
-            allowed_connection_types: connection_types(&limits.allowed_connection_types),
-            bearer_token: proof == Proof::Bearer,
-            subs: limit(limits.subscriptions),
-            payload: bytes(limits.max_payload),
-            ..jwt::UserLimits::unlimited()
-        },
+        limits: user_limits(spec),
         ..jwt::User::default()
     };
     Ok(ValidatedUser {
@@ -72,8 +57,26 @@ pub(super) fn validate(user: &User, to: References) -> Result<ValidatedUser, Inv
         proof,
         claims,
         life: life(spec.expires_after, spec.rotate_before)?,
-        deletion: spec.deletion_policy,
     })
+}
+
+/// The permissions and limits in a user's token.
+pub(crate) fn user_limits(spec: &UserSpec) -> jwt::UserLimits {
+    let (publish, subscribe, responses) = claims(spec.permissions.as_ref());
+    let limits = spec.limits.clone().unwrap_or_default();
+    jwt::UserLimits {
+        publish,
+        subscribe,
+        responses,
+        src: limits.allowed_networks,
+        times: limits.allowed_times.iter().map(time_range).collect(),
+        times_location: limits.time_zone.unwrap_or_default(),
+        allowed_connection_types: connection_types(&limits.allowed_connection_types),
+        bearer_token: spec.auth_method == AuthMethod::Bearer,
+        subs: limit(limits.subscriptions),
+        payload: bytes(limits.max_payload),
+        ..jwt::UserLimits::unlimited()
+    }
 }
 
 fn proof(spec: &UserSpec) -> Result<Proof, Invalid> {

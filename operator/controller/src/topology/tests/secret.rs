@@ -9,7 +9,7 @@ use crate::secrets::{Secrets, Surroundings};
 pub(super) const WEB: &str = "/api/v1/namespaces/shop/secrets/web";
 const OTHER: &str = "/api/v1/namespaces/shop/secrets/other";
 
-fn secrets(kubernetes: &Kubernetes) -> Secrets {
+pub(super) fn secrets(kubernetes: &Kubernetes) -> Secrets {
     Secrets::new(kubernetes.client(), "shop", "weir")
 }
 
@@ -31,7 +31,7 @@ fn creds() -> Entry {
     }
 }
 
-fn web(spec: &str) -> Value {
+pub(super) fn web(spec: &str) -> Value {
     document(
         "User",
         "web",
@@ -52,7 +52,10 @@ pub(super) async fn save(
 }
 
 /// Brings the Secret into its form; the credentials that are read then.
-async fn tidy(kubernetes: &Kubernetes, document: &Value) -> Result<Option<Secret>, KeyStoreError> {
+pub(super) async fn tidy(
+    kubernetes: &Kubernetes,
+    document: &Value,
+) -> Result<Option<Secret>, KeyStoreError> {
     let secrets = secrets(kubernetes);
     let secret = secrets.of_user(&user(document), &surroundings()).await;
     let secret = secret.expect("it answers");

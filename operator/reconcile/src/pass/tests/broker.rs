@@ -15,6 +15,8 @@ use crate::broker::{Broker, Caller, RequestError};
 pub(super) struct FakeBroker {
     operator: String,
     is_reachable: AtomicBool,
+    /// Whether updates are acknowledged and not applied.
+    pub(super) drops_updates: AtomicBool,
     pushes: AtomicUsize,
     requests: AtomicUsize,
     claims: Mutex<BTreeMap<String, String>>,
@@ -27,6 +29,7 @@ impl FakeBroker {
         FakeBroker {
             operator: operator.to_owned(),
             is_reachable: AtomicBool::new(true),
+            drops_updates: AtomicBool::new(false),
             pushes: AtomicUsize::new(0),
             requests: AtomicUsize::new(0),
             claims: Mutex::default(),
@@ -131,7 +134,9 @@ impl FakeBroker {
         let claims = AccountClaims::decode(&token).expect("a valid token");
         assert_eq!(claims.issuer, self.operator);
         self.pushes.fetch_add(1, Ordering::Relaxed);
-        self.claims.lock().insert(claims.subject, token);
+        if !self.drops_updates.load(Ordering::Relaxed) {
+            self.claims.lock().insert(claims.subject, token);
+        }
         json!({"data": {"code": 200}})
     }
 

@@ -1,0 +1,81 @@
+//! Runs [`reconcile::Reconciler::enforce`] on every Cluster. It covers what no object's reconciliation can: Users that
+//! disappeared without their finalizer, namespaces that are no longer allowed, and accounts that outlived their resource.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{Stream, StreamExt, stream};
+use kube::runtime::events::EventType;
+use tokio::time::{sleep, timeout};
+
+use super::Topology;
+use super::clusters::ClusterView;
+use super::tenancy::Tenancy;
+use crate::stop::Stop;
+
+/// Time between passes when nothing changes, and after a pass that failed.
+const INTERVAL: Duration = Duration::from_secs(30);
+const RETRY: Duration = Duration::from_secs(5);
+/// Lets the stores see a change, and changes that come together share a pass.
+const DEBOUNCE: Duration = Duration::from_secs(1);
+const MAX_CHANGES_PER_PASS: usize = 4096;
+const MAX_CONCURRENT_CLUSTERS: usize = 16;
+
+/// Runs a pass at the start, after changes, and periodically.
+pub async fn run(topology: Arc<Topology>, changes: impl Stream<Item = ()>, stop: Stop) {
+    let passes = async {
+        let mut changes = pin!(changes.ready_chunks(MAX_CHANGES_PER_PASS));
+        topology.world.ready().await;
+        loop {
+            let clusters: Vec<ClusterView> = topology.world.clusters().collect();
+            let passes = stream::iter(clusters).map(|cluster| enforce(&topology, cluster));
+            let done: Vec<bool> = passes
+                .buffer_unordered(MAX_CONCURRENT_CLUSTERS)
+                .collect()
+                .await;
+            let pause = if done.contains(&false) {
+                RETRY
+            } else {
+                INTERVAL
+            };
+            timeout(pause, changes.next()).await.ok();
+            sleep(DEBOUNCE).await;
+        }
+    };
+    tokio::select! {
+        () = passes => {}
+        () = stop.wait() => {}
+    }
+}
+
+/// Returns whether there is nothing to retry soon.
+async fn enforce(topology: &Topology, cluster: ClusterView) -> bool {
+    if cluster.is_deleted {
+        return true;
+    }
+    let Ok(owner) = topology.owner().await else {
+        return false;
+    };
+    // The Cluster and its Accounts report why it is not usable.
+    let Ok(site) = topology.sites.cluster(&cluster, owner).await else {
+        return false;
+    };
+    let tenancy = Tenancy {
+        world: &topology.world,
+        cluster: &cluster,
+    };
+    match site.reconciler.enforce(&tenancy).await {
+        Ok(failures) if failures.is_empty() => return true,
+        Ok(failures) => {
+            let note = format!("not enforced yet, retrying: {}", failures.join("; "));
+            tracing::warn!(cluster = cluster.id(), "{note}");
+            let (context, about) = (&topology.context, &cluster.reference);
+            context
+                .event(about, EventType::Warning, "EnforcementPending", &note)
+                .await;
+        }
+        Err(error) => tracing::debug!(cluster = cluster.id(), error, "accounts not checked"),
+    }
+    cluster.is_hibernated
+}

@@ -1,0 +1,177 @@
+//! Users: their Secrets, and revoking their credentials when the Account no longer leads to a Cluster.
+
+use api::{DeletionPolicy, User};
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::SignedDuration;
+use kube::api::PostParams;
+use kube::runtime::events::EventType;
+use kube::{Api, Resource as _, ResourceExt};
+use reconcile::{Obstacle, Outcome, Status, account_id, held_up};
+
+use super::Topology;
+use super::clusters::ClusterView;
+use super::kinds::Topological;
+use super::sites::ClusterSite;
+use super::tenancy::Tenancy;
+use super::world::NoCluster;
+
+/// How long an undelivered revocation holds up the deletion of a namespace.
+const NAMESPACE_PATIENCE: SignedDuration = SignedDuration::from_secs(120);
+
+/// Reconciles a User with its own Secret as the key store.
+pub async fn reconcile(
+    topology: &Topology,
+    (cluster, site): (&ClusterView, &ClusterSite),
+    user: &User,
+) -> kube::Result<Outcome> {
+    let resource = user.clone().into_resource();
+    let secret = site.secrets.of_user(user, &site.surroundings).await?;
+    let tidied = match resource.is_deleted() {
+        true => Ok(()),
+        false => secret.tidy().await,
+    };
+    if secret.is_shared() && !resource.is_deleted() {
+        let note = "its Secret also holds the keys of an Account or a Cluster; set secretTemplate.name to move the credentials, and keep that Secret";
+        warn(topology, user, "SecretShared", note).await;
+    }
+    let world = &topology.world;
+    let tenancy = Tenancy { world, cluster };
+    let mut outcome = site
+        .reconciler
+        .reconcile_with(&secret, &tenancy, &resource)
+        .await;
+    if let Status::User(status) = &mut outcome.status
+        && status.account_key.is_some()
+    {
+        status.cluster = Some(cluster.id());
+    }
+    if let (Err(message), None) = (tidied, &outcome.error) {
+        let reason = "SecretNotWritten";
+        let obstacle = Obstacle::Retrying { reason, message };
+        return Ok(held_up(&resource, obstacle, &topology.context.environment));
+    }
+    Ok(outcome)
+}
+
+/// Revokes what is due although an obstacle keeps the User from its Cluster. Returns an outcome while that is unfinished.
+pub async fn revoke_despite(
+    topology: &Topology,
+    user: &User,
+    obstacle: &Obstacle,
+) -> kube::Result<Option<Outcome>> {
+    if user.public_key().is_none() {
+        return Ok(None);
+    }
+    let resource = user.clone().into_resource();
+    let held = |obstacle| Some(held_up(&resource, obstacle, &topology.context.environment));
+    let mut clusters = accepting(topology, user);
+    clusters.retain(|cluster| !cluster.is_deleted);
+    let is_revoked = user.spec.deletion_policy == DeletionPolicy::Delete;
+    if clusters.is_empty() && *obstacle == Obstacle::Gone && is_revoked {
+        let note = "the Cluster is gone; the credentials are revoked if it is created again with its Secrets";
+        warn(topology, user, "RevocationDeferred", note).await;
+    }
+    for cluster in &clusters {
+        let site = match topology
+            .sites
+            .cluster(cluster, topology.owner().await?)
+            .await
+        {
+            Ok(site) => site,
+            Err(obstacle) => return Ok(held(obstacle)),
+        };
+        let outcome = reconcile(topology, (cluster, &site), user).await?;
+        if outcome.retry && cluster.is_hibernated {
+            let message = format!(
+                "Cluster {} is hibernated; old credentials are revoked when its brokers run again",
+                cluster.id()
+            );
+            let reason = "Hibernated";
+            return Ok(held(Obstacle::Retrying { reason, message }));
+        }
+        if outcome.retry || resource.is_deleted() && !outcome.is_gone {
+            return Ok(Some(outcome));
+        }
+    }
+    Ok(None)
+}
+
+/// The Clusters that may accept a User's credentials.
+fn accepting(topology: &Topology, user: &User) -> Vec<ClusterView> {
+    let world = &topology.world;
+    if let Some(id) = user
+        .status
+        .as_ref()
+        .and_then(|status| status.cluster.as_ref())
+    {
+        return world
+            .clusters()
+            .filter(|cluster| cluster.id() == *id)
+            .collect();
+    }
+    // The status is from a release that did not record the Cluster.
+    let account = world.account_of(&user.clone().into_resource());
+    match account.map(|account| world.cluster_of(&account)) {
+        Some(Ok(cluster)) => vec![cluster],
+        Some(Err(NoCluster::NotAllowed {
+            namespace, name, ..
+        })) => Vec::from_iter(world.cluster(&namespace, &name)),
+        Some(Err(_)) => Vec::new(),
+        None => {
+            let account = account_id(
+                &user.namespace().unwrap_or_default(),
+                &user.spec.account_ref,
+            );
+            world
+                .clusters()
+                .filter(|cluster| cluster.allows(&account.namespace))
+                .collect()
+        }
+    }
+}
+
+/// Whether a deleted User stops holding up its namespace and leaves the revocation to the Cluster's ledger.
+pub async fn defers_revocation(topology: &Topology, user: &User) -> bool {
+    let now = topology.context.environment.now();
+    let deleted = user.metadata.deletion_timestamp.as_ref();
+    let is_overdue = deleted.is_some_and(|at| now.duration_since(at.0) >= NAMESPACE_PATIENCE);
+    if !is_overdue || !is_terminating(topology, &user.namespace().unwrap_or_default()).await {
+        return false;
+    }
+    let id = user.clone().into_resource().id();
+    let note = format!(
+        "{id} was deleted with its namespace before the brokers confirmed the revocation of its credentials"
+    );
+    tracing::warn!("{note}");
+    for cluster in accepting(topology, user) {
+        let (context, about) = (&topology.context, &cluster.reference);
+        context
+            .event(about, EventType::Warning, "RevocationDeferred", &note)
+            .await;
+    }
+    true
+}
+
+/// Whether the API server refuses new Secrets because their namespace is being deleted. A dry run tells, which spares the
+/// operator cluster-wide RBAC on Namespaces.
+async fn is_terminating(topology: &Topology, namespace: &str) -> bool {
+    let secrets: Api<Secret> = Api::namespaced(topology.context.client.clone(), namespace);
+    let mut probe = Secret::default();
+    probe.metadata.generate_name = Some("weir-".to_owned());
+    let params = PostParams {
+        dry_run: true,
+        ..PostParams::default()
+    };
+    let Err(kube::Error::Api(status)) = secrets.create(&params, &probe).await else {
+        return false;
+    };
+    let mut causes = status.details.iter().flat_map(|details| &details.causes);
+    causes.any(|cause| cause.reason == "NamespaceTerminating")
+}
+
+async fn warn(topology: &Topology, user: &User, reason: &str, note: &str) {
+    let (context, about) = (&topology.context, user.object_ref(&()));
+    context
+        .event(&about, EventType::Warning, reason, note)
+        .await;
+}

@@ -1,0 +1,143 @@
+//! Takes away on the brokers what accounts may no longer have: credentials, imports and quota.
+//!
+//! It amends the claims that the brokers hold and needs only the operator's key. So it also reaches accounts whose resource
+//! is deleted, invalid, only observed or without its seed.
+
+use std::collections::BTreeSet;
+
+use identity::jwt::AccountClaims;
+
+use super::ledgers::OpenLedger;
+use super::{Error, Registry, access, imports, quota};
+
+/// Enforces the rules on every account of the cluster. Returns what could not be enforced.
+pub(crate) async fn sweep(registry: Registry<'_>) -> Result<Vec<String>, Error> {
+    let mut failures = Vec::new();
+    let mut namespaces = BTreeSet::new();
+    let keys = match registry.list().await {
+        Ok(keys) => keys,
+        Err(error) => return record_offline(registry, error.into()).await,
+    };
+    for key in keys {
+        match sweep_account(registry, &key).await {
+            Ok(namespace) => namespaces.extend(namespace),
+            Err(error) => failures.push(format!("account {key}: {error}")),
+        }
+    }
+    for namespace in namespaces {
+        if let Err(error) = sweep_quota(registry, &namespace).await {
+            failures.push(format!("quota of namespace {namespace}: {error}"));
+        }
+    }
+    Ok(failures)
+}
+
+/// Records revocations while the brokers are unreachable, and names the accounts that wait for them.
+async fn record_offline(registry: Registry<'_>, error: Error) -> Result<Vec<String>, Error> {
+    let mut failures = Vec::new();
+    for key in registry.ledgers.cached_keys() {
+        let mut open = registry.open_ledger(&key).await?;
+        review(registry, &mut open).await?;
+        if open.ledger.has_pending() {
+            failures.push(format!("revocations in account {key}: {error}"));
+        }
+    }
+    if failures.is_empty() {
+        Err(error)
+    } else {
+        Ok(failures)
+    }
+}
+
+async fn review(registry: Registry<'_>, open: &mut OpenLedger) -> Result<(), Error> {
+    let (resources, now_s) = (registry.resources, registry.now_s());
+    access::review_account(resources, &open.key, &mut open.ledger, now_s);
+    access::review_users(resources, &open.key, &mut open.ledger, now_s);
+    Ok(registry.commit(open).await?)
+}
+
+/// Returns the account's namespace, if it has or had a resource.
+async fn sweep_account(registry: Registry<'_>, key: &str) -> Result<Option<String>, Error> {
+    let mut open = registry.open_ledger(key).await?;
+    let Some(id) = registry.resource_of(key).await? else {
+        return Ok(None);
+    };
+    let Some(served) = registry.lookup(key).await? else {
+        return Ok(None);
+    };
+    open.ledger.set_account(&id);
+    review(registry, &mut open).await?;
+    let mut claims = served.clone();
+    let is_suspended = access::is_suspended(registry.resources, &open.ledger);
+    open.ledger.revocations.write(&mut claims, is_suspended);
+    let refused = match is_suspended {
+        true => claims.body.imports.clone(),
+        false => imports::withdrawn(registry, &id, &served).await?,
+    };
+    if claims.body != served.body || !refused.is_empty() || open.ledger.has_pending() {
+        let withdraw = |claims: &mut AccountClaims| {
+            claims
+                .body
+                .imports
+                .retain(|import| !refused.contains(import));
+        };
+        amend(registry, &mut open, withdraw).await?;
+    }
+    Ok(Some(id.namespace))
+}
+
+async fn sweep_quota(registry: Registry<'_>, namespace: &str) -> Result<(), Error> {
+    let _lock = registry.ledgers.lock(namespace).await;
+    let Some(cap) = registry.resources.quota(namespace) else {
+        return Ok(());
+    };
+    for share in quota::shares(registry, namespace, &cap).await? {
+        if share.is_exceeded {
+            let mut open = registry.open_ledger(&share.key).await?;
+            let lower = |claims: &mut AccountClaims| {
+                quota::clamp(&mut claims.body.limits, share.granted);
+            };
+            amend(registry, &mut open, lower).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Delivers a ledger's revocations.
+pub(super) async fn deliver(registry: Registry<'_>, open: &mut OpenLedger) -> Result<(), Error> {
+    amend(registry, open, |_| {}).await
+}
+
+/// Delivers the revocations and a further change, and checks that every broker that answers holds the result.
+async fn amend(
+    registry: Registry<'_>,
+    open: &mut OpenLedger,
+    change: impl FnOnce(&mut AccountClaims),
+) -> Result<(), Error> {
+    let served = registry.lookup_all(&open.key).await?;
+    // Brokers admit nobody to an account that they do not know, and get the revocations along with it.
+    if let Some(newest) = served.last() {
+        for claims in &served {
+            open.ledger.revocations.absorb(claims);
+        }
+        registry.commit(open).await?;
+        let mut claims = newest.clone();
+        let is_suspended = access::is_suspended(registry.resources, &open.ledger);
+        open.ledger.revocations.write(&mut claims, is_suspended);
+        change(&mut claims);
+        let agree = |all: &[AccountClaims]| all.iter().all(|held| held.body == claims.body);
+        if !agree(&served) {
+            registry.push(registry.sign(&claims, Some(newest))?).await?;
+            if !agree(&registry.lookup_all(&open.key).await?) {
+                return Err(Error::Unconfirmed);
+            }
+            tracing::info!(
+                account = open.key,
+                is_suspended,
+                "account restrictions updated"
+            );
+        }
+    }
+    open.ledger.mark_delivered();
+    Ok(registry.commit(open).await?)
+}

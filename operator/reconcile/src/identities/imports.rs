@@ -1,0 +1,113 @@
+//! Which imports an account may have. Only the operator signs accounts, so an import that it leaves out does not exist.
+
+use api::account::{Export, Importer};
+use api::{Account, ManagementPolicy, ResourceId};
+use identity::jwt::{AccountClaims, Import};
+
+use super::{Error, Registry, access};
+use crate::set::account_id;
+use crate::validate::export_kind;
+
+/// The account that wants to import.
+#[derive(Clone, Copy)]
+pub(super) struct Applicant<'a> {
+    pub(super) id: &'a ResourceId,
+    pub(super) key: &'a str,
+    /// The imports that it has on the brokers.
+    pub(super) existing: &'a [Import],
+}
+
+#[derive(PartialEq)]
+pub(super) enum Decision {
+    Allowed,
+    /// Nothing exports it yet. It is left out, because it would get a restricted export the moment that is added.
+    Dormant,
+    Refused(String),
+}
+
+/// Decides by the exporter's key, however the resource named it.
+pub(super) async fn decide(
+    registry: Registry<'_>,
+    applicant: Applicant<'_>,
+    import: &Import,
+) -> Result<Decision, Error> {
+    let Some(id) = registry.resource_of(&import.account).await? else {
+        return Ok(match registry.lookup(&import.account).await? {
+            Some(_) => Decision::Allowed,
+            None => Decision::Dormant,
+        });
+    };
+    let is_same = |other: &Import| {
+        (&other.account, &other.subject, &other.r#type)
+            == (&import.account, &import.subject, &import.r#type)
+    };
+    Ok(
+        match access::account(registry.resources, &id, &import.account) {
+            Some(exporter) => by_rules((&id, &exporter), applicant, import),
+            None if applicant.existing.iter().any(is_same) => Decision::Allowed,
+            None => Decision::Refused(format!(
+                "{id} no longer manages the account that exports {}, so it accepts no new imports; create it again",
+                import.subject
+            )),
+        },
+    )
+}
+
+/// The imports on the brokers that are no longer allowed.
+pub(super) async fn withdrawn(
+    registry: Registry<'_>,
+    id: &ResourceId,
+    served: &AccountClaims,
+) -> Result<Vec<Import>, Error> {
+    let applicant = Applicant {
+        id,
+        key: &served.subject,
+        existing: &served.body.imports,
+    };
+    let mut withdrawn = Vec::new();
+    for import in applicant.existing {
+        if decide(registry, applicant, import).await? != Decision::Allowed {
+            withdrawn.push(import.clone());
+        }
+    }
+    Ok(withdrawn)
+}
+
+fn by_rules(
+    (id, exporter): (&ResourceId, &Account),
+    applicant: Applicant<'_>,
+    import: &Import,
+) -> Decision {
+    let covers = |export: &&Export| {
+        export_kind(export.type_) == import.r#type
+            && subject::is_subset(import.subject.as_bytes(), export.subject.as_bytes())
+    };
+    let namespace = &applicant.id.namespace;
+    let is_applicant = |importer: &Importer| {
+        let named = importer.account_ref.as_ref();
+        named.is_some_and(|named| account_id(&id.namespace, named) == *applicant.id)
+            || importer.account_key.as_deref() == Some(applicant.key)
+            || importer.from_namespace.as_ref() == Some(namespace)
+    };
+    let exports: Vec<&Export> = exporter.spec.exports.iter().filter(covers).collect();
+    let lists: Vec<_> = exports
+        .iter()
+        .flat_map(|export| &export.importers)
+        .collect();
+    if !lists.iter().all(|list| list.iter().any(is_applicant)) {
+        return Decision::Refused(format!(
+            "{id} does not export {} to {}; add it to the export's importers there",
+            import.subject, applicant.id
+        ));
+    }
+    if lists.is_empty() && !exporter.allows(namespace) {
+        return Decision::Refused(format!(
+            "{id} does not allow namespace {namespace}; add it to the export's importers or to allowedNamespaces there"
+        ));
+    }
+    // Under another policy the brokers may have exports that the resource does not list.
+    match exports.is_empty() && exporter.spec.management_policy == ManagementPolicy::Full {
+        true => Decision::Dormant,
+        false => Decision::Allowed,
+    }
+}

@@ -1,0 +1,298 @@
+//! The record of an account's credentials: which are valid, for which User, and which are revoked. Pure.
+//!
+//! It is stored with the cluster's keys, so revoking needs nothing that a tenant can delete: no seed, Secret or resource.
+
+use std::collections::BTreeMap;
+
+use api::{Kind, ResourceId};
+use identity::jwt::UserClaims;
+use serde::{Deserialize, Serialize};
+
+use super::permissions::fingerprint;
+use super::quota::Amounts;
+use super::revocations::{RevocationList, last_end, later_end};
+
+const FORMAT_VERSION: u64 = 1;
+/// Together with the revocation list this fits into a Kubernetes Secret.
+const MAX_HOLDER_BYTES: usize = 800 * 1024;
+/// Upper bounds of encoded sizes, without the User's name.
+const HOLDER_BYTES: usize = 48;
+const GRANT_BYTES: usize = 144;
+/// Replaced credentials of one User that are valid at the same time. One more rotation revokes the oldest.
+const MAX_OVERLAPS: usize = 4;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Ledger {
+    /// The Account, as `namespace/name`.
+    account: Option<String>,
+    /// By `namespace/name` of the User.
+    holders: BTreeMap<String, Holder>,
+    pub(super) revocations: RevocationList,
+    /// Usage that exceeds the account's limits. It counts against the namespace's quota in their place.
+    pub(super) overuse: Amounts,
+}
+
+/// A User that has or had credentials.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Holder {
+    /// The oldest first. All but the last are in their overlap.
+    pub(super) grants: Vec<Grant>,
+    /// Whether the latest credentials outlive the User.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) retain: bool,
+    /// Whether the brokers have yet to confirm a revocation.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pending: bool,
+}
+
+/// The tokens of one key up to an issue time.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Grant {
+    pub(super) key: String,
+    #[serde(rename = "iat")]
+    pub(super) issued_s: i64,
+    /// When the last of them expires, if ever.
+    #[serde(rename = "exp", default, skip_serializing_if = "Option::is_none")]
+    pub(super) end_s: Option<i64>,
+    /// Fingerprint of permissions that none of them exceeds.
+    #[serde(rename = "perm")]
+    pub(super) permissions: String,
+    /// When the overlap ends, once they are replaced.
+    #[serde(rename = "due", default, skip_serializing_if = "Option::is_none")]
+    due_s: Option<i64>,
+}
+
+#[derive(Serialize)]
+struct Versioned<'a> {
+    version: u64,
+    #[serde(flatten)]
+    ledger: &'a Ledger,
+}
+
+impl Grant {
+    pub(super) fn of(token: &UserClaims) -> Grant {
+        let permissions = fingerprint(&token.body.limits);
+        Grant {
+            end_s: last_end(token),
+            ..Grant::of_key(&token.subject, token.issued_at_s, permissions)
+        }
+    }
+
+    pub(super) fn of_key(key: &str, issued_s: i64, permissions: String) -> Grant {
+        Grant {
+            key: key.to_owned(),
+            issued_s,
+            end_s: None,
+            permissions,
+            due_s: None,
+        }
+    }
+}
+
+impl Ledger {
+    pub(super) fn decode(text: &str) -> Result<Ledger, String> {
+        let corrupt = |error| format!("the ledger is corrupt ({error}); restore it");
+        let value: serde_json::Value = serde_json::from_str(text).map_err(corrupt)?;
+        match &value["version"] {
+            version if *version == FORMAT_VERSION => serde_json::from_value(value).map_err(corrupt),
+            version => Err(format!(
+                "the ledger has format version {version}, and this release reads {FORMAT_VERSION}; upgrade Weir"
+            )),
+        }
+    }
+
+    pub(super) fn encode(&self) -> String {
+        let versioned = Versioned {
+            version: FORMAT_VERSION,
+            ledger: self,
+        };
+        // Plain data, which always becomes JSON.
+        serde_json::to_string(&versioned).unwrap_or_default()
+    }
+
+    pub(super) fn account(&self) -> Option<ResourceId> {
+        parse_id(Kind::Account, self.account.as_ref()?)
+    }
+
+    pub(super) fn set_account(&mut self, account: &ResourceId) {
+        self.account = Some(name_of(account));
+    }
+
+    pub(super) fn users(&self) -> Vec<ResourceId> {
+        let names = self.holders.keys();
+        names
+            .filter_map(|name| parse_id(Kind::User, name))
+            .collect()
+    }
+
+    pub(super) fn knows(&self, user: &ResourceId) -> bool {
+        self.holders.contains_key(&name_of(user))
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        let sizes = self.holders.iter().map(|(name, holder)| {
+            name.len() + HOLDER_BYTES + GRANT_BYTES * holder.grants.len().max(1)
+        });
+        sizes.sum::<usize>() >= MAX_HOLDER_BYTES
+    }
+
+    pub(super) fn holder(&mut self, user: &ResourceId) -> &mut Holder {
+        self.holders.entry(name_of(user)).or_default()
+    }
+
+    fn grants(&self, user: &ResourceId) -> &[Grant] {
+        let holder = self.holders.get(&name_of(user));
+        holder.map_or(&[], |holder| &holder.grants)
+    }
+
+    /// The credentials that have not been replaced.
+    pub(super) fn current(&self, user: &ResourceId) -> Option<&Grant> {
+        let last = self.grants(user).last();
+        last.filter(|grant| grant.due_s.is_none())
+    }
+
+    /// When the next overlap ends.
+    pub(super) fn next_due_s(&self, user: &ResourceId) -> Option<i64> {
+        let grants = self.grants(user).iter();
+        grants.filter_map(|grant| grant.due_s).min()
+    }
+
+    /// The issue time up to which a key's tokens are revoked, or will be when an overlap ends.
+    pub(super) fn cutoff(&self, user: &ResourceId, key: &str) -> Option<i64> {
+        let grants = self.grants(user).iter();
+        let replaced = grants.filter(|grant| grant.key == key && grant.due_s.is_some());
+        let replaced = replaced.map(|grant| grant.issued_s).max();
+        replaced.max(self.revocations.cutoff(key))
+    }
+
+    pub(super) fn is_superseded(&self, user: &ResourceId, token: &UserClaims) -> bool {
+        self.cutoff(user, &token.subject) >= Some(token.issued_at_s)
+    }
+
+    /// Records the current credentials. Those of another key must have been retired.
+    pub(super) fn record(&mut self, user: &ResourceId, grant: Grant) {
+        let grants = &mut self.holder(user).grants;
+        match grants.last_mut() {
+            Some(last) if last.due_s.is_none() && last.key == grant.key => {
+                last.issued_s = last.issued_s.max(grant.issued_s);
+                last.end_s = later_end(last.end_s, grant.end_s);
+            }
+            _ => grants.push(grant),
+        }
+    }
+
+    /// Starts the overlap of the current credentials.
+    pub(super) fn retire(&mut self, user: &ResourceId, now_s: i64, overlap_s: i64) {
+        let overlaps = if self.is_full() { 0 } else { MAX_OVERLAPS };
+        for (age, grant) in self.holder(user).grants.iter_mut().rev().enumerate() {
+            if grant.due_s.is_none() {
+                grant.issued_s = grant.issued_s.max(now_s);
+                grant.due_s = Some(now_s.saturating_add(overlap_s));
+            }
+            if age >= overlaps {
+                grant.due_s = Some(now_s);
+            }
+        }
+        self.end_overlaps(user, now_s, overlap_s);
+    }
+
+    /// Revokes credentials whose overlap is over, and lets no other last longer than `longest_s` from now.
+    pub(super) fn end_overlaps(&mut self, user: &ResourceId, now_s: i64, longest_s: i64) {
+        let holder = self.holders.entry(name_of(user)).or_default();
+        let latest_s = now_s.saturating_add(longest_s);
+        holder.grants.retain_mut(|grant| {
+            grant.due_s = grant.due_s.map(|due_s| due_s.min(latest_s));
+            let is_over = grant.due_s.is_some_and(|due_s| due_s <= now_s);
+            if is_over {
+                self.revocations
+                    .revoke(&grant.key, grant.issued_s, grant.end_s);
+                holder.pending = true;
+            }
+            !is_over
+        });
+    }
+
+    /// Revokes all of a User's credentials at once.
+    pub(super) fn revoke(&mut self, user: &ResourceId, now_s: i64) {
+        for grant in std::mem::take(&mut self.holder(user).grants) {
+            let until_s = grant.issued_s.max(now_s);
+            self.revocations.revoke(&grant.key, until_s, grant.end_s);
+            self.holder(user).pending = true;
+        }
+    }
+
+    /// Revokes all of a User's credentials, except the latest if its deletion policy retains them.
+    pub(super) fn release(&mut self, user: &ResourceId, now_s: i64) {
+        let holder = self.holder(user);
+        if holder.retain {
+            holder.grants.pop();
+            self.end_overlaps(user, now_s, 0);
+        } else {
+            self.revoke(user, now_s);
+        }
+    }
+
+    /// Drops a User that no longer exists, once its revocations are delivered.
+    pub(super) fn forget(&mut self, user: &ResourceId) {
+        if !self.is_pending(user) {
+            self.holders.remove(&name_of(user));
+        }
+    }
+
+    pub(super) fn is_pending(&self, user: &ResourceId) -> bool {
+        let holder = self.holders.get(&name_of(user));
+        holder.is_some_and(|holder| holder.pending)
+    }
+
+    pub(super) fn has_pending(&self) -> bool {
+        self.holders.values().any(|holder| holder.pending)
+    }
+
+    pub(super) fn mark_delivered(&mut self) {
+        for holder in self.holders.values_mut() {
+            holder.pending = false;
+        }
+    }
+}
+
+fn name_of(id: &ResourceId) -> String {
+    format!("{}/{}", id.namespace, id.name)
+}
+
+pub(super) fn parse_id(kind: Kind, text: &str) -> Option<ResourceId> {
+    let (namespace, name) = text.split_once('/')?;
+    Some(ResourceId {
+        kind,
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VERSION_1: &str = r#"{"version":1,"account":"a/shop","holders":{"a/web":{"grants":[{"key":"UA","iat":1,"exp":9,"perm":"p","due":5}],"retain":true,"pending":true}},"revocations":{"UB":[2,null]},"overuse":[7,0,0,0]}"#;
+
+    #[test]
+    fn the_format_is_stable_and_a_newer_one_is_refused() {
+        let ledger = Ledger::decode(VERSION_1).expect("a ledger");
+        assert_eq!(ledger.encode(), VERSION_1);
+        let error = Ledger::decode(r#"{"version":2,"holders":[]}"#).expect_err("it is newer");
+        assert!(error.contains("upgrade"), "{error}");
+    }
+
+    #[test]
+    fn overlaps_are_bounded() {
+        let user = parse_id(Kind::User, "a/web").expect("an id");
+        let mut ledger = Ledger::default();
+        for key in 0..=MAX_OVERLAPS {
+            ledger.record(&user, Grant::of_key(&key.to_string(), 1, String::new()));
+            ledger.retire(&user, 1, 60);
+        }
+        let cutoffs = ["0", "1"].map(|key| ledger.revocations.cutoff(key));
+        assert_eq!(cutoffs, [Some(1), None]);
+    }
+}

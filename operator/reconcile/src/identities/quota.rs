@@ -1,0 +1,191 @@
+//! Namespace quotas: the limits that the brokers hold for a namespace's accounts add up to at most the cluster's cap.
+//!
+//! Limits are read from the brokers and not from resources, so accounts that outlive their resource still count.
+
+use std::array::from_fn;
+
+use api::Quantity;
+use api::cluster::NamespaceQuota;
+use identity::jwt::{JetStreamLimits, OperatorLimits};
+use serde_json::Value;
+
+use super::{Error, Registry, access};
+
+/// An amount of each of [`RESOURCES`].
+pub(super) type Amounts = [u64; 4];
+
+const RESOURCES: [&str; 4] = ["fileStore", "memoryStore", "streams", "connections"];
+const FILE: usize = 0;
+const MEMORY: usize = 1;
+const STREAMS: usize = 2;
+const CONNECTIONS: usize = 3;
+const UNLIMITED: u64 = u64::MAX;
+
+/// An account's part of its namespace's quota.
+pub(super) struct Share {
+    pub(super) key: String,
+    pub(super) granted: Amounts,
+    /// Whether its limits on the brokers are higher.
+    pub(super) is_exceeded: bool,
+    overuse: Amounts,
+}
+
+/// Divides a quota by the limits that accounts have now. Where it does not suffice, older Accounts come first and
+/// retained accounts last.
+pub(super) async fn shares(
+    registry: Registry<'_>,
+    namespace: &str,
+    quota: &NamespaceQuota,
+) -> Result<Vec<Share>, Error> {
+    let mut accounts = Vec::new();
+    for key in registry.list().await? {
+        let id = registry.resource_of(&key).await?;
+        if let Some(id) = id.filter(|id| id.namespace == namespace) {
+            let account = access::account(registry.resources, &id, &key);
+            let created = account.map(|account| account.metadata.creation_timestamp);
+            accounts.push((created.is_none(), created, id, key));
+        }
+    }
+    accounts.sort();
+    let mut left = cap(quota);
+    let mut shares = Vec::new();
+    for (.., key) in accounts {
+        let Some(claims) = registry.lookup(&key).await? else {
+            continue;
+        };
+        let mut limits = claims.body.limits.clone();
+        clamp(&mut limits, left);
+        let granted = charge(&limits);
+        left = from_fn(|at| minus(left[at], granted[at]));
+        shares.push(Share {
+            overuse: registry.read_ledger(&key).await?.overuse,
+            is_exceeded: limits != claims.body.limits,
+            granted,
+            key,
+        });
+    }
+    Ok(shares)
+}
+
+/// The most that an account may have: what the others leave, and at least its present share.
+pub(super) fn available(quota: &NamespaceQuota, shares: &[Share], key: &str) -> Amounts {
+    let own = shares.iter().find(|share| share.key == key);
+    from_fn(|at| {
+        let others = shares.iter().filter(|share| share.key != key);
+        let taken = others.map(|share| share.granted[at].max(share.overuse[at]));
+        let left = taken.fold(cap(quota)[at], minus);
+        left.max(own.map_or(0, |own| own.granted[at]))
+    })
+}
+
+/// Explains which limits do not fit, if any.
+pub(super) fn excess(limits: &OperatorLimits, available: Amounts) -> Option<String> {
+    let wanted = charge(limits);
+    let over = (0..RESOURCES.len()).filter(|at| wanted[*at] > available[*at]);
+    let over = over.map(|at| {
+        let [wanted, available] = [wanted[at], available[at]].map(|amount| match (amount, at) {
+            (UNLIMITED, _) => "unlimited".to_owned(),
+            (_, FILE | MEMORY) => Quantity::from_bytes(amount).to_string(),
+            _ => amount.to_string(),
+        });
+        format!("{} is {wanted} and capped at {available}", RESOURCES[at])
+    });
+    let over = over.collect::<Vec<_>>().join(", ");
+    (!over.is_empty()).then(|| format!(
+        "the namespace's quota is exceeded: {over}; set lower limits, or raise namespaceQuotas in the Cluster"
+    ))
+}
+
+/// Lowers limits until they fit.
+pub(super) fn clamp(limits: &mut OperatorLimits, mut left: Amounts) {
+    take(&mut limits.conn, 1, &mut left[CONNECTIONS]);
+    let tiers = limits.tiered_limits.iter_mut();
+    let tiers = tiers.map(|(name, tier)| (replicas(name), tier));
+    for (replicas, tier) in tiers.chain([(1, &mut limits.jetstream)]) {
+        take(&mut tier.disk_storage, replicas, &mut left[FILE]);
+        take(&mut tier.mem_storage, replicas, &mut left[MEMORY]);
+        // To brokers a limit of zero streams is no limit.
+        if left[STREAMS] == 0 || !tier.is_enabled() {
+            *tier = JetStreamLimits::default();
+        } else {
+            take(&mut tier.streams, 1, &mut left[STREAMS]);
+        }
+    }
+    limits.tiered_limits.retain(|_, tier| tier.is_enabled());
+}
+
+/// What an account uses beyond its new limits, so that lowering them frees no quota while the data remain. `info` is the
+/// answer to `$JS.API.INFO`; without one, the old limits count as used.
+pub(super) fn overuse(
+    info: Option<&Value>,
+    before: Amounts,
+    old: &OperatorLimits,
+    new: &OperatorLimits,
+) -> Amounts {
+    let mut used = match info {
+        Some(info) => {
+            let of = |name: &str| info[name].as_u64().unwrap_or_default();
+            let file = of("storage").max(of("reserved_storage"));
+            let memory = of("memory").max(of("reserved_memory"));
+            [file, memory, of("streams"), 0]
+        }
+        None => from_fn(|at| before[at].max(charge(old)[at])),
+    };
+    used[CONNECTIONS] = 0;
+    let limits = charge(new);
+    from_fn(|at| if used[at] > limits[at] { used[at] } else { 0 })
+}
+
+/// What limits count against a quota.
+fn charge(limits: &OperatorLimits) -> Amounts {
+    let mut sum = [0, 0, 0, amount(limits.conn)];
+    let tiers = limits.tiered_limits.iter();
+    let tiers = tiers.map(|(name, tier)| (replicas(name), tier));
+    let tiers = tiers.chain([(1, &limits.jetstream)]);
+    for (replicas, tier) in tiers.filter(|(_, tier)| tier.is_enabled()) {
+        let bytes = |limit| amount(limit).saturating_mul(replicas);
+        let part = [
+            bytes(tier.disk_storage),
+            bytes(tier.mem_storage),
+            amount(tier.streams),
+            0,
+        ];
+        sum = from_fn(|at| sum[at].saturating_add(part[at]));
+    }
+    sum
+}
+
+fn take(limit: &mut i64, replicas: u64, left: &mut u64) {
+    if *left != UNLIMITED {
+        let granted = amount(*limit).min(*left / replicas);
+        *left -= granted * replicas;
+        *limit = i64::try_from(granted).unwrap_or(i64::MAX);
+    }
+}
+
+fn cap(quota: &NamespaceQuota) -> Amounts {
+    let caps = [
+        quota.file_store.map(Quantity::bytes),
+        quota.memory_store.map(Quantity::bytes),
+        quota.streams.map(u64::from),
+        quota.connections.map(u64::from),
+    ];
+    caps.map(|cap| cap.unwrap_or(UNLIMITED))
+}
+
+/// A tier's limit counts each stream once, a quota every replica.
+fn replicas(tier: &str) -> u64 {
+    let replicas = tier.strip_prefix('R').and_then(|count| count.parse().ok());
+    replicas.unwrap_or(1).max(1)
+}
+
+fn amount(limit: i64) -> u64 {
+    u64::try_from(limit).unwrap_or(UNLIMITED)
+}
+
+fn minus(left: u64, taken: u64) -> u64 {
+    match left {
+        UNLIMITED => UNLIMITED,
+        left => left.saturating_sub(taken),
+    }
+}

@@ -1,0 +1,100 @@
+//! Compares a User and its stored token with the ledger, and retires or revokes what they replace. Pure.
+
+use api::user::AuthMethod;
+use api::{ResourceId, User};
+use identity::jwt::UserClaims;
+
+use super::ledger::{Grant, Ledger};
+use super::permissions::{fingerprint, includes};
+use crate::validate::user_limits;
+
+/// What the key store has for a User.
+#[derive(Clone, Copy)]
+pub(super) enum Stored<'a> {
+    Token(&'a UserClaims),
+    /// Deleted, corrupt, or of another account.
+    Missing,
+    /// The store could not be read, which is no reason to rotate.
+    Unknown,
+}
+
+/// Whether a Kubernetes object has never reported credentials. Resources from files have no status that would tell.
+pub(super) fn is_new(user: &User) -> bool {
+    user.metadata.uid.is_some() && user.public_key().is_none()
+}
+
+/// Records credentials that the ledger lacks, and starts the overlap of those that are no longer stored.
+pub(super) fn track(
+    ledger: &mut Ledger,
+    (id, user): (&ResourceId, &User),
+    stored: Stored<'_>,
+    now_s: i64,
+) {
+    let token = live_token(ledger, id, stored);
+    let stored_key = token.map(|token| token.subject.as_str());
+    if let Some(reported) = user.public_key()
+        && !ledger.knows(id)
+        && stored_key != Some(reported)
+    {
+        let permissions = fingerprint(&user_limits(&user.spec));
+        ledger.record(id, Grant::of_key(reported, now_s, permissions));
+    }
+    let is_replaced = |current: &Grant| match stored {
+        Stored::Token(token) => token.subject != current.key,
+        Stored::Missing => true,
+        Stored::Unknown => false,
+    };
+    if is_new(user) && matches!(stored, Stored::Missing) {
+        // They are those of a deleted User of the same name.
+        ledger.release(id, now_s);
+    } else if ledger.current(id).is_some_and(is_replaced) {
+        ledger.retire(id, now_s, user.spec.rotation_overlap_s());
+    }
+    if let Some(token) = token {
+        ledger.record(id, Grant::of(token));
+    }
+}
+
+/// Revokes tokens that allow more than the User does now, and retires those that would last longer.
+pub(super) fn restrict(
+    ledger: &mut Ledger,
+    (id, user): (&ResourceId, &User),
+    stored: Stored<'_>,
+    now_s: i64,
+) {
+    let token = live_token(ledger, id, stored);
+    let limits = user_limits(&user.spec);
+    let wanted = fingerprint(&limits);
+    let held = token.map(|token| fingerprint(&token.body.limits));
+    let mut is_narrowed = token.is_some_and(|token| !includes(&limits, &token.body.limits));
+    for grant in &mut ledger.holder(id).grants {
+        // Without the token, nothing shows that a change only widens.
+        is_narrowed |= grant.permissions != wanted && Some(&grant.permissions) != held.as_ref();
+        grant.permissions.clone_from(&wanted);
+    }
+    let needs_proof = |token: &UserClaims| {
+        token.body.limits.bearer_token && user.spec.auth_method != AuthMethod::Bearer
+    };
+    let outlasts = |token: &UserClaims| {
+        user.spec.expires_after.is_some_and(|life| {
+            let latest_s = now_s
+                .max(token.issued_at_s)
+                .saturating_add_unsigned(life.as_secs());
+            token.expires_at_s.is_none_or(|end_s| end_s > latest_s)
+        })
+    };
+    if is_narrowed {
+        ledger.revoke(id, now_s);
+    } else if token.is_some_and(needs_proof) {
+        ledger.release(id, now_s);
+    } else if token.is_some_and(outlasts) {
+        ledger.retire(id, now_s, user.spec.rotation_overlap_s());
+    }
+}
+
+fn live_token<'a>(ledger: &Ledger, id: &ResourceId, stored: Stored<'a>) -> Option<&'a UserClaims> {
+    match stored {
+        Stored::Token(token) if !ledger.is_superseded(id, token) => Some(token),
+        _ => None,
+    }
+}
