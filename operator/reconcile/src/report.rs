@@ -93,7 +93,14 @@ impl Outcome {
             return None;
         };
         let end = user.overlap_ends_at.as_ref()?;
-        now.duration_until(end.0).try_into().ok()
+        let left = now.duration_until(end.0).try_into().ok();
+        // It may have ended since the reconciliation. After a failure the status is an old one.
+        left.or_else(|| {
+            self.sync()
+                .is_true(status::SYNCED)
+                .then_some(Duration::ZERO)
+        })
+        .filter(|_| !self.is_gone)
     }
 
     /// The conditions, differences and times that every kind has.

@@ -115,6 +115,8 @@ fn rotation_revokes_after_the_overlap() {
         let report = world.step(&both(spec));
         let left = only(&report, Kind::User).overlap_left(world.reconciler.environment.now());
         assert_eq!(left, Some(Duration::from_secs(1)));
+        let overdue = only(&report, Kind::User).overlap_left(Timestamp::MAX);
+        assert_eq!(overdue, Some(Duration::ZERO));
         assert!(world.accepts(&old), "{spec}");
         world.wait(1);
         assert_eq!(actions(&world.step(&both(spec))), []);
