@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use consensus::NodeId;
 use jetstream::config::ConsumerLimits;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::allowance::TierUsage;
 use crate::api::PassedRequest;
@@ -82,6 +82,7 @@ pub enum Question {
     },
     /// What every account uses on the asking server, counting what it leads.
     AllUsage {
+        #[serde(deserialize_with = "usage_by_account")]
         accounts: BTreeMap<String, TierUsage>,
     },
     /// The asking server is about to stop: nobody should hand leaderships over to it.
@@ -113,6 +114,13 @@ pub enum Question {
     Request { request: PassedRequest },
     /// A stored message, to repair a damaged copy.
     Message { group: u64, seq: u64 },
+}
+
+/// Inside an internally tagged enum serde does not parse integer map keys, which tiers are; a JSON value does.
+fn usage_by_account<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<BTreeMap<String, TierUsage>, D::Error> {
+    serde_json::from_value(serde_json::Value::deserialize(from)?).map_err(serde::de::Error::custom)
 }
 
 impl Question {

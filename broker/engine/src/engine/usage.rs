@@ -208,12 +208,67 @@ fn set_room(
 }
 
 /// What is used here and elsewhere.
-fn all_usage(engine: &Engine, here: BTreeMap<String, TierUsage>) -> BTreeMap<String, TierUsage> {
-    let mut used = here;
+///
+/// Just after a leader change or a deletion, a stale report counts a stream once too often. Only local usage counts for
+/// that account until the next report, so that nothing within its quota is refused.
+fn all_usage(
+    engine: &Engine,
+    mut here: BTreeMap<String, TierUsage>,
+) -> BTreeMap<String, TierUsage> {
+    let mut used = here.clone();
     for elsewhere in engine.shared.usage_elsewhere.lock().values() {
         for (account, usage) in elsewhere {
             allowance::add(used.entry(account.clone()).or_default(), usage);
         }
     }
+    for (account, usage) in &mut used {
+        let tiers = engine.meta().read(|meta| meta.streams().promises(account));
+        let existing: usize = tiers.values().map(|tier| tier.streams).sum();
+        let counted: u64 = usage.values().map(|tier| tier.streams).sum();
+        if counted > existing as u64 {
+            *usage = here.remove(account).unwrap_or_default();
+        }
+    }
     used
+}
+
+#[cfg(test)]
+mod tests {
+    use consensus::{Machine, NodeId};
+    use jetstream::StreamConfig;
+
+    use super::*;
+    use crate::meta::MetaCommand;
+    use crate::peer::Usage;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn a_stream_that_a_peer_reports_counts_once() {
+        let (engine, _start) = testing::lone_server();
+        let stream = Box::new(testing::assignment(StreamConfig::default()));
+        engine.meta().apply(
+            1,
+            MetaCommand::AddStream {
+                stream,
+                reply: None,
+            }
+            .encode(),
+        );
+        let stream = Usage {
+            file_bytes: 100,
+            streams: 1,
+            ..Usage::default()
+        };
+        let usage = BTreeMap::from([(testing::ACCOUNT.to_owned(), TierUsage::from([(1, stream)]))]);
+        let report = Question::AllUsage {
+            accounts: usage.clone(),
+        };
+        engine
+            .handle_peer(NodeId(2), report.encode())
+            .await
+            .unwrap();
+        assert_eq!(all_usage(&engine, BTreeMap::new()), usage);
+        // Its leadership has moved here since the report.
+        assert_eq!(all_usage(&engine, usage.clone()), usage);
+    }
 }
