@@ -41,8 +41,8 @@ mod reliance;
 mod repair;
 mod room;
 mod running;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod traces;
 
 pub use allowance::Allowance;

@@ -15,6 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use storage::fs::{FileSystem, OpenMode, SimFs};
 use storage::wal::{self, Wal};
 
+#[cfg(test)]
 use crate::api::Job;
 use crate::archive::{self, Archive, ObjectStorage};
 use crate::batches::Batches;
@@ -130,6 +131,7 @@ impl ObjectStorage for Objects {
 }
 
 /// A request without a body for this call of the API, `STREAM.LIST`.
+#[cfg(test)]
 pub fn job(call: &str) -> Job {
     Job {
         account: ACCOUNT.into(),

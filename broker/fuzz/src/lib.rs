@@ -15,11 +15,16 @@ pub mod frames;
 pub mod headers;
 pub mod log;
 pub mod mapping;
+pub mod peer_frames;
+pub mod peer_hello;
+pub mod peer_rpc;
 mod pieces;
 pub mod proxy;
 pub mod publish;
+pub mod raft;
 pub mod route;
 pub mod segment;
+pub mod snapshot;
 pub mod token;
 pub mod transform;
 pub mod upgrade;
@@ -28,7 +33,7 @@ pub mod upgrade;
 pub type Check = fn(&[u8]);
 
 /// Every target by the name of its program and of its folder in `corpus/`.
-pub const TARGETS: [(&str, Check); 15] = [
+pub const TARGETS: [(&str, Check); 20] = [
     ("api", api::check),
     ("backup", backup::check),
     ("client", client::check),
@@ -37,10 +42,15 @@ pub const TARGETS: [(&str, Check); 15] = [
     ("headers", headers::check),
     ("log", log::check),
     ("mapping", mapping::check),
+    ("peer_frames", peer_frames::check),
+    ("peer_hello", peer_hello::check),
+    ("peer_rpc", peer_rpc::check),
     ("proxy", proxy::check),
     ("publish", publish::check),
+    ("raft", raft::check),
     ("route", route::check),
     ("segment", segment::check),
+    ("snapshot", snapshot::check),
     ("token", token::check),
     ("transform", transform::check),
     ("upgrade", upgrade::check),
