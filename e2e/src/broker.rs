@@ -6,6 +6,8 @@ use std::process::ExitStatus;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
 use crate::wait::until;
@@ -36,6 +38,8 @@ impl Default for Home {
 #[derive(Clone)]
 pub struct Setup {
     pub name: String,
+    /// The `weir-server` to run, if not that of this workspace.
+    pub program: Option<PathBuf>,
     pub home: Home,
     pub store_dir: PathBuf,
     pub client_port: u16,
@@ -53,6 +57,7 @@ impl Setup {
     pub fn alone(name: &str, dir: &Path) -> Self {
         Setup {
             name: name.to_owned(),
+            program: None,
             home: Home::default(),
             store_dir: dir.join(name),
             client_port: ports::free(),
@@ -65,6 +70,18 @@ impl Setup {
 
     pub fn url(&self) -> String {
         format!("nats://{}:{}", self.home.host, self.client_port)
+    }
+
+    /// Replaces the further lines with a `jetstream` block that has these options.
+    pub fn set_jetstream_options(&mut self, options: &str) {
+        self.extra = format!(
+            "jetstream {{ store_dir: {:?}\n{options}\n}}\n",
+            self.store_dir
+        );
+    }
+
+    fn program(&self) -> &Path {
+        self.program.as_deref().unwrap_or_else(|| weir_server())
     }
 
     fn config(&self) -> String {
@@ -105,9 +122,9 @@ impl Broker {
         let config = files.path().join("server.conf");
         std::fs::write(&config, setup.config()).expect("the configuration can be written");
         let mut command = match (setup.disk_bytes, &setup.home.network) {
-            (None, None) => Command::new(weir_server()),
-            (Some(bytes), _) => on_small_disk(&setup.store_dir, bytes),
-            (None, Some(network)) => in_network(network),
+            (None, None) => Command::new(setup.program()),
+            (Some(bytes), _) => on_small_disk(setup.program(), &setup.store_dir, bytes),
+            (None, Some(network)) => in_network(setup.program(), network),
         };
         let log = files.path().join("server.log");
         let output = std::fs::File::create(&log).expect("the log can be created");
@@ -139,7 +156,11 @@ impl Broker {
     /// Waits until the broker takes connections.
     pub async fn ready(&mut self) {
         // Named after the program.
-        let program = weir_server().file_name().expect("programs are files");
+        let program = self
+            .setup
+            .program()
+            .file_name()
+            .expect("programs are files");
         let ports = format!("{}_{}.ports", program.display(), self.pid());
         let ports = self.files.path().join(ports);
         until("broker gets ready", async || {
@@ -223,6 +244,20 @@ impl Broker {
         .await
     }
 
+    /// The value of an integer metric without labels, if the broker exports it.
+    pub async fn metric(&self, name: &str) -> Option<u64> {
+        let address = (self.setup.home.host.as_str(), self.setup.monitor_port);
+        let mut stream = TcpStream::connect(address).await.ok()?;
+        stream
+            .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
+            .await
+            .ok()?;
+        let mut page = String::new();
+        stream.read_to_string(&mut page).await.ok()?;
+        page.lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    }
+
     /// The store directory as the broker sees it, also on a disk of its own.
     pub fn visible_store_dir(&self) -> PathBuf {
         match self.setup.disk_bytes {
@@ -260,7 +295,7 @@ pub async fn connect(urls: &[String]) -> async_nats::Client {
 
 /// Starts a server in a mount namespace of its own, where the parent of `store_dir` is a small
 /// disk. Who is not root becomes it in a user namespace.
-fn on_small_disk(store_dir: &Path, bytes: u64) -> Command {
+fn on_small_disk(program: &Path, store_dir: &Path, bytes: u64) -> Command {
     let disk = store_dir.parent().expect("stores are in a directory");
     let mut command = Command::new("unshare");
     if !rustix::process::getuid().is_root() {
@@ -271,13 +306,13 @@ fn on_small_disk(store_dir: &Path, bytes: u64) -> Command {
         .arg("mount -t tmpfs -o size=\"$0\" tmpfs \"$1\" && shift && exec \"$@\"")
         .arg(bytes.to_string())
         .arg(disk)
-        .arg(weir_server());
+        .arg(program);
     command
 }
 
 /// Starts a server in a network namespace.
-fn in_network(file: &str) -> Command {
+fn in_network(program: &Path, file: &str) -> Command {
     let mut command = Command::new("nsenter");
-    command.arg(format!("--net={file}")).arg(weir_server());
+    command.arg(format!("--net={file}")).arg(program);
     command
 }

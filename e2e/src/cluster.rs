@@ -60,6 +60,21 @@ impl Cluster {
         cluster
     }
 
+    /// Adds a broker, and waits until it has joined.
+    pub async fn grow(&mut self, setup: Setup) {
+        self.setups.push(setup.clone());
+        let broker = Broker::start(setup).await;
+        broker.logs("jetstream cluster joined").await;
+        self.brokers.push(Some(broker));
+        let number = self.brokers.len() - 1;
+        self.says(
+            number,
+            &self.setups[number].name,
+            &[("current", true.into())],
+        )
+        .await;
+    }
+
     pub fn urls(&self) -> Vec<String> {
         self.setups.iter().map(Setup::url).collect()
     }
@@ -103,6 +118,11 @@ impl Cluster {
     pub async fn stop(&mut self, number: usize) {
         let broker = self.brokers[number].take().expect("the broker runs");
         broker.stop().await;
+    }
+
+    /// What a broker is started with the next time.
+    pub fn setup_mut(&mut self, number: usize) -> &mut Setup {
+        &mut self.setups[number]
     }
 
     /// Starts a broker again that was killed or stopped.

@@ -18,6 +18,7 @@ mod program;
 mod reading;
 mod streams;
 mod system;
+pub mod upgrade;
 mod wait;
 
 pub use broker::{Broker, Home, Setup, connect};
@@ -27,7 +28,7 @@ pub use isolation::isolate;
 pub use ledger::{Ledger, Load, Pause};
 pub use network::Network;
 pub use ports::free as free_port;
-pub use program::{weir, weir_server};
+pub use program::{weir, weir_operator, weir_server};
 pub use reading::{Read, read_stream};
 pub use streams::{create_stream, stream_config};
 pub use wait::{DEADLINE, scaled, until, within};

@@ -23,6 +23,15 @@ pub fn weir() -> &'static Path {
     })
 }
 
+/// The `weir-operator` of this workspace, built on first use; or the one that the variable `WEIR_OPERATOR` names.
+pub fn weir_operator() -> &'static Path {
+    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
+    PROGRAM.get_or_init(|| match std::env::var_os("WEIR_OPERATOR") {
+        Some(path) => PathBuf::from(path),
+        None => build("weir-operator"),
+    })
+}
+
 fn build(program: &str) -> PathBuf {
     // target/<profile>/<program> or target/<profile>/deps/<test>
     let own = std::env::current_exe().expect("this process has a program");

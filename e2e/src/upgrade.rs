@@ -1,0 +1,83 @@
+//! What the `upgrade-e2e` program and the `compatibility` tests share. `e2e/upgrade/README.md` describes both.
+
+pub mod content;
+pub mod fixture;
+pub mod inventory;
+pub mod surface;
+
+use std::path::{Path, PathBuf};
+
+use async_nats::Client;
+use serde_json::{Value, json};
+
+use crate::{Cluster, until};
+
+/// Calls the JetStream API once; an error response is an `Err`.
+pub async fn try_api(client: &Client, call: &str, body: &Value) -> Result<Value, String> {
+    let body = if body.is_null() {
+        String::new()
+    } else {
+        body.to_string()
+    };
+    let response = client.request(format!("$JS.API.{call}"), body.into()).await;
+    let response = response.map_err(|error| error.to_string())?;
+    let response: Value =
+        serde_json::from_slice(&response.payload).map_err(|error| error.to_string())?;
+    match response.get("error") {
+        Some(error) => Err(error.to_string()),
+        None => Ok(response),
+    }
+}
+
+/// Calls the JetStream API until it succeeds.
+pub async fn api(client: &Client, call: &str, body: Value) -> Value {
+    until(call, async || try_api(client, call, &body).await).await
+}
+
+/// Makes `server` the leader of a stream.
+pub async fn move_leader(client: &Client, stream: &str, server: &str) {
+    until(&format!("{server} leads {stream}"), async || {
+        let info = try_api(client, &format!("STREAM.INFO.{stream}"), &Value::Null).await?;
+        if info["cluster"]["leader"] == server {
+            return Ok(());
+        }
+        let placement = json!({"placement": {"preferred": server}});
+        try_api(
+            client,
+            &format!("STREAM.LEADER.STEPDOWN.{stream}"),
+            &placement,
+        )
+        .await?;
+        Err(info["cluster"].to_string())
+    })
+    .await;
+}
+
+/// Waits until every running broker uses the highest feature level that it supports.
+pub async fn level_is_raised(cluster: &Cluster) {
+    for broker in cluster.brokers.iter().flatten() {
+        until("the feature level is raised", async || {
+            let supported = broker.metric("weir_feature_level_supported").await;
+            let level = broker.metric("weir_feature_level").await;
+            level
+                .filter(|_| level == supported)
+                .ok_or((level, supported))
+        })
+        .await;
+    }
+}
+
+/// The files below `dir` whose paths end with `suffix`, sorted.
+pub fn files(dir: &Path, suffix: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if path.is_dir() {
+            found.extend(files(&path, suffix));
+        } else if path.to_string_lossy().ends_with(suffix) {
+            found.push(path);
+        }
+    }
+    found.sort();
+    found
+}

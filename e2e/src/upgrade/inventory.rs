@@ -1,0 +1,119 @@
+//! Everything that the JetStream API shows of an account, as one JSON document.
+
+use async_nats::Client;
+use serde_json::{Value, json};
+
+use super::{api, try_api};
+use crate::until;
+
+/// Longer payloads are recorded by length and checksum.
+const PAYLOAD_CHARS_MAX: usize = 512;
+const CONSUMER_FIELDS: [&str; 9] = [
+    "config",
+    "created",
+    "delivered",
+    "ack_floor",
+    "num_ack_pending",
+    "num_redelivered",
+    "num_pending",
+    "paused",
+    "stream_name",
+];
+/// Fields that describe the running server or its ephemeral consumers rather than stored data.
+const VOLATILE: [&str; 4] = ["consumer_count", "last_active", "_nats.ver", "_nats.level"];
+
+/// All streams by name.
+pub async fn take(client: &Client) -> Value {
+    let names = api(client, "STREAM.NAMES", json!({})).await;
+    let mut streams = json!({});
+    for name in names["streams"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+    {
+        streams[name] = of_stream(client, name).await;
+    }
+    streams
+}
+
+/// A stream's configuration, state, consumers and messages.
+pub async fn of_stream(client: &Client, name: &str) -> Value {
+    let info = api(
+        client,
+        &format!("STREAM.INFO.{name}"),
+        json!({"deleted_details": true}),
+    )
+    .await;
+    let state = &info["state"];
+    let listed = until("all consumers are listed", async || {
+        let list = try_api(client, &format!("CONSUMER.LIST.{name}"), &json!({})).await?;
+        let is_complete = list["missing"].as_array().is_none_or(Vec::is_empty);
+        list["consumers"]
+            .as_array()
+            .cloned()
+            .filter(|_| is_complete)
+            .ok_or(list.to_string())
+    });
+    let mut consumers = json!({});
+    for consumer in listed.await {
+        if let Some(durable) = consumer["config"]["durable_name"].as_str() {
+            consumers[durable] = CONSUMER_FIELDS
+                .into_iter()
+                .map(|field| (field, consumer[field].clone()))
+                .collect();
+        }
+    }
+    let number = |field: &str| state[field].as_u64().expect("a number");
+    let deleted = state["deleted"].as_array().cloned().unwrap_or_default();
+    let mut messages = Vec::new();
+    for seq in number("first_seq").max(1)..=number("last_seq") {
+        if !deleted.contains(&seq.into()) {
+            messages.push(message(client, name, seq).await);
+        }
+    }
+    assert_eq!(messages.len() as u64, number("messages"), "{name}");
+    json!({"config": info["config"], "created": info["created"], "state": state, "consumers": consumers, "messages": messages})
+}
+
+async fn message(client: &Client, stream: &str, seq: u64) -> Value {
+    let mut message = api(
+        client,
+        &format!("STREAM.MSG.GET.{stream}"),
+        json!({"seq": seq}),
+    )
+    .await["message"]
+        .take();
+    if let Some(data) = message["data"]
+        .as_str()
+        .filter(|data| data.len() > PAYLOAD_CHARS_MAX)
+    {
+        message["data"] = json!({"length": data.len(), "crc32": crc32fast::hash(data.as_bytes())});
+    }
+    // Recorded even if absent, so that headers or a payload cannot appear unnoticed.
+    ["subject", "seq", "time", "hdrs", "data"]
+        .into_iter()
+        .map(|field| (field, message[field].take()))
+        .collect()
+}
+
+/// Panics unless `found` has all of `expected`. Objects may have gained fields.
+pub fn assert_preserved(path: &str, expected: &Value, found: &Value) {
+    match (expected, found) {
+        (Value::Object(expected), Value::Object(_)) => {
+            for (key, expected) in expected
+                .iter()
+                .filter(|(key, _)| !VOLATILE.contains(&key.as_str()))
+            {
+                assert_preserved(&format!("{path}.{key}"), expected, &found[key]);
+            }
+        }
+        (Value::Array(expected), Value::Array(found)) => {
+            assert_eq!(found.len(), expected.len(), "length of {path}");
+            for (index, (expected, found)) in expected.iter().zip(found).enumerate() {
+                assert_preserved(&format!("{path}[{index}]"), expected, found);
+            }
+        }
+        _ => assert_eq!(found, expected, "{path}"),
+    }
+}
