@@ -174,6 +174,7 @@ impl Options {
             meta_compact_sync: self.jetstream.meta_compact_sync,
             max_memory_bytes: self.jetstream.max_memory_bytes,
             max_store_bytes: self.jetstream.max_store_bytes,
+            max_feature_level: self.jetstream.max_feature_level,
             limits: self.jetstream.limits.clone(),
             ..jetstream
         };
