@@ -25,6 +25,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
 use settings::options;
+use storage::fs::{DiskFs, FileSystem};
 
 use crate::tls;
 
@@ -61,7 +62,8 @@ fn storage(options: &options::Archive) -> anyhow::Result<Objects> {
     let url = &options.url;
     if let Some(folder) = url.strip_prefix("file://") {
         let folder = PathBuf::from(folder);
-        std::fs::create_dir_all(&folder)
+        DiskFs
+            .create_dir_all(&folder)
             .with_context(|| format!("could not create {}", folder.display()))?;
         let files = LocalFileSystem::new_with_prefix(&folder)?;
         return Ok(Objects {

@@ -26,6 +26,7 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs};
 use settings::Options;
 use settings::options::{OcspMode, Tls};
 use sha2::{Digest, Sha256};
+use storage::fs::{DiskFs, FileSystem, write_file_atomic};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -404,11 +405,8 @@ fn load(directory: &Path, certificate: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn save(directory: &Path, certificate: &[u8], response: &[u8]) -> std::io::Result<()> {
-    std::fs::create_dir_all(directory)?;
-    let file = file(directory, certificate);
-    let fresh = file.with_extension("new");
-    std::fs::write(&fresh, response)?;
-    std::fs::rename(&fresh, &file)
+    DiskFs.create_dir_all(directory)?;
+    write_file_atomic(&DiskFs, &file(directory, certificate), response)
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use jetstream::timestamp::Timestamp;
 use monitor::OcspCacheStats;
 use serde::{Deserialize, Serialize};
 use settings::options::OcspCache;
+use storage::fs::{DiskFs, FileSystem, write_file_atomic};
 
 use super::Fingerprint;
 use super::message::Status;
@@ -152,11 +153,9 @@ impl Cache {
 /// Writes what [`Cache::news`] says.
 pub fn save(file: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(directory) = file.parent() {
-        std::fs::create_dir_all(directory)?;
+        DiskFs.create_dir_all(directory)?;
     }
-    let fresh = file.with_extension("new");
-    std::fs::write(&fresh, content)?;
-    std::fs::rename(&fresh, file)
+    write_file_atomic(&DiskFs, file, content)
 }
 
 fn load(file: &Path) -> HashMap<Fingerprint, Kept> {

@@ -9,6 +9,7 @@ use identity::jwt::{AccountClaims, OperatorLimits};
 use parking_lot::Mutex;
 use settings::Options;
 use settings::options::{self, DirectoryKind};
+use storage::fs::DiskFs;
 
 use super::source::Source;
 use super::store::{Store, StoreRules};
@@ -35,7 +36,7 @@ impl Place {
         let source = source(settings)?;
         source.check().await?;
         let store = match StoreRules::of(settings) {
-            Some((dir, rules)) => Some(Store::open(dir.clone(), rules)?),
+            Some((dir, rules)) => Some(Store::open(Arc::new(DiskFs), dir.clone(), rules)?),
             None => None,
         };
         let bootstrap = match &source {

@@ -1,14 +1,19 @@
-//! Account tokens as files `<account>.jwt` in one directory.
+//! Account tokens as files `<account>.jwt` in one directory. Every change is durable when its call
+//! returns: a power failure must not undo a confirmed revocation.
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use settings::options::{DirectoryKind, Resolver};
+use storage::fs::{FileSystem, read_file, write_file_atomic};
 
 /// Accounts a cache keeps unless it is told a number.
 const CACHED_ACCOUNTS: usize = 1000;
+/// The largest file that is read; far above any token that could be valid.
+const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// What is kept, and for how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,8 +80,8 @@ impl StoreRules {
 }
 
 /// The files, and which of them count.
-#[derive(Debug)]
 pub struct Store {
+    fs: Arc<dyn FileSystem>,
     directory: PathBuf,
     rules: StoreRules,
     kept: BTreeMap<String, Kept>,
@@ -92,10 +97,19 @@ struct Kept {
 
 impl Store {
     /// Opens a directory, which is made if it is not there. Files count once they are noted.
-    pub fn open(directory: PathBuf, rules: StoreRules) -> anyhow::Result<Store> {
-        std::fs::create_dir_all(&directory)
+    pub fn open(
+        fs: Arc<dyn FileSystem>,
+        directory: PathBuf,
+        rules: StoreRules,
+    ) -> anyhow::Result<Store> {
+        fs.create_dir_all(&directory)
             .with_context(|| format!("resolver directory {}", directory.display()))?;
+        // A killed process may have left a rename unsynced. Read-only mounts can refuse the sync.
+        if let Err(error) = fs.sync_dir(&directory) {
+            tracing::warn!(directory = %directory.display(), %error, "cannot sync the resolver directory");
+        }
         Ok(Store {
+            fs,
             directory,
             rules,
             kept: BTreeMap::new(),
@@ -111,12 +125,12 @@ impl Store {
     /// Every token in the directory, with its file.
     pub fn read(&self) -> anyhow::Result<Vec<(PathBuf, String)>> {
         let mut tokens = Vec::new();
-        for entry in std::fs::read_dir(&self.directory)? {
-            let path = entry?.path();
+        for entry in self.fs.read_dir(&self.directory)? {
+            let path = self.directory.join(entry.name);
             if path.extension().is_some_and(|extension| extension == "jwt") {
-                let token = std::fs::read_to_string(&path)
+                let token = read_file(&*self.fs, &path, FILE_BYTES_MAX)
                     .with_context(|| format!("account token {}", path.display()))?;
-                tokens.push((path, token.trim().to_owned()));
+                tokens.push((path, String::from_utf8_lossy(&token).trim().to_owned()));
             }
         }
         Ok(tokens)
@@ -169,12 +183,7 @@ impl Store {
         if !self.contains(account) && self.kept.len() >= self.rules.limit {
             self.make_room()?;
         }
-        let file = self.file(account);
-        let fresh = file.with_extension("new");
-        let mut writing = std::fs::File::create(&fresh)?;
-        writing.write_all(token.as_bytes())?;
-        writing.sync_all()?;
-        std::fs::rename(&fresh, &file)?;
+        write_file_atomic(&*self.fs, &self.file(account), token.as_bytes())?;
         self.note(account, expires_at_s, now_s);
         Ok(())
     }
@@ -184,7 +193,7 @@ impl Store {
         match (self.rules.keeping, longest_ago) {
             (Keeping::Used { .. }, Some((account, _))) => {
                 let account = account.clone();
-                self.forget(&account)
+                Ok(self.unlink(&account)?)
             }
             _ => bail!("jwt store is full"),
         }
@@ -199,13 +208,13 @@ impl Store {
             } => bail!("delete must be enabled in server config"),
             Keeping::All {
                 deletion: Deletion::Renamed,
-            } if file.exists() => {
-                std::fs::rename(&file, file.with_extension("jwt.deleted"))?;
+            } if self.fs.exists(&file)? => {
+                self.fs.rename(&file, &file.with_extension("jwt.deleted"))?;
                 self.kept.remove(account);
-                Ok(())
             }
-            _ => self.forget(account),
+            _ => self.unlink(account)?,
         }
+        Ok(self.fs.sync_dir(&self.directory)?)
     }
 
     /// Removes what has had its time. The server goes on with what it knows of these accounts.
@@ -217,13 +226,18 @@ impl Store {
             .filter(|(_, kept)| ended(kept))
             .map(|(account, _)| account.clone())
             .collect();
-        ended.iter().try_for_each(|account| self.forget(account))
+        if !ended.is_empty() {
+            ended.iter().try_for_each(|account| self.unlink(account))?;
+            self.fs.sync_dir(&self.directory)?;
+        }
+        Ok(())
     }
 
-    fn forget(&mut self, account: &str) -> anyhow::Result<()> {
+    /// The caller syncs the directory.
+    fn unlink(&mut self, account: &str) -> io::Result<()> {
         self.kept.remove(account);
-        match std::fs::remove_file(self.file(account)) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
+        match self.fs.remove_file(&self.file(account)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
     }
@@ -235,6 +249,8 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
+    use storage::fs::{DiskFs, SimFs};
+
     use super::*;
 
     fn files(store: &Store) -> Vec<String> {
@@ -247,7 +263,12 @@ mod tests {
     }
 
     fn store(dir: &tempfile::TempDir, keeping: Keeping, limit: usize) -> Store {
-        Store::open(dir.path().join("jwt"), StoreRules { keeping, limit }).unwrap()
+        Store::open(
+            Arc::new(DiskFs),
+            dir.path().join("jwt"),
+            StoreRules { keeping, limit },
+        )
+        .unwrap()
     }
 
     #[test]
@@ -309,5 +330,31 @@ mod tests {
             assert_eq!(files(&store), left);
             assert!(!store.contains("A"));
         }
+    }
+
+    #[test]
+    fn every_change_survives_a_power_failure() {
+        let check = |keeping, change: fn(&mut Store) -> anyhow::Result<()>, expected: &[&str]| {
+            for seed in 0..16 {
+                let fs = Arc::new(SimFs::new(seed));
+                let rules = StoreRules { keeping, limit: 1 };
+                let open = || Store::open(fs.clone(), "/jwt".into(), rules).unwrap();
+                let mut store = open();
+                store.write("A", "old", Some(10), 0).unwrap();
+                change(&mut store).unwrap();
+                fs.crash();
+                let tokens = open().read().unwrap();
+                let tokens: Vec<&str> = tokens.iter().map(|(_, token)| token.as_str()).collect();
+                assert_eq!(tokens, expected, "{keeping:?}, seed {seed}");
+            }
+        };
+        for deletion in [Deletion::Renamed, Deletion::Removed] {
+            let all = Keeping::All { deletion };
+            check(all, |store| store.write("A", "new", None, 0), &["new"]);
+            check(all, |store| store.delete("A"), &[]);
+            check(all, |store| store.expire(10), &[]);
+        }
+        let cache = Keeping::Used { ttl_s: None };
+        check(cache, |store| store.write("B", "new", None, 0), &["new"]);
     }
 }
