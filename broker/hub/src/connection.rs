@@ -124,6 +124,8 @@ pub(crate) struct Facts {
     pub options: Option<Box<ConnectOptions>>,
     pub login: Option<Box<Login>>,
     pub account: Option<Arc<Account>>,
+    /// Its credentials are being verified.
+    pub is_logging_in: bool,
     /// It was let into the account.
     pub was_let_in: bool,
     /// The account whose service refused it; empty if none did.

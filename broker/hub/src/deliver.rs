@@ -254,6 +254,10 @@ fn to_client<F: Followed>(
         }
         return false;
     };
+    // Before the request is queued: another thread may flush it, and the response arrive, at once.
+    if let (Some(reply), true) = (message.reply, target.has_trait(traits::REPLIES)) {
+        target.grant_reply(&reply);
+    }
     let size = line_size(message, sid.len()) + body.len();
     out.append(size, |buf| {
         let subject = message.shown.unwrap_or(message.subject);
@@ -275,9 +279,6 @@ fn to_client<F: Followed>(
     }
     if counted == Counted::Last {
         finish(message.account, sub, target);
-    }
-    if let (Some(reply), true) = (message.reply, target.has_trait(traits::REPLIES)) {
-        target.grant_reply(&reply);
     }
     true
 }

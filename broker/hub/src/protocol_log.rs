@@ -7,6 +7,8 @@ use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
+use identity::authenticator::callout::{self, REDACTED};
+
 use crate::{connection::Connection, connection::traits, delivery::OriginKind};
 
 // The log is one for the whole process, and so is how much of it there is.
@@ -141,8 +143,12 @@ impl<'a> Operation<'a> {
             max => max,
         };
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let has_credentials = [callout::SUBJECT, callout::INBOX_PREFIX]
+            .iter()
+            .any(|subject| self.line.contains(subject));
         match message.get(..max) {
             _ if message.is_empty() => None,
+            _ if has_credentials => Some(REDACTED.to_owned()),
             Some(part) if part.len() < message.len() => Some(format!("{:?}", text(part) + "...")),
             _ => Some(format!("{:?}", text(message))),
         }
@@ -164,25 +170,26 @@ fn without_secrets(line: &str) -> Cow<'_, str> {
     {
         return Cow::Borrowed(line);
     }
-    let mut shown = line.to_owned();
-    for secret in SECRETS {
-        let name = format!("\"{secret}\"");
-        let mut from = 0;
-        while let Some(found) = shown.get(from..).and_then(|rest| rest.find(&name)) {
-            from += found + name.len();
-            let rest = shown[from..].trim_start();
-            let Some(value) = rest.strip_prefix(':').map(str::trim_start) else {
-                continue;
-            };
-            let Some(value) = value.strip_prefix('"') else {
-                continue;
-            };
-            let start = shown.len() - value.len();
-            let end = start + text_len(value);
-            shown.replace_range(start..end, "[REDACTED]");
-            from = start;
-        }
+    // Keys are matched as the parser matches them: unescaped and in any case.
+    let is_secret = |key: &str| {
+        let key: String = serde_json::from_str(&format!("\"{key}\"")).unwrap_or_default();
+        SECRETS.iter().any(|name| name.eq_ignore_ascii_case(&key))
+    };
+    let mut shown = String::new();
+    let (mut previous, mut rest) = ("", line);
+    while let Some((between, after)) = rest.split_once('"') {
+        let (text, after) = after.split_at(text_len(after));
+        let (quote, after) = after.split_at(after.len().min(1));
+        let is_hidden = between.trim() == ":" && is_secret(previous);
+        shown.extend([
+            between,
+            "\"",
+            if is_hidden { REDACTED } else { text },
+            quote,
+        ]);
+        (previous, rest) = (text, after);
     }
+    shown.push_str(rest);
     Cow::Owned(shown)
 }
 
@@ -237,11 +244,28 @@ mod tests {
                 r#"CONNECT {"user":"a","pass": "[REDACTED]","sig":"[REDACTED]","jwt":"[REDACTED]","verbose":false}"#,
             ),
             (
+                r#"CONNECT {"name":"pass","PASS":"x","\u006awt" : "y"}"#,
+                r#"CONNECT {"name":"pass","PASS":"[REDACTED]","\u006awt" : "[REDACTED]"}"#,
+            ),
+            (
                 r#"connect {"pass":7,"pass":"x"#,
                 r#"connect {"pass":7,"pass":"[REDACTED]"#,
             ),
         ] {
             assert_eq!(without_secrets(line), expected);
+        }
+    }
+
+    #[test]
+    fn callout_payloads_are_not_logged() {
+        for start in [
+            "MSG $SYS.REQ.USER.AUTH 1",
+            "RMSG A $SYS.REQ.USER.AUTH",
+            "PUB",
+        ] {
+            let bytes = format!("{start} {}1.2 3\r\neyJ\r\n", callout::INBOX_PREFIX);
+            let (operation, _) = Operation::first(bytes.as_bytes()).unwrap();
+            assert_eq!(operation.shown().as_deref(), Some(REDACTED));
         }
     }
 }

@@ -106,8 +106,16 @@ impl Hub {
 
     /// Checks the credentials of one account's clients again; see [`Hub::reauthenticate_all`].
     pub fn reauthenticate(&self, account: &str) {
-        if let Some(account) = self.existing_account(account) {
-            for connection in self.members(&account) {
+        for connection in self.clients.lock().values() {
+            let facts = connection.facts.lock();
+            // A login in progress has no account yet, but may have been verified against the old claims.
+            let is_affected = facts.is_logging_in
+                || facts
+                    .account
+                    .as_ref()
+                    .is_some_and(|own| own.name() == account);
+            drop(facts);
+            if is_affected {
                 connection.wish(wish::REAUTHENTICATE);
             }
         }

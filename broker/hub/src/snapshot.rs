@@ -365,12 +365,15 @@ pub(crate) fn subscriptions(client: &Connection, max: usize) -> Vec<Subscription
         .collect()
 }
 
-/// The token that a client showed. Not one that lets in whoever has it: such a client signed nothing.
+/// The JWT that a client presented, unless it could serve as a credential.
 pub(crate) fn token(client: &Connection) -> Option<String> {
     let facts = client.facts.lock();
-    let options = facts.options.as_ref()?;
-    let is_shown = !options.jwt.is_empty() && !options.sig.is_empty();
-    is_shown.then(|| options.jwt.clone())
+    facts
+        .login
+        .as_ref()?
+        .public_jwt
+        .as_deref()
+        .map(str::to_owned)
 }
 
 pub(crate) fn rtt(connection: &Connection) -> Option<Duration> {

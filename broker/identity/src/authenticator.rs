@@ -2,11 +2,16 @@
 //!
 //! There are two ways. Servers with configured users look the user up and compare a password, a
 //! token or the signature of a nonce. Servers in operator mode trust operators, whose signatures
-//! reach over accounts down to the token that a user presents.
+//! reach over accounts down to the token that a user presents. Either may delegate the decision
+//! to a [`callout`] service.
+//!
+//! [`Authenticator::decide`] is the entry point. `configured` and `claims` find out which user a
+//! client claims to be, and `admission` applies the same checks to all of them.
 
+mod admission;
 pub mod callout;
+mod claims;
 mod configured;
-mod operator;
 mod scope;
 mod time_and_place;
 
@@ -16,10 +21,11 @@ use std::sync::Arc;
 
 use wire::{CloseReason, ConnectOptions};
 
-use self::callout::Callout;
+use self::admission::Context;
+use self::callout::{Callout, Verdict};
 pub use self::configured::{is_bcrypt, same_password};
 use crate::jwt::{self, AccountClaims, OperatorClaims};
-use crate::{DistinguishedName, Login, Permissions, nkey};
+use crate::{DistinguishedName, Login, MalformedDeny, Permissions, nkey};
 
 /// The account of clients that no rule puts elsewhere.
 pub const GLOBAL_ACCOUNT: &str = "$G";
@@ -115,7 +121,7 @@ pub enum AuthError {
     UserTime,
     #[error("user {user} is revoked in account {account}")]
     UserRevoked { user: String, account: String },
-    #[error("account {0} is not known; push its token to the resolver")]
+    #[error("account {0:?} is not known; push its token to the resolver")]
     UnknownAccount(String),
     #[error("account {0} is not among the accounts pinned by the configuration")]
     AccountNotPinned(String),
@@ -134,6 +140,8 @@ pub enum AuthError {
         template: String,
         reason: &'static str,
     },
+    #[error(transparent)]
+    Permissions(#[from] MalformedDeny),
     #[error("account does not allow bearer tokens")]
     BearerToken,
     #[error("user may not connect as {}", .0.name())]
@@ -152,7 +160,7 @@ pub enum AuthError {
     AccountChosen,
     #[error("authentication service: {0}")]
     Service(String),
-    #[error("account {0} is not one that the authentication service may choose")]
+    #[error("account {0:?} is not one that the authentication service may choose")]
     AccountNotAllowed(String),
 }
 
@@ -423,33 +431,65 @@ impl Authenticator {
 
     /// Checks the credentials. Passwords hashed by bcrypt take tens of milliseconds on purpose, so
     /// this does not belong on a thread that serves other connections.
+    pub fn decide(&self, attempt: &Attempt<'_>, accounts: &dyn AccountLookup) -> Verdict {
+        self.try_decide(attempt, accounts)
+            .unwrap_or_else(|error| Verdict::Decided(Err(error)))
+    }
+
+    /// [`Authenticator::decide`] for callers that cannot ask a callout service: clients that need
+    /// one are refused.
     pub fn authenticate(
         &self,
         attempt: &Attempt<'_>,
         accounts: &dyn AccountLookup,
     ) -> Result<Login, AuthError> {
-        if chooses_account(attempt) {
-            return Err(AuthError::AccountChosen);
-        }
-        if !self.required_of(attempt.kind) {
-            return Ok(Login::unrestricted(GLOBAL_ACCOUNT, ""));
-        }
-        let proxied = self.check_proxy(attempt)?;
-        if self.is_operator_mode() {
-            self.authenticate_token(attempt, accounts, proxied)
-        } else {
-            self.authenticate_configured(attempt, proxied)
+        match self.decide(attempt, accounts) {
+            Verdict::Decided(login) => login,
+            Verdict::Delegated(_) => Err(AuthError::Refused),
         }
     }
 
-    fn check_proxy(&self, attempt: &Attempt<'_>) -> Result<Proxied, AuthError> {
-        if attempt.options.proxy_sig.is_empty() || self.rules.trusted_proxies.is_empty() {
-            return Ok(Proxied::No);
+    fn try_decide(
+        &self,
+        attempt: &Attempt<'_>,
+        accounts: &dyn AccountLookup,
+    ) -> Result<Verdict, AuthError> {
+        let context = self.context(attempt, accounts)?;
+        if !self.required_of(attempt.kind) {
+            return Ok(Verdict::Decided(Ok(Login::unrestricted(
+                GLOBAL_ACCOUNT,
+                "",
+            ))));
         }
-        match self.proxy(attempt) {
-            Some(_) => Ok(Proxied::Yes),
-            None => Err(AuthError::ProxyNotTrusted),
+        if !self.is_operator_mode() {
+            let candidate = self.configured_candidate(attempt);
+            let decided = candidate.and_then(|candidate| candidate.admit(context));
+            return Ok(self.delegate_configured(attempt, decided));
         }
+        let (user, origin) = self.presented_user(&attempt.options.jwt)?;
+        let (login, account) = self.verify_user(&user, origin, context)?;
+        Ok(self.delegate_verified(login, origin, account))
+    }
+
+    /// Applies the checks that do not depend on the user.
+    fn context<'a>(
+        &self,
+        attempt: &'a Attempt<'a>,
+        accounts: &'a dyn AccountLookup,
+    ) -> Result<Context<'a>, AuthError> {
+        let options = attempt.options;
+        if !options.account.is_empty() || options.new_account {
+            return Err(AuthError::AccountChosen);
+        }
+        let is_proxied = !options.proxy_sig.is_empty() && !self.rules.trusted_proxies.is_empty();
+        if is_proxied && self.proxy(attempt).is_none() {
+            return Err(AuthError::ProxyNotTrusted);
+        }
+        Ok(Context {
+            attempt,
+            accounts,
+            is_proxied,
+        })
     }
 
     /// The key of the trusted proxy that vouches for a client, if one does.
@@ -459,28 +499,6 @@ impl Authenticator {
         let mut proxies = self.rules.trusted_proxies.iter();
         let proxy = proxies.find(|proxy| !signature.is_empty() && signs(proxy))?;
         Some(proxy)
-    }
-}
-
-/// Clients cannot make accounts, nor choose one.
-fn chooses_account(attempt: &Attempt<'_>) -> bool {
-    !attempt.options.account.is_empty() || attempt.options.new_account
-}
-
-/// Whether a trusted proxy vouches for the connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Proxied {
-    Yes,
-    No,
-}
-
-impl Proxied {
-    fn check(self, required: bool) -> Result<(), AuthError> {
-        if required && self == Proxied::No {
-            Err(AuthError::ProxyRequired)
-        } else {
-            Ok(())
-        }
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod account;
 mod callout;
+mod canonical;
 mod exchange;
 mod faults;
 mod generic;
@@ -63,6 +64,14 @@ pub trait Body: Serialize + DeserializeOwned + Default {
     const SUBJECT: Kind;
     /// Whose keys may sign.
     const ISSUERS: &'static [Kind];
+
+    /// Fails if the JSON of a body lacks a mandatory field.
+    fn check_required(_: &Value) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Drops what other fields override, after decoding.
+    fn normalize(&mut self) {}
 }
 
 /// Decoded claims. Times are Unix seconds.
@@ -106,6 +115,9 @@ pub enum Error {
     Key,
     #[error("token signature: {0}")]
     Signature(#[from] nkey::Error),
+    /// The token is well-formed and signed, but invalid.
+    #[error("token claims lack the field {0:?}")]
+    Incomplete(&'static str),
     #[error("token claims: {0}")]
     Claims(#[from] serde_json::Error),
 }
@@ -174,7 +186,7 @@ impl<B: Body> Claims<B> {
         let (header, payload) = signed.split_once('.').ok_or(Error::Form)?;
         let part = |part: &str| URL_SAFE_NO_PAD.decode(part).map_err(|_| Error::Form);
         let header: Header = serde_json::from_slice(&part(header)?).map_err(|_| Error::Header)?;
-        let mut claims: Value = serde_json::from_slice(&part(payload)?)?;
+        let mut claims = canonical::parse(&part(payload)?)?;
         let is_version_1 = version_1::is_one(&claims);
         let is_jwt = header.typ.eq_ignore_ascii_case("JWT");
         let is_algorithm = header.alg.eq_ignore_ascii_case(ALGORITHM)
@@ -190,14 +202,16 @@ impl<B: Body> Claims<B> {
             version_1::upgrade(&mut claims, VERSION);
         }
         check_kind::<B>(&claims)?;
-        let token: Token<B> = serde_json::from_value(without_nulls(claims))?;
+        let complete = B::check_required(&claims["nats"]);
+        let mut token: Token<B> = serde_json::from_value(claims)?;
+        token.nats.body.normalize();
         let Common { iss, sub, .. } = &token.common;
         let issuer_fits = B::ISSUERS.iter().any(|kind| kind.is_public_key(iss));
         if !issuer_fits || !B::SUBJECT.is_public_key(sub) {
             return Err(Error::Key);
         }
         nkey::verify(iss, covered.as_bytes(), &part(signature)?)?;
-        Ok(Claims::from_token(token))
+        complete.map(|()| Claims::from_token(token))
     }
 
     /// Signs the claims. `now_s` becomes the time of issue.
@@ -279,19 +293,6 @@ fn check_kind<B: Body>(claims: &Value) -> Result<(), Error> {
 fn id_of(common: &Common) -> Result<String, Error> {
     let hash = Sha512_256::digest(serde_json::to_vec(common)?);
     Ok(data_encoding::BASE32_NOPAD.encode(&hash))
-}
-
-/// Other tools write empty lists and maps as null.
-fn without_nulls(value: Value) -> Value {
-    match value {
-        Value::Object(fields) => fields
-            .into_iter()
-            .filter(|(_, value)| !value.is_null())
-            .map(|(key, value)| (key, without_nulls(value)))
-            .collect(),
-        Value::Array(items) => items.into_iter().map(without_nulls).collect(),
-        other => other,
-    }
 }
 
 fn is_zero(value: &i64) -> bool {

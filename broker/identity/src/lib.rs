@@ -22,5 +22,5 @@ pub mod xkey;
 pub use authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
 pub use creds::Creds;
 pub use distinguished::DistinguishedName;
-pub use login::{Limits, Login};
-pub use permissions::{PermissionRules, Permissions, ResponseRules, SubjectRules};
+pub use login::{CalloutGrant, Limits, Login};
+pub use permissions::{MalformedDeny, PermissionRules, Permissions, ResponseRules, SubjectRules};

@@ -1,6 +1,9 @@
 //! The outcome of authentication.
 
+use std::sync::Arc;
+
 use crate::Permissions;
+use crate::jwt::UserClaims;
 
 /// Everything a connection knows about itself once it is authenticated.
 #[derive(Clone, Debug)]
@@ -20,16 +23,24 @@ pub struct Login {
     pub nkey: Option<String>,
     /// The key that signed the user's token, when there is one.
     pub issuer: Option<String>,
-    /// When the user's token was issued, Unix time in seconds; revocations compare with it.
-    pub issued_at_s: i64,
     /// The name in the user's token.
     pub name_tag: String,
     /// The tags in the user's token.
     pub tags: Vec<String>,
-    /// An authentication service let it in.
-    pub delegated: bool,
+    /// The presented JWT, if it is known to be useless without the user's private key. This is the
+    /// only credential that monitoring and events may show.
+    pub public_jwt: Option<Arc<str>>,
+    /// Set if a callout service admitted the client.
+    pub callout: Option<Arc<CalloutGrant>>,
     /// The key of the proxy that vouches for it.
     pub proxy: Option<String>,
+}
+
+/// The user that a callout service issued, kept to verify it again when its account changes.
+#[derive(Debug)]
+pub struct CalloutGrant {
+    pub(crate) user: UserClaims,
+    pub(crate) service_account: String,
 }
 
 /// Limits of one connection; `None` is unlimited. The server's own limits apply besides.
@@ -78,10 +89,10 @@ impl Login {
             account_expires_at_s: None,
             nkey: None,
             issuer: None,
-            issued_at_s: 0,
             name_tag: String::new(),
             tags: Vec::new(),
-            delegated: false,
+            public_jwt: None,
+            callout: None,
             proxy: None,
         }
     }

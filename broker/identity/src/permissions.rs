@@ -12,7 +12,8 @@ use subject::Sublist;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SubjectRules {
-    /// `None` allows everything, an empty list nothing.
+    /// `None` allows everything, an empty list nothing. With a response permission, publishing
+    /// defaults to nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allow: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -96,10 +97,50 @@ struct Entry {
     queue: Option<Vec<u8>>,
 }
 
+/// A deny entry that is not a valid subject. Ignoring it would allow what it was meant to forbid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid subject {0:?} in a deny list")]
+pub struct MalformedDeny(String);
+
 impl Permissions {
-    /// Compiles rules. Entries that are not valid subjects are left out: an invalid allow allows
-    /// nothing, and an invalid deny could match no message.
+    /// Builds permissions. Rules from every source (configuration, JWT, account defaults, scope,
+    /// callout) get their defaults and their meaning here.
+    ///
+    /// Fails closed: a malformed allow entry allows nothing, and a malformed deny entry is an error.
+    pub fn try_new(mut rules: PermissionRules) -> Result<Permissions, MalformedDeny> {
+        let publish = rules.publish.deny.iter().filter(|text| !is_subject(text));
+        let subscribe = rules
+            .subscribe
+            .deny
+            .iter()
+            .filter(|text| entry(text).is_none());
+        if let Some(malformed) = publish.chain(subscribe).next() {
+            return Err(MalformedDeny(malformed.clone()));
+        }
+        if let Some(responses) = &mut rules.allow_responses {
+            *responses = responses.with_defaults();
+            rules.publish.allow.get_or_insert_default();
+        }
+        Ok(Permissions::compile(rules))
+    }
+
+    /// [`Permissions::try_new`] for rules that were validated when they were read. Should they be
+    /// malformed, nothing is allowed.
     pub fn new(rules: PermissionRules) -> Permissions {
+        Permissions::try_new(rules).unwrap_or_else(|_| {
+            let nothing = SubjectRules {
+                allow: Some(Vec::new()),
+                deny: Vec::new(),
+            };
+            Permissions::compile(PermissionRules {
+                publish: nothing.clone(),
+                subscribe: nothing,
+                allow_responses: None,
+            })
+        })
+    }
+
+    fn compile(rules: PermissionRules) -> Permissions {
         if rules == PermissionRules::default() {
             return Permissions::default();
         }
@@ -221,6 +262,12 @@ impl Permissions {
 }
 
 impl Entry {
+    /// Whether the entry applies to a subscription. As in nats-server, its `*` also matches the
+    /// subscription's `>`.
+    fn applies_to(&self, subject: &[u8]) -> bool {
+        subject::is_subset(subject, &self.subject) || subject::matches(&self.subject, subject)
+    }
+
     fn names(&self, queue: &[u8]) -> bool {
         let Some(pattern) = self.queue.as_deref() else {
             return false;
@@ -239,11 +286,7 @@ fn covering<'a>(entries: &'a [Entry], subject: &'a [u8]) -> impl Iterator<Item =
 fn allows(entries: &[Entry], subject: &[u8], queue: Option<&[u8]>) -> bool {
     let mut plain = false;
     let mut queues_named = false;
-    // A `>` in the place of one token counts as such.
-    let reaches = |entry: &&Entry| {
-        subject::is_subset(subject, &entry.subject) || subject::matches(&entry.subject, subject)
-    };
-    for entry in entries.iter().filter(reaches) {
+    for entry in entries.iter().filter(|entry| entry.applies_to(subject)) {
         match (&entry.queue, queue) {
             (None, _) => plain = true,
             (Some(_), Some(queue)) if entry.names(queue) => return true,
@@ -256,16 +299,15 @@ fn allows(entries: &[Entry], subject: &[u8], queue: Option<&[u8]>) -> bool {
 
 /// An entry without a queue denies the subject to queue subscriptions, too, whatever others say of queues.
 fn denies(entries: &[Entry], subject: &[u8], queue: Option<&[u8]>) -> bool {
-    covering(entries, subject)
+    entries
+        .iter()
+        .filter(|entry| entry.applies_to(subject))
         .any(|entry| entry.queue.is_none() || queue.is_some_and(|queue| entry.names(queue)))
 }
 
 fn subjects(list: &[String]) -> Sublist<()> {
     let mut compiled = Sublist::new();
-    for subject in list
-        .iter()
-        .filter(|subject| subject::is_valid_subscribe(subject.as_bytes()))
-    {
+    for subject in list.iter().filter(|subject| is_subject(subject)) {
         compiled.insert(subject.as_bytes(), None, ());
     }
     compiled
@@ -277,12 +319,16 @@ fn entries(list: &[String]) -> Vec<Entry> {
 
 fn entry(text: &str) -> Option<Entry> {
     let mut words = text.split_ascii_whitespace();
-    let subject = words.next()?.as_bytes().to_vec();
-    let queue = words.next().map(|queue| queue.as_bytes().to_vec());
-    if words.next().is_some() || !subject::is_valid_subscribe(&subject) {
-        return None;
-    }
-    Some(Entry { subject, queue })
+    let (subject, queue) = (words.next()?, words.next());
+    let is_valid = is_subject(subject) && queue.is_none_or(is_subject) && words.next().is_none();
+    is_valid.then(|| Entry {
+        subject: subject.into(),
+        queue: queue.map(Vec::from),
+    })
+}
+
+fn is_subject(text: &str) -> bool {
+    subject::is_valid_subscribe(text.as_bytes())
 }
 
 #[cfg(test)]

@@ -47,10 +47,11 @@ impl Gate {
             return authenticator.authenticate(&attempt, &*self.accounts);
         }
         if let Some(login) = &request.login
-            && login.delegated
+            && let Some(grant) = &login.callout
             && authenticator.is_operator_mode()
         {
-            return authenticator.keeps(login, &*self.accounts, now_s());
+            let nobody = Certified::default();
+            return authenticator.verify_grant(grant, &attempt(&request, &nobody), &*self.accounts);
         }
         let request = Arc::new(request);
         let mut verdict = self.decide(&authenticator, &request).await;

@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use hub::{ConnectRequest, Delivery, Hub, Publish};
 use identity::authenticator::callout::{
-    AUDIENCE, Answer, Delegation, REDACTED, SUBJECT, XKEY_HEADER,
+    AUDIENCE, Answer, Delegation, INBOX_PREFIX, REDACTED, SUBJECT, XKEY_HEADER,
 };
 use identity::authenticator::{AuthError, ConnectionKind};
 use identity::jwt::{
@@ -51,7 +51,7 @@ impl Callouts {
         Callouts {
             server_key,
             xkey: XKey::from_entropy(rand::random()),
-            inbox: format!("$SYS._INBOX.AUTH.{:016x}.", rand::random::<u64>()),
+            inbox: format!("{INBOX_PREFIX}{:016x}.", rand::random::<u64>()),
             hub: OnceLock::new(),
             waiting: Arc::default(),
             heard: Mutex::default(),

@@ -94,5 +94,7 @@ impl Claims {
             engine.remove_account(account);
         }
         hub.remove_account(account, CloseReason::AuthenticationExpired);
+        // For logins in progress.
+        hub.reauthenticate(account);
     }
 }

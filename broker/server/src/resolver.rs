@@ -24,7 +24,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use hub::SubscriptionId;
 use identity::authenticator::AccountLookup;
-use identity::jwt::{AccountClaims, GenericClaims};
+use identity::jwt::{self, AccountClaims, GenericClaims};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use monitor::AccountToken;
@@ -140,8 +140,10 @@ impl Resolver {
     /// An account whose token is not good any more does not keep the others from working.
     fn preload(&self, tokens: &BTreeMap<String, String>) -> anyhow::Result<()> {
         for (account, token) in tokens {
-            AccountClaims::decode(token.trim())
-                .with_context(|| format!("preload account error for {account:?}"))?;
+            match AccountClaims::decode(token.trim()) {
+                Ok(_) | Err(jwt::Error::Incomplete(_)) => {}
+                Err(error) => bail!("preload account error for {account:?}: {error}"),
+            }
             if let Err(error) = self.verify(token.trim()) {
                 tracing::warn!("Account [{account}] has validation issues: {error:#}");
                 continue;

@@ -217,7 +217,7 @@ fn parse(url: &str) -> anyhow::Result<RouteUrl> {
         Some((host, port)) if !port.contains(']') => (
             host,
             port.parse()
-                .with_context(|| format!("route {url} has no valid port"))?,
+                .with_context(|| format!("route {address} has no valid port"))?,
         ),
         _ => (address, DEFAULT_PORT),
     };

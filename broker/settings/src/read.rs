@@ -35,7 +35,7 @@ use crate::value::{Entry, Map, Node, Value};
 use crate::{Position, Problem, Problems, Source};
 
 pub(crate) use scalars::parse_port;
-pub(crate) use url::{cluster_url, is_url};
+pub(crate) use url::{cluster_url, is_url, redacted_url};
 
 impl Options {
     /// Reads a configuration file, without flags.

@@ -119,7 +119,7 @@ pub enum AuthMethod {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Permissions {
-    /// Subjects to publish to. Default: all.
+    /// Subjects to publish to. Default: all, but with `allowResponses` only responses and what `allow` lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub publish: Option<SubjectRules>,
     /// Subjects to subscribe to, each optionally followed by a space and a queue. Default: all.

@@ -3,7 +3,6 @@
 use std::{
     collections::HashMap,
     sync::{Arc, atomic::Ordering},
-    time::Duration,
 };
 
 use identity::Login;
@@ -18,7 +17,6 @@ use crate::{
     connection::{Connection, traits},
     info::Door,
     options::Limits,
-    permission::ReplyGrants,
 };
 
 /// The newest version of the client protocol.
@@ -48,6 +46,8 @@ impl Session {
             return Err(error);
         }
         self.apply_options(&options, headers);
+        // A second CONNECT may be another user, in another account.
+        *self.connection.replies.lock() = None;
         self.apply_login(&login);
         self.remember(options, login);
         Ok(())
@@ -186,12 +186,14 @@ impl Session {
         facts.version = options.version.as_str().into();
         facts.claimed = Claimed::new(options);
         facts.introduced = true;
+        facts.is_logging_in = true;
     }
 
     fn remember(&self, options: Box<ConnectOptions>, login: Login) {
         let mut facts = self.connection.facts.lock();
         facts.account = self.account.clone();
         facts.was_let_in = true;
+        facts.is_logging_in = false;
         facts.login = Some(Box::new(login));
         facts.options = has_credentials(&options).then_some(options);
     }
@@ -293,17 +295,16 @@ fn join(account: &Account) -> Result<(), Error> {
     Ok(())
 }
 
+/// Requests in flight stay answerable if the user keeps its response permission.
 fn grant_responses(connection: &Connection, login: &Login) {
-    let rules = login.permissions.responses();
-    let grants = rules.map(|rules| {
-        let max = u32::try_from(rules.max_msgs).ok();
-        let expires = u64::try_from(rules.expires_ns)
-            .ok()
-            .map(Duration::from_nanos);
-        Box::new(ReplyGrants::new(max, expires))
-    });
+    let mut grants = connection.replies.lock();
+    match login.permissions.responses() {
+        Some(_) => grants
+            .get_or_insert_default()
+            .set_permissions(&login.permissions),
+        None => *grants = None,
+    }
     connection.set_trait(traits::REPLIES, grants.is_some());
-    *connection.replies.lock() = grants;
 }
 
 fn has_credentials(options: &ConnectOptions) -> bool {

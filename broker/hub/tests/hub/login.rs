@@ -478,3 +478,42 @@ async fn what_a_proxy_said_of_a_client_still_counts_later() {
     client.sync().await;
     client.sync().await;
 }
+
+/// Admits a user when told to, and finds it revoked on every later check.
+struct RevokedMeanwhile(Arc<tokio::sync::Barrier>);
+
+impl Authenticator for RevokedMeanwhile {
+    fn auth_required(&self) -> bool {
+        true
+    }
+
+    fn nonce_required(&self) -> bool {
+        false
+    }
+
+    fn authenticate(&self, request: ConnectRequest) -> BoxFuture<'_, Result<Login, AuthFailure>> {
+        Box::pin(async move {
+            if request.login.is_some() {
+                return Err(AuthFailure::UserRevoked);
+            }
+            self.0.wait().await;
+            self.0.wait().await;
+            Ok(Login::unrestricted("A", "u"))
+        })
+    }
+}
+
+#[tokio::test]
+async fn a_revocation_reaches_a_login_in_progress() {
+    let step = Arc::new(tokio::sync::Barrier::new(2));
+    let server = Server::with(options("NAUTH"), RevokedMeanwhile(step.clone())).await;
+    let mut client = server.connect().await;
+    client.send("CONNECT {\"verbose\":false}\r\n").await;
+    step.wait().await;
+    server.hub.reauthenticate("A");
+    step.wait().await;
+    client
+        .expect("-ERR 'User Authentication Revoked'\r\n")
+        .await;
+    client.expect_end().await;
+}

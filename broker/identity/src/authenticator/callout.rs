@@ -6,18 +6,16 @@
 
 use std::sync::Arc;
 
-use super::operator::{check_connection_kind, limits_of, rules_of};
-use super::scope::expand;
-use super::time_and_place::end_of_stay;
-use super::{
-    AccountLookup, Attempt, AuthError, Authenticator, GLOBAL_ACCOUNT, Proxied, chooses_account,
-};
-use crate::jwt::{AccountClaims, AuthorizationResponseClaims, UserClaims, UserLimits};
+use super::claims::{Origin, account_of};
+use super::{AccountLookup, Attempt, AuthError, Authenticator, GLOBAL_ACCOUNT};
+use crate::jwt::{AccountClaims, AuthorizationResponseClaims, UserClaims};
 use crate::xkey::XKey;
-use crate::{Limits, Login, Permissions};
+use crate::{CalloutGrant, Login};
 
 /// Where services are asked. Nobody but the server may publish to it in their account.
 pub const SUBJECT: &str = "$SYS.REQ.USER.AUTH";
+/// The prefix of the subjects on which services respond.
+pub const INBOX_PREFIX: &str = "$SYS._INBOX.AUTH.";
 /// Who the question's token is for.
 pub const AUDIENCE: &str = "nats-authorization-request";
 /// The header that tells with which key a question was sealed.
@@ -63,8 +61,8 @@ pub struct Delegation {
     pub xkey: Option<String>,
     /// The user's token, when it was not the client that presented it.
     pub token: String,
-    proxied: Proxied,
-    proxy_required: bool,
+    /// The configuration requires a proxy and the client has none; no service can waive that.
+    lacks_proxy: bool,
     /// The claims of the service's account, in operator mode.
     claims: Option<Arc<AccountClaims>>,
 }
@@ -82,87 +80,63 @@ pub struct Answer<'a> {
 }
 
 impl Authenticator {
-    /// Checks the credentials as far as that can be done here. See [`Authenticator::authenticate`].
-    pub fn decide(&self, attempt: &Attempt<'_>, accounts: &dyn AccountLookup) -> Verdict {
-        let proxied = match self.check_proxy(attempt) {
-            _ if self.rules.callout.is_none() && !self.is_operator_mode() => None,
-            Err(error) => return Verdict::Decided(Err(error)),
-            Ok(_) if chooses_account(attempt) => None,
-            Ok(proxied) => Some(proxied),
-        };
-        let delegated = proxied.and_then(|proxied| match self.is_operator_mode() {
-            true => self.decide_token(attempt, accounts, proxied),
-            false => self.decide_configured(attempt, accounts, proxied),
-        });
-        delegated.unwrap_or_else(|| Verdict::Decided(self.authenticate(attempt, accounts)))
-    }
-
-    /// `None` when no service has a say.
-    fn decide_configured(
+    /// Whether the configured service overrides what the configured users `decided`.
+    pub(super) fn delegate_configured(
         &self,
         attempt: &Attempt<'_>,
-        accounts: &dyn AccountLookup,
-        proxied: Proxied,
-    ) -> Option<Verdict> {
-        let callout = self.rules.callout.as_ref()?;
-        let decided = self.authenticate(attempt, accounts);
-        if let Ok(login) = &decided
-            && login.account != GLOBAL_ACCOUNT
-            && !callout.decides_for(&login.account)
-        {
-            return Some(Verdict::Decided(decided));
-        }
-        let exempt = self
+        decided: Result<Login, AuthError>,
+    ) -> Verdict {
+        let Some(callout) = &self.rules.callout else {
+            return Verdict::Decided(decided);
+        };
+        let is_account_exempt = decided.as_ref().is_ok_and(|login| {
+            login.account != GLOBAL_ACCOUNT && !callout.decides_for(&login.account)
+        });
+        let is_user_exempt = self
             .named_user(attempt)
             .is_some_and(|user| callout.auth_users.iter().any(|name| name == user));
-        if exempt {
-            let login = decided.map(|login| guarded(login, &callout.account));
-            return Some(Verdict::Decided(login));
+        if is_account_exempt {
+            return Verdict::Decided(decided);
         }
-        Some(Verdict::Delegated(Delegation {
+        if is_user_exempt {
+            return Verdict::Decided(decided.map(|login| guarded(login, &callout.account)));
+        }
+        Verdict::Delegated(Delegation {
             account: callout.account.clone(),
             subject: callout.issuer.clone(),
             xkey: callout.xkey.clone(),
             token: String::new(),
-            proxied,
-            proxy_required: false,
+            lacks_proxy: matches!(decided, Err(AuthError::ProxyRequired)),
             claims: None,
-        }))
+        })
     }
 
-    /// `None` when the user's account does not delegate, or there is none.
-    fn decide_token(
+    /// Whether a user's account delegates to a service. This takes a [`Login`] because services
+    /// rely on the presented JWT: they only ever see one that passed every check.
+    pub(super) fn delegate_verified(
         &self,
-        attempt: &Attempt<'_>,
-        accounts: &dyn AccountLookup,
-        proxied: Proxied,
-    ) -> Option<Verdict> {
-        let (user, account) = self.claims_of(attempt, accounts).ok()?;
-        let external = &account.body.authorization;
-        if external.is_absent() {
-            return None;
-        }
-        if proxied.check(user.body.limits.proxy_required).is_err() {
-            return Some(Verdict::Decided(Err(AuthError::ProxyRequired)));
-        }
-        if external.auth_users.contains(&user.subject) {
-            let decided = self.judge_token(attempt, (&user, &account), accounts, proxied);
-            let login = decided.map(|login| guarded(login, &account.subject));
-            return Some(Verdict::Decided(login));
-        }
-        let token = match UserClaims::decode(&attempt.options.jwt) {
-            Ok(_) => String::new(),
-            Err(_) => self.rules.default_sentinel.clone().unwrap_or_default(),
+        login: Login,
+        origin: Origin,
+        account: Option<Arc<AccountClaims>>,
+    ) -> Verdict {
+        let Some(account) = account.filter(|account| account.body.authorization.is_enabled())
+        else {
+            return Verdict::Decided(Ok(login));
         };
-        Some(Verdict::Delegated(Delegation {
+        let external = &account.body.authorization;
+        if external.auth_users.contains(&login.user) {
+            return Verdict::Decided(Ok(guarded(login, &account.subject)));
+        }
+        let sentinel = self.rules.default_sentinel.as_ref();
+        let sentinel = sentinel.filter(|_| origin == Origin::Sentinel);
+        Verdict::Delegated(Delegation {
             account: account.subject.clone(),
             subject: account.subject.clone(),
             xkey: Some(external.xkey.clone()).filter(|key| !key.is_empty()),
-            token,
-            proxied,
-            proxy_required: user.body.limits.proxy_required,
+            token: sentinel.cloned().unwrap_or_default(),
+            lacks_proxy: false,
             claims: Some(account),
-        }))
+        })
     }
 
     /// The login that a service's answer allows.
@@ -173,59 +147,47 @@ impl Authenticator {
         attempt: &Attempt<'_>,
         accounts: &dyn AccountLookup,
     ) -> Result<Login, AuthError> {
-        let mut user = self.read_answer(delegation, answer, attempt.now_s)?;
-        let required = delegation.proxy_required || user.body.limits.proxy_required;
-        delegation.proxied.check(required)?;
-        if !user.is_valid_at(attempt.now_s) {
-            return Err(AuthError::Service(
-                "user is expired or not valid yet".into(),
-            ));
+        let user = self.read_answer(delegation, answer, attempt.now_s)?;
+        if delegation.lacks_proxy {
+            return Err(AuthError::ProxyRequired);
         }
         if user.subject != answer.user {
             return Err(AuthError::Service("user is not the one asked about".into()));
         }
-        let place = self.place_of(delegation, &mut user, accounts)?;
-        let limits = &user.body.limits;
-        delegation.proxied.check(limits.proxy_required)?;
-        check_connection_kind(&limits.allowed_connection_types, attempt.kind)?;
-        let end_of_day_part = end_of_stay(limits, attempt, accounts)?;
-        let mut login = login(&user, &place, end_of_day_part);
-        if user.name.is_empty()
-            && let Some(shown) = shown_name(attempt)
-        {
-            login.user = shown;
+        if let Some(service) = &delegation.claims {
+            check_allowed_account(service, account_of(&user))?;
         }
-        Ok(guarded(login, &delegation.account))
+        let grant = Arc::new(CalloutGrant {
+            user,
+            service_account: delegation.account.clone(),
+        });
+        self.verify_grant(&grant, attempt, accounts)
+            .map_err(|error| match error {
+                // An invalid user is the service's fault, not the client's.
+                AuthError::UserTime | AuthError::UserToken(_) | AuthError::Permissions(_) => {
+                    AuthError::Service(error.to_string())
+                }
+                error => error,
+            })
     }
 
-    /// Whether the login that a service allowed still stands, after claims of accounts changed.
-    /// Services are not asked again: a change of one account would ask about all its users at once.
-    pub fn keeps(
+    /// Verifies the user that a service issued, at login and whenever its account changes. The
+    /// service is not asked again: one account update would send it a request per connection.
+    pub fn verify_grant(
         &self,
-        login: &Login,
+        grant: &Arc<CalloutGrant>,
+        attempt: &Attempt<'_>,
         accounts: &dyn AccountLookup,
-        now_s: i64,
     ) -> Result<Login, AuthError> {
-        let name = &login.account;
-        let account = accounts
-            .account(name)
-            .ok_or_else(|| AuthError::UnknownAccount(name.clone()))?;
-        self.check_account(&account, now_s)?;
-        let key = login.nkey.as_deref().unwrap_or_default();
-        if account.is_revoked(key, login.issued_at_s) {
-            return Err(AuthError::UserRevoked {
-                user: key.to_owned(),
-                account: name.clone(),
-            });
+        let context = self.context(attempt, accounts)?;
+        let (mut login, _) = self.verify_user(&grant.user, Origin::Callout, context)?;
+        // The user's key is a throwaway, so monitoring shows a name if there is one.
+        let name = Some(std::mem::take(&mut login.name_tag)).filter(|name| !name.is_empty());
+        if let Some(name) = name.or_else(|| shown_name(attempt)) {
+            login.user = name;
         }
-        let issuer = login.issuer.as_deref().unwrap_or_default();
-        if account.signer(issuer).is_none() {
-            return Err(AuthError::UnknownSigner(issuer.to_owned()));
-        }
-        Ok(Login {
-            account_expires_at_s: account.expires_at_s,
-            ..login.clone()
-        })
+        login.callout = Some(grant.clone());
+        Ok(guarded(login, &grant.service_account))
     }
 
     fn read_answer(
@@ -290,59 +252,6 @@ impl Authenticator {
             false => Err(AuthError::UnknownSigner(issuer.clone())),
         }
     }
-
-    /// The account that the user belongs to, once it is clear that the service may choose it. The
-    /// scope of a signing key is applied to the user.
-    fn place_of(
-        &self,
-        delegation: &Delegation,
-        user: &mut UserClaims,
-        accounts: &dyn AccountLookup,
-    ) -> Result<Place, AuthError> {
-        let Some(service) = &delegation.claims else {
-            return self.configured_place(delegation, user);
-        };
-        let name = super::operator::account_of(user).to_owned();
-        if name != service.subject {
-            let allowed = &service.body.authorization.allowed_accounts;
-            let all = matches!(allowed.as_slice(), [only] if only == ANY_ACCOUNT);
-            if !all && !allowed.contains(&name) {
-                return Err(AuthError::AccountNotAllowed(name));
-            }
-        }
-        let account = accounts
-            .account(&name)
-            .ok_or_else(|| AuthError::UnknownAccount(name.clone()))?;
-        let scope = account
-            .signer(&user.issuer)
-            .ok_or_else(|| AuthError::UnknownSigner(user.issuer.clone()))?;
-        if let Some(scope) = scope {
-            if user.body.limits != UserLimits::default() {
-                return Err(AuthError::ScopedUser);
-            }
-            user.body.limits = expand(&scope.template, user, &account)?;
-        }
-        Ok(Place::Claimed(account))
-    }
-
-    fn configured_place(
-        &self,
-        delegation: &Delegation,
-        user: &UserClaims,
-    ) -> Result<Place, AuthError> {
-        if !user.body.issuer_account.is_empty() {
-            let reason = "users may name no issuer_account without operators";
-            return Err(AuthError::Service(reason.to_owned()));
-        }
-        if user.issuer != delegation.subject {
-            return Err(AuthError::UnknownSigner(user.issuer.clone()));
-        }
-        let name = &user.audience;
-        match self.rules.accounts.contains(name) {
-            true => Ok(Place::Configured(name.clone())),
-            false => Err(AuthError::UnknownAccount(name.clone())),
-        }
-    }
 }
 
 impl Callout {
@@ -352,10 +261,13 @@ impl Callout {
     }
 }
 
-/// Where a user belongs.
-enum Place {
-    Configured(String),
-    Claimed(Arc<AccountClaims>),
+/// Whether a service may place users in an account.
+fn check_allowed_account(service: &AccountClaims, name: &str) -> Result<(), AuthError> {
+    let allowed = &service.body.authorization.allowed_accounts;
+    match name == service.subject || allowed.iter().any(|key| key == name || key == ANY_ACCOUNT) {
+        true => Ok(()),
+        false => Err(AuthError::AccountNotAllowed(name.to_owned())),
+    }
 }
 
 /// Under which name a user without one is shown: the one it came with.
@@ -372,49 +284,4 @@ fn guarded(mut login: Login, account: &str) -> Login {
         login.permissions = login.permissions.without_publishing_to(SUBJECT);
     }
     login
-}
-
-fn login(user: &UserClaims, place: &Place, end_of_day_part: Option<i64>) -> Login {
-    let limits = &user.body.limits;
-    // Sizes and numbers that the service allows its user do not count, as in nats-server; the account's do.
-    let (account, rules, all, account_expires_at_s) = match place {
-        Place::Configured(name) => {
-            let rules = limits.permission_rules();
-            (name.as_str(), rules, Limits::default(), None)
-        }
-        Place::Claimed(account) => {
-            let of_account = &account.body.limits;
-            (
-                account.subject.as_str(),
-                rules_of(limits, account),
-                limits_of(of_account.payload, of_account.subs),
-                account.expires_at_s,
-            )
-        }
-    };
-    Login {
-        account: account.to_owned(),
-        user: match user.name.as_str() {
-            "" => user.subject.clone(),
-            name => name.to_owned(),
-        },
-        permissions: rules.map(Permissions::new).unwrap_or_default(),
-        limits: all,
-        expires_at_s: [user.expires_at_s, end_of_day_part]
-            .into_iter()
-            .flatten()
-            .min(),
-        account_expires_at_s,
-        nkey: Some(user.subject.clone()),
-        // Without a signing key it is the account that stands behind the user.
-        issuer: Some(match user.body.issuer_account.as_str() {
-            "" => account.to_owned(),
-            _ => user.issuer.clone(),
-        }),
-        issued_at_s: user.issued_at_s,
-        name_tag: String::new(),
-        tags: user.tags.clone(),
-        delegated: true,
-        proxy: None,
-    }
 }

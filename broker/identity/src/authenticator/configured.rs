@@ -1,48 +1,49 @@
 //! Users that the configuration names.
 
+use super::admission::{Candidate, Proof};
 use super::{
-    Attempt, AuthError, Authenticator, ConnectionKind, GLOBAL_ACCOUNT, Proxied, Secret,
-    SharedSecret, User,
+    Attempt, AuthError, Authenticator, ConnectionKind, GLOBAL_ACCOUNT, Secret, SharedSecret, User,
 };
-use crate::{DistinguishedName, Login, nkey};
+use crate::{DistinguishedName, Login};
 
 impl Authenticator {
-    pub(super) fn authenticate_configured(
-        &self,
-        attempt: &Attempt<'_>,
-        proxied: Proxied,
-    ) -> Result<Login, AuthError> {
+    /// The configured user that a client claims to be.
+    pub(super) fn configured_candidate<'a>(
+        &'a self,
+        attempt: &Attempt<'a>,
+    ) -> Result<Candidate<'a>, AuthError> {
         let options = attempt.options;
         if let Some(user) = self.anonymous_user(attempt) {
-            return login(user, attempt, proxied);
+            return Ok(user.candidate(match &user.secret {
+                // As in nats-server, a user with a hashed password always has to present it.
+                Secret::Password(hash) if is_bcrypt(hash) => Proof::Failed(AuthError::Refused),
+                _ => Proof::Waived,
+            }));
         }
         if !options.nkey.is_empty() && self.rules.users.iter().any(is_nkey) {
             let user = self.user(&options.nkey).filter(|user| is_nkey(user));
             let user = user.ok_or(AuthError::UnknownUser)?;
-            // Anybody may be this user, also by its name.
-            if self.no_auth_user(attempt.kind) != Some(&user.name) {
-                nkey::verify_nonce(&user.name, attempt.nonce, &options.sig)
-                    .map_err(AuthError::Nonce)?;
-            }
-            return login(user, attempt, proxied);
+            // Anybody may be the `no_auth_user`, also by its name.
+            let is_open = self.no_auth_user(attempt.kind) == Some(&user.name);
+            return Ok(user.candidate(match is_open {
+                true => Proof::Waived,
+                false => Proof::Signature(&user.name),
+            }));
         }
-        let maps = self.maps_certificates(attempt.kind);
-        if maps && self.rules.users.iter().any(|user| !is_nkey(user)) {
+        let has_named_users = self.rules.users.iter().any(|user| !is_nkey(user));
+        if has_named_users && self.maps_certificates(attempt.kind) {
             let user = self.certified_user(attempt).ok_or(AuthError::Refused)?;
-            // Who has a password, too, needs both.
-            return match user.knows(&options.pass) {
-                true => login(user, attempt, proxied),
-                false => Err(AuthError::Refused),
-            };
+            // A user that also has a password needs both.
+            return Ok(user.candidate(user.password_proof(&options.pass)));
         }
-        if !options.user.is_empty() && self.rules.users.iter().any(|user| !is_nkey(user)) {
+        if has_named_users && !options.user.is_empty() {
             let user = self.user(&options.user).ok_or(AuthError::UnknownUser)?;
-            if !user.knows(&options.pass) || self.needs_certificate(user, attempt) {
-                return Err(AuthError::Refused);
-            }
-            return login(user, attempt, proxied);
+            return Ok(user.candidate(match self.needs_certificate(user, attempt) {
+                true => Proof::Failed(AuthError::Refused),
+                false => user.password_proof(&options.pass),
+            }));
         }
-        self.authenticate_shared(attempt, proxied)
+        Ok(self.shared_candidate(attempt))
     }
 
     /// The user that the client's certificate names: by one of its names, or by its subject in
@@ -96,30 +97,28 @@ impl Authenticator {
         named.map(|user| user.name.as_str()).or(shared)
     }
 
-    fn authenticate_shared(
-        &self,
-        attempt: &Attempt<'_>,
-        proxied: Proxied,
-    ) -> Result<Login, AuthError> {
+    fn shared_candidate<'a>(&'a self, attempt: &Attempt<'a>) -> Candidate<'a> {
         let options = attempt.options;
-        let known = match self.shared(attempt.kind) {
-            None => false,
-            Some(SharedSecret::Token(token)) => same_password(token, &options.auth_token),
-            Some(SharedSecret::User { name, password }) => {
-                *name == options.user && same_password(password, &options.pass)
-            }
+        let proof = match self.shared(attempt.kind) {
+            Some(SharedSecret::Token(token)) => Proof::Secret {
+                configured: token,
+                presented: &options.auth_token,
+            },
+            Some(SharedSecret::User { name, password }) if *name == options.user => Proof::Secret {
+                configured: password,
+                presented: &options.pass,
+            },
+            _ if options.user.is_empty() => Proof::Failed(AuthError::Refused),
+            _ => Proof::Failed(AuthError::UnknownUser),
         };
-        if !known {
-            return Err(match &self.rules.shared {
-                Some(SharedSecret::User { name, .. }) if *name == options.user => {
-                    AuthError::Refused
-                }
-                _ if options.user.is_empty() => AuthError::Refused,
-                _ => AuthError::UnknownUser,
-            });
+        Candidate {
+            login: Login::unrestricted(GLOBAL_ACCOUNT, &options.user),
+            connection_kinds: None,
+            proxy_required: self.rules.proxy_required,
+            proof,
+            is_revoked: false,
+            restrictions: None,
         }
-        proxied.check(self.rules.proxy_required)?;
-        Ok(Login::unrestricted(GLOBAL_ACCOUNT, &options.user))
     }
 
     /// The user of a client that presents nothing. Where certificates tell users, only one with a
@@ -148,10 +147,29 @@ impl Authenticator {
 }
 
 impl User {
-    fn knows(&self, password: &str) -> bool {
+    fn candidate<'a>(&self, proof: Proof<'a>) -> Candidate<'a> {
+        let kinds = &self.allowed_connections;
+        Candidate {
+            login: Login {
+                permissions: self.permissions.clone(),
+                nkey: is_nkey(self).then(|| self.name.clone()),
+                ..Login::unrestricted(&self.account, &self.name)
+            },
+            connection_kinds: (!kinds.is_empty()).then(|| kinds.clone()),
+            proxy_required: self.proxy_required,
+            proof,
+            is_revoked: false,
+            restrictions: None,
+        }
+    }
+
+    fn password_proof<'a>(&'a self, presented: &'a str) -> Proof<'a> {
         match &self.secret {
-            Secret::Password(configured) => same_password(configured, password),
-            Secret::Nkey => false,
+            Secret::Password(configured) => Proof::Secret {
+                configured,
+                presented,
+            },
+            Secret::Nkey => Proof::Failed(AuthError::Refused),
         }
     }
 
@@ -163,19 +181,6 @@ impl User {
 
 fn is_nkey(user: &User) -> bool {
     user.secret == Secret::Nkey
-}
-
-/// The login of a user that has proved to be itself.
-fn login(user: &User, attempt: &Attempt<'_>, proxied: Proxied) -> Result<Login, AuthError> {
-    if !user.allows(attempt.kind) {
-        return Err(AuthError::ConnectionKind(attempt.kind));
-    }
-    proxied.check(user.proxy_required)?;
-    Ok(Login {
-        permissions: user.permissions.clone(),
-        nkey: is_nkey(user).then(|| user.name.clone()),
-        ..Login::unrestricted(&user.account, &user.name)
-    })
 }
 
 /// Compares with a configured password, which may be a hash by bcrypt: then it takes tens of

@@ -1,14 +1,18 @@
 //! Permission templates of scoped signing keys.
 //!
-//! A subject of a template may have holes, which the user's claims fill: `{{name()}}`,
+//! A subject of a template may have placeholders, which the user's claims fill: `{{name()}}`,
 //! `{{subject()}}`, `{{account-name()}}`, `{{account-subject()}}`, `{{tag(key)}}` and
 //! `{{account-tag(key)}}`. Tags may have several values; the subject is then repeated for each.
+
+use std::collections::hash_map::{Entry, HashMap};
 
 use super::AuthError;
 use crate::jwt::{AccountClaims, UserClaims, UserLimits};
 
 /// The most subjects that one list of a template may grow to.
 const EXPANSIONS_MAX: usize = 4096;
+/// The longest subject that a template may expand to: the default `max_control_line`.
+const SUBJECT_BYTES_MAX: usize = 4096;
 
 /// What becomes of a subject that cannot be filled to a valid one.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,23 +48,24 @@ fn expand_list(
     account: &AccountClaims,
     invalid: Invalid,
 ) -> Result<Vec<String>, AuthError> {
+    // As in nats-server, a list with a placeholder anywhere holds subjects only, no queue groups.
+    if !list.iter().any(|template| template.contains("{{")) {
+        return Ok(list.to_vec());
+    }
     let mut expanded = Vec::new();
     for template in list {
         let error = |reason| AuthError::Template {
             template: template.clone(),
             reason,
         };
-        if !template.contains("{{") {
-            expanded.push(template.clone());
-            continue;
+        let mut subjects = fill(template, user, account).map_err(error)?;
+        let count = subjects.len();
+        // Names and tags are data: they can add neither a queue group nor another placeholder.
+        subjects.retain(|it| subject::is_valid_subscribe(it.as_bytes()) && !it.contains("{{"));
+        if invalid == Invalid::Refuse && (count == 0 || subjects.len() < count) {
+            return Err(error("the filled subject is not valid"));
         }
-        for subject in fill(template, user, account).map_err(error)? {
-            if subject::is_valid_subscribe(subject.as_bytes()) {
-                expanded.push(subject);
-            } else if invalid == Invalid::Refuse {
-                return Err(error("the filled subject is not valid"));
-            }
-        }
+        expanded.extend(subjects);
         if expanded.len() > EXPANSIONS_MAX {
             return Err(error("too many combinations of tags"));
         }
@@ -68,70 +73,72 @@ fn expand_list(
     Ok(expanded)
 }
 
-/// Every way to fill the holes of one subject.
+/// Every way to fill the placeholders of one subject; none if a tag is missing. A placeholder that
+/// is repeated has the same value in each place.
 fn fill(
     template: &str,
     user: &UserClaims,
     account: &AccountClaims,
 ) -> Result<Vec<String>, &'static str> {
-    let mut filled = vec![String::new()];
+    // A combination is a mixed-radix number with one digit per distinct placeholder.
+    let mut combinations = 1usize;
+    let mut digits: HashMap<&str, (usize, Vec<&str>)> = HashMap::new();
+    let mut parts = Vec::new();
     let mut rest = template;
     while let Some((before, after)) = rest.split_once("{{") {
-        let (hole, after) = after.split_once("}}").ok_or("braces are not closed")?;
+        let (placeholder, after) = after.split_once("}}").ok_or("braces are not closed")?;
         rest = after;
-        let values = values_of(hole.trim(), user, account)?;
-        if filled.len().saturating_mul(values.len()) > EXPANSIONS_MAX {
+        parts.push((before, placeholder));
+        if let Entry::Vacant(digit) = digits.entry(placeholder) {
+            let values = values_of(placeholder.trim(), user, account)?;
+            let (_, values) = digit.insert((combinations, values));
+            combinations = combinations.saturating_mul(values.len());
+        }
+        if combinations > EXPANSIONS_MAX {
             return Err("too many combinations of tags");
         }
-        filled = filled
-            .iter()
-            .flat_map(|start| {
-                values
-                    .iter()
-                    .map(move |value| format!("{start}{before}{value}"))
-            })
-            .collect();
     }
-    Ok(filled.into_iter().map(|start| start + rest).collect())
-}
-
-fn values_of(
-    hole: &str,
-    user: &UserClaims,
-    account: &AccountClaims,
-) -> Result<Vec<String>, &'static str> {
-    let one = |value: &str| Ok(vec![value.to_owned()]);
-    match hole.to_lowercase().as_str() {
-        "name()" => one(&user.name),
-        "subject()" => one(&user.subject),
-        "account-name()" => one(&account.name),
-        "account-subject()" => one(&account.subject),
-        lower => {
-            let (function, key) = lower
-                .strip_suffix(')')
-                .and_then(|call| call.split_once('('))
-                .ok_or("unknown function")?;
-            let tags = match function {
-                "tag" => &user.tags,
-                "account-tag" => &account.tags,
-                _ => return Err("unknown function"),
-            };
-            Ok(tag_values(tags, key))
+    let subject = |combination: usize| {
+        let pieces = parts.iter().flat_map(|(before, placeholder)| {
+            let (weight, values) = &digits[placeholder];
+            [*before, values[combination / weight % values.len()]]
+        });
+        let mut subject = String::new();
+        for piece in pieces.chain([rest]) {
+            subject.push_str(piece);
+            if subject.len() > SUBJECT_BYTES_MAX {
+                return Err("the filled subject is too long");
+            }
         }
-    }
+        Ok(subject)
+    };
+    (0..combinations).map(subject).collect()
 }
 
-/// The values of the tags `key:value`. Without any, a value that makes the subject invalid.
-fn tag_values(tags: &[String], key: &str) -> Vec<String> {
-    let values: Vec<String> = tags
+fn values_of<'a>(
+    placeholder: &str,
+    user: &'a UserClaims,
+    account: &'a AccountClaims,
+) -> Result<Vec<&'a str>, &'static str> {
+    let (function, key) = placeholder
+        .strip_suffix(')')
+        .and_then(|call| call.split_once('('))
+        .ok_or("unknown function")?;
+    let lower = function.to_lowercase();
+    let tags = match (lower.as_str(), key) {
+        ("name", "") => return Ok(vec![&user.name]),
+        ("subject", "") => return Ok(vec![&user.subject]),
+        ("account-name", "") => return Ok(vec![&account.name]),
+        ("account-subject", "") => return Ok(vec![&account.subject]),
+        // nats-server accepts `TAG(key)` but finds no tag for it.
+        ("tag" | "account-tag", _) if lower != function => return Ok(Vec::new()),
+        ("tag", _) => &user.tags,
+        ("account-tag", _) => &account.tags,
+        _ => return Err("unknown function"),
+    };
+    let prefix = format!("{}:", key.to_lowercase());
+    Ok(tags
         .iter()
-        .filter_map(|tag| tag.split_once(':'))
-        .filter(|(name, _)| *name == key)
-        .map(|(_, value)| value.to_owned())
-        .collect();
-    if values.is_empty() {
-        vec![" ".to_owned()]
-    } else {
-        values
-    }
+        .filter_map(|tag| tag.strip_prefix(&prefix))
+        .collect())
 }

@@ -18,21 +18,25 @@ pub(super) fn end_of_stay(
         return Err(AuthError::Source);
     }
     let offset_s = accounts.utc_offset_s(&limits.times_location, attempt.now_s);
+    if offset_s.is_none() && !limits.times_location.is_empty() {
+        return Err(AuthError::TimeOfDay);
+    }
     let left_s = seconds_left(&limits.times, attempt.now_s, offset_s);
     let left_s = left_s.ok_or(AuthError::TimeOfDay)?;
     Ok(left_s.map(|left_s| attempt.now_s + left_s))
 }
 
 /// Whether the address lies in one of the networks, such as `10.0.0.0/8`. No networks allow any
-/// address; a network that cannot be read contains none.
+/// address; a malformed network ends the search.
 fn is_allowed_source(networks: &[String], peer: Option<IpAddr>) -> bool {
     if networks.is_empty() {
         return true;
     }
     let Some(peer) = peer else { return false };
-    networks
+    let mut verdicts = networks
         .iter()
-        .any(|network| contains(network, peer.to_canonical()).unwrap_or(false))
+        .map(|network| contains(network, peer.to_canonical()));
+    verdicts.find(|verdict| *verdict != Some(false)) == Some(Some(true))
 }
 
 fn contains(network: &str, peer: IpAddr) -> Option<bool> {
@@ -76,8 +80,13 @@ fn left_in(start: i64, end: i64, now: i64) -> Option<i64> {
 }
 
 fn parse(time: &str) -> Option<i64> {
-    let mut parts = time.split(':').map(|part| part.parse::<u8>().ok());
-    let (hours, minutes, seconds) = (parts.next()??, parts.next()??, parts.next()??);
+    let mut parts = time.split(':');
+    let mut number = |min_digits: usize| {
+        let part = parts.next()?;
+        let is_number = (min_digits..=2).contains(&part.len()) && !part.starts_with('+');
+        part.parse::<u8>().ok().filter(|_| is_number)
+    };
+    let (hours, minutes, seconds) = (number(1)?, number(2)?, number(2)?);
     if parts.next().is_some() || hours > 23 || minutes > 59 || seconds > 59 {
         return None;
     }

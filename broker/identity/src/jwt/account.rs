@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::user::{Permission, ResponsePermission, UserLimits};
-use super::{AccountClaims, Body, Export, Import, NO_LIMIT, is_false, is_zero};
+use super::{AccountClaims, Body, Export, Import, NO_LIMIT, canonical, is_false, is_zero};
 use crate::nkey::Kind;
 
 /// What an account's claims say.
@@ -190,16 +190,35 @@ impl Body for Account {
     const NAME: &'static str = "account";
     const SUBJECT: Kind = Kind::Account;
     const ISSUERS: &'static [Kind] = &[Kind::Account, Kind::Operator];
+
+    fn check_required(body: &serde_json::Value) -> Result<(), super::Error> {
+        for (list, field) in [
+            ("imports", "type"),
+            ("exports", "type"),
+            ("signing_keys", "kind"),
+        ] {
+            let mut items = body[list].as_array().into_iter().flatten();
+            items.try_for_each(|item| canonical::require(item, field))?;
+        }
+        Ok(())
+    }
+
+    fn normalize(&mut self) {
+        if !self.limits.tiered_limits.is_empty() {
+            self.limits.jetstream = JetStreamLimits::default();
+        }
+    }
 }
 
 impl AccountClaims {
     /// The scope of a key that signs users for this account: `None` when the key may not sign,
-    /// `Some(None)` when it may sign anything.
+    /// `Some(None)` when it may sign anything. The last entry for a key counts.
     pub fn signer(&self, key: &str) -> Option<Option<&UserScope>> {
         let listed = self
             .body
             .signing_keys
             .iter()
+            .rev()
             .find_map(|signer| match signer {
                 SigningKey::Plain(plain) => (plain == key).then_some(None),
                 SigningKey::Scoped(scope) => (scope.key == key).then_some(Some(&**scope)),
@@ -285,9 +304,9 @@ impl Revocations {
 }
 
 impl ExternalAuthorization {
-    /// Whether authentication is not delegated.
-    pub fn is_absent(&self) -> bool {
-        *self == ExternalAuthorization::default()
+    /// Whether authentication is delegated.
+    pub fn is_enabled(&self) -> bool {
+        !self.auth_users.is_empty()
     }
 }
 

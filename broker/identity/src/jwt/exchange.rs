@@ -3,7 +3,7 @@
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::account::Revocations;
-use super::{Body, is_false, is_zero};
+use super::{Body, canonical, is_false, is_zero};
 use crate::nkey::Kind;
 
 /// Whether messages flow from the exporter or requests to it.
@@ -137,4 +137,8 @@ impl Body for Activation {
     const NAME: &'static str = "activation";
     const SUBJECT: Kind = Kind::Account;
     const ISSUERS: &'static [Kind] = &[Kind::Account, Kind::Operator];
+
+    fn check_required(body: &serde_json::Value) -> Result<(), super::Error> {
+        canonical::require(body, "kind")
+    }
 }

@@ -2,8 +2,8 @@
 //! the time.
 
 use super::{
-    AccountClaims, ActivationClaims, Export, ExportKind, ExternalAuthorization, Import,
-    JetStreamLimits, NO_LIMIT, OperatorLimits, Permission, UserClaims, UserLimits, WeightedMapping,
+    AccountClaims, ActivationClaims, Export, ExportKind, ExternalAuthorization, Import, NO_LIMIT,
+    OperatorLimits, Permission, UserClaims, UserLimits, WeightedMapping,
 };
 use crate::nkey::Kind;
 use crate::xkey;
@@ -11,6 +11,8 @@ use crate::xkey;
 /// The allowed account that stands for all.
 const ANY_ACCOUNT: &str = "*";
 const WHOLE_PERCENT: u32 = 100;
+/// The longest description or info URL. Descriptions count characters, as the Account CRD does.
+const INFO_LENGTH_MAX: usize = 8 * 1024;
 
 #[derive(Default)]
 struct Faults(Vec<String>);
@@ -20,6 +22,7 @@ impl AccountClaims {
     pub fn faults(&self) -> Vec<String> {
         let body = &self.body;
         let mut faults = Faults::default();
+        faults.info(&body.description, &body.info_url);
         faults.imports(self);
         faults.exports(&body.exports);
         faults.granted(&body.limits, &body.imports, &body.exports);
@@ -77,6 +80,15 @@ impl Faults {
         self.note(!is_sound(subject), format!("invalid subject {subject:?}"));
     }
 
+    fn info(&mut self, description: &str, url: &str) {
+        self.note(
+            description.chars().count() > INFO_LENGTH_MAX,
+            "a description is too long",
+        );
+        let is_valid = url.is_empty() || url.len() <= INFO_LENGTH_MAX && is_absolute_url(url);
+        self.note(!is_valid, format!("invalid info URL {url:?}"));
+    }
+
     fn imports(&mut self, claims: &AccountClaims) {
         // Two services of one account must not be called by the same subject here.
         let mut called: Vec<(&str, String)> = Vec::new();
@@ -108,6 +120,12 @@ impl Faults {
             import.account.is_empty(),
             format!("import {subject:?} names no account"),
         );
+        for text in [&import.account, &import.to] {
+            self.note(
+                has_whitespace(text),
+                format!("import {subject:?}: {text:?} contains whitespace"),
+            );
+        }
         self.note(
             is_service && import.allow_trace,
             format!("import {subject:?}: allow_trace is for streams"),
@@ -186,6 +204,7 @@ impl Faults {
                 format!("latencies of {subject:?} are sent to no literal subject"),
             );
         }
+        self.info(&export.description, &export.info_url);
         let position = export.account_token_position;
         let token = usize::try_from(position - 1)
             .ok()
@@ -213,11 +232,6 @@ impl Faults {
         self.note(
             restricted && exports.iter().any(|export| has_wildcards(&export.subject)),
             "the account contains wildcard exports that are not allowed by the operator",
-        );
-        let has_tiers = !limits.tiered_limits.is_empty();
-        self.note(
-            has_tiers && limits.jetstream != JetStreamLimits::default(),
-            "limits of JetStream are given both with and without tiers",
         );
         self.note(
             limits.tiered_limits.contains_key(""),
@@ -288,7 +302,22 @@ impl Faults {
 
 /// Servers take what the tools that make tokens take, which is more than what can match.
 fn is_sound(subject: &str) -> bool {
-    !subject.contains(' ') && subject.split('.').all(|token| !token.is_empty())
+    !has_whitespace(subject) && subject.split('.').all(|token| !token.is_empty())
+}
+
+/// Whitespace separates arguments and operations on the wire. nats-server only checks for spaces.
+fn has_whitespace(text: &str) -> bool {
+    text.bytes().any(|byte| byte.is_ascii_whitespace())
+}
+
+/// Whether a URL has a scheme and a host.
+fn is_absolute_url(url: &str) -> bool {
+    url.split_once("://").is_some_and(|(scheme, rest)| {
+        let host = rest.split(['/', '?', '#', ':']).next().unwrap_or_default();
+        [scheme, host]
+            .iter()
+            .all(|part| !part.is_empty() && !has_whitespace(part))
+    })
 }
 
 fn has_wildcards(subject: &str) -> bool {
@@ -340,6 +369,7 @@ fn activates(activation: &ActivationClaims, importer: &str, import: &Import) -> 
     };
     let exporter = [&activation.issuer, &activation.body.issuer_account];
     exporter.contains(&&import.account)
+        && is_sound(&activation.body.import_subject)
         && activation.subject == importer
         && activation.body.kind == import.r#type
         && subject::is_subset(
@@ -356,7 +386,7 @@ fn is_network(network: &str) -> bool {
         return false;
     };
     let width = if base.is_ipv4() { 32 } else { 128 };
-    bits.parse::<u8>().is_ok_and(|bits| bits <= width)
+    !bits.starts_with('+') && bits.parse::<u8>().is_ok_and(|bits| bits <= width)
 }
 
 #[cfg(test)]

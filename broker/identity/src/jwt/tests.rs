@@ -333,3 +333,41 @@ fn revocations() {
     assert!(claims.is_revoked("UA", 200) && claims.is_revoked("UB", 200));
     assert!(!claims.is_revoked("UB", 201));
 }
+
+#[test]
+fn a_version_1_activation_keeps_its_kind() {
+    let (exporter, importer) = (key(Kind::Account, 1), key(Kind::Account, 2));
+    for (name, kind) in [
+        ("service", ExportKind::Service),
+        ("stream", ExportKind::Stream),
+    ] {
+        let claims = serde_json::json!({
+            "type": "activation", "iss": exporter.public_key(), "sub": importer.public_key(),
+            "nats": { "subject": "a", "type": name },
+        });
+        let decoded = ActivationClaims::decode(&of_version_1(&exporter, &claims));
+        assert_eq!(decoded.expect("a valid token").body.kind, kind);
+    }
+}
+
+#[test]
+fn tiers_override_plain_jetstream_limits() {
+    let mut claims = AccountClaims::new(&key(Kind::Account, 2).public_key());
+    claims.body.limits.jetstream = JetStreamLimits::unlimited();
+    claims.body.limits.tiered_limits = [("R1".to_owned(), JetStreamLimits::unlimited())].into();
+    let token = claims
+        .encode(&key(Kind::Operator, 1), NOW_S)
+        .expect("it encodes");
+    let decoded = AccountClaims::decode(&token).expect("a valid token");
+    assert_eq!(decoded.faults(), [""; 0]);
+    assert!(!decoded.body.limits.jetstream.is_enabled());
+    assert!(decoded.body.limits.tiered_limits["R1"].is_enabled());
+}
+
+#[test]
+fn field_names_are_case_insensitive_and_map_keys_are_not() {
+    let parsed = canonical::parse(br#"{"EXP":1,"Mappings":{"A":[{"Subject":"B"}]},"x":null}"#);
+    let expected = serde_json::json!({"exp": 1, "mappings": {"A": [{"subject": "B"}]}});
+    assert_eq!(parsed.expect("valid claims"), expected);
+    assert!(canonical::parse(br#"{"deny":[],"Deny":["a"]}"#).is_err());
+}

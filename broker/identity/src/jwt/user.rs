@@ -61,7 +61,7 @@ pub struct UserLimits {
     pub allowed_connection_types: Vec<String>,
 }
 
-/// Subjects that are allowed and denied. An empty allow list allows everything.
+/// Subjects that are allowed and denied. An empty allow list is the same as none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Permission {
@@ -111,12 +111,9 @@ impl UserLimits {
         let rules = PermissionRules {
             publish: self.publish.rules(),
             subscribe: self.subscribe.rules(),
-            allow_responses: self.responses.map(|responses| {
-                ResponseRules {
-                    max_msgs: responses.max,
-                    expires_ns: responses.ttl,
-                }
-                .with_defaults()
+            allow_responses: self.responses.map(|responses| ResponseRules {
+                max_msgs: responses.max,
+                expires_ns: responses.ttl,
             }),
         };
         (rules != PermissionRules::default()).then_some(rules)

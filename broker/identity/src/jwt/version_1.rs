@@ -14,6 +14,25 @@ pub(super) const ALGORITHM: &str = "ed25519";
 const MOVED: [&str; 3] = ["type", "tags", "issuer_account"];
 /// Limits of users that meant "unlimited" when absent.
 const USER_LIMITS: [&str; 3] = ["subs", "data", "payload"];
+/// Everything that version 1 defines for accounts. Later fields, such as JetStream, are ignored.
+const ACCOUNT_FIELDS: [&str; 5] = [
+    "imports",
+    "exports",
+    "limits",
+    "signing_keys",
+    "revocations",
+];
+const ACCOUNT_LIMITS: [&str; 9] = [
+    "subs",
+    "data",
+    "payload",
+    "imports",
+    "exports",
+    "wildcards",
+    "disallow_bearer",
+    "conn",
+    "leaf",
+];
 
 /// Whether these are the claims of such a token.
 pub(super) fn is_one(claims: &Value) -> bool {
@@ -30,16 +49,31 @@ pub(super) fn upgrade(claims: &mut Value, version: i64) {
         Some(Value::Object(body)) => body,
         _ => Map::new(),
     };
-    for name in MOVED {
-        if let Some(value) = claims.remove(name) {
-            body.insert(name.to_owned(), value);
+    match claims.get("type").and_then(Value::as_str) {
+        Some("user") => {
+            for name in USER_LIMITS {
+                body.entry(name).or_insert_with(|| NO_LIMIT.into());
+            }
         }
+        Some("account") => {
+            body.retain(|name, _| ACCOUNT_FIELDS.contains(&name.as_str()));
+            if let Some(Value::Object(limits)) = body.get_mut("limits") {
+                limits.retain(|name, _| ACCOUNT_LIMITS.contains(&name.as_str()));
+            }
+        }
+        // The body's `type` says whether a stream or a service is activated.
+        Some("activation") => {
+            let kind = body.remove("type").unwrap_or_default();
+            body.insert("kind".to_owned(), kind);
+        }
+        _ => {}
+    }
+    for name in MOVED {
+        match claims.remove(name) {
+            Some(value) => body.insert(name.to_owned(), value),
+            None => body.remove(name),
+        };
     }
     body.insert("version".to_owned(), version.into());
-    if body.get("type").and_then(Value::as_str) == Some("user") {
-        for name in USER_LIMITS {
-            body.entry(name).or_insert_with(|| NO_LIMIT.into());
-        }
-    }
     claims.insert("nats".to_owned(), Value::Object(body));
 }

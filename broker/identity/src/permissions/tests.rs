@@ -78,8 +78,9 @@ fn subscribing() {
     check(&deny, "a.b", false);
     check(&deny, "a.*", false);
     check(&deny, "b", false);
+    check(&deny, "a.>", false);
     // Wider than the deny: allowed, and filtered.
-    check(&deny, "a.>", true);
+    check(&deny, "*.b", true);
     check(&deny, ">", true);
     // Wider than the allow by its last token: the same.
     check(&allow, "a.>", true);
@@ -150,16 +151,21 @@ fn responses() {
         }
     );
     let allow_responses = Some(rules(5, 7));
-    let publish = SubjectRules {
-        allow: Some(Vec::new()),
-        deny: Vec::new(),
-    };
     let rules = PermissionRules {
-        publish,
         allow_responses,
         ..PermissionRules::default()
     };
     let permissions = Permissions::new(rules);
     assert_eq!(permissions.responses(), allow_responses);
     assert!(!permissions.can_publish(b"reply"));
+}
+
+#[test]
+fn a_malformed_deny_allows_nothing() {
+    for deny in ["", "a..b", "a.>.b", "a b c", "a q..1"] {
+        for permissions in [publish(None, &[deny]), subscribe(None, &[deny])] {
+            assert!(!permissions.can_publish(b"other"), "{deny:?}");
+            assert!(!permissions.can_subscribe(b"other", None), "{deny:?}");
+        }
+    }
 }

@@ -12,7 +12,7 @@ use settings::options::{self, Credentials};
 use super::system_account;
 use crate::websocket;
 
-/// The user of clients that present nothing, where only the system account has users.
+/// The user of clients that present nothing, where only the system account is configured.
 const ANYBODY: &str = "anybody";
 
 /// The rules of authentication that the configuration states.
@@ -34,7 +34,7 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
         );
     }
     let mut no_auth_user = options.no_auth_user.clone();
-    if no_auth_user.is_none() && only_system_users(options, &users) {
+    if no_auth_user.is_none() && only_system_account(options) {
         // Users of the system account alone do not close the door to everybody else.
         no_auth_user = Some(ANYBODY.to_owned());
         users.push(User {
@@ -95,17 +95,18 @@ fn names(options: &Options) -> Vec<String> {
 }
 
 /// One secret for everybody, if one is configured. A user without a password has an empty one.
+/// Flags can set both a user and a token; the token wins.
 pub fn shared_secret(
     user: &Option<String>,
     password: &Option<String>,
     token: &Option<String>,
 ) -> Option<SharedSecret> {
     match (user, token) {
-        (Some(name), _) => Some(SharedSecret::User {
+        (Some(name), None) => Some(SharedSecret::User {
             name: name.clone(),
             password: password.clone().unwrap_or_default(),
         }),
-        (None, Some(token)) => Some(SharedSecret::Token(token.clone())),
+        (_, Some(token)) => Some(SharedSecret::Token(token.clone())),
         (None, None) => None,
     }
 }
@@ -125,12 +126,15 @@ pub fn has_plain_passwords(options: &Options) -> bool {
     all.any(|password| !password.is_empty() && !is_bcrypt(password))
 }
 
-fn only_system_users(options: &Options, users: &[User]) -> bool {
-    let authorization = &options.authorization;
-    let system = system_account(options);
-    let open = authorization.user.is_none() && authorization.token.is_none();
+/// Whether the system account is all that the configuration says about authentication.
+fn only_system_account(options: &Options) -> bool {
     let without_operator = options.operators.is_empty() && options.trusted_keys.is_empty();
-    open && without_operator && !users.is_empty() && users.iter().all(|user| user.account == system)
+    let authorization = &options.authorization;
+    let has_flags = authorization.user.is_some() || authorization.token.is_some();
+    without_operator
+        && !authorization.has_block
+        && !has_flags
+        && matches!(options.accounts.as_slice(), [only] if only.name == system_account(options))
 }
 
 fn user(
@@ -213,5 +217,30 @@ mod tests {
         assert_eq!(rules.shared, Some(without_password("ann")));
         let of_websocket = rules.websocket.expect("rules of their own");
         assert_eq!(of_websocket.shared, Some(without_password("web")));
+    }
+
+    #[test]
+    fn anonymous_clients_are_admitted_only_beside_a_lone_system_account() {
+        let is_open = |accounts: &[&str], has_block: bool| {
+            let mut options = Options::default();
+            options.authorization.has_block = has_block;
+            options
+                .accounts
+                .extend(accounts.iter().map(|name| options::Account {
+                    name: name.to_string(),
+                    ..options::Account::default()
+                }));
+            options.accounts[0].users.push(options::User {
+                credentials: Credentials::Nkey("U".to_owned()),
+                permissions: None,
+                connection_types: Vec::new(),
+                proxy_required: false,
+            });
+            rules(&options, Vec::new()).no_auth_user.is_some()
+        };
+        assert!(is_open(&["$SYS"], false));
+        assert!(!is_open(&["$SYS"], true));
+        assert!(!is_open(&["$SYS", "A"], false));
+        assert!(!is_open(&["A"], false));
     }
 }

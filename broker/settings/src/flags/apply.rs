@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::Flags;
 use crate::options::{Options, Port, Tls};
-use crate::read::{cluster_url, is_url, parse_port};
+use crate::read::{cluster_url, is_url, parse_port, redacted_url};
 use crate::{Problem, Problems, Source};
 
 impl Options {
@@ -186,7 +186,8 @@ fn apply_cluster(flags: &Flags, options: &mut Options, problems: &mut Vec<Proble
         .collect();
     for url in cluster.routes.iter().filter(|url| !is_url(url)) {
         problems.push(Problem::general(format!(
-            "error parsing route url [{url:?}]"
+            "error parsing route url [{:?}]",
+            redacted_url(url)
         )));
     }
     let is_clustered = cluster.port.is_some() || cluster.host.is_some();

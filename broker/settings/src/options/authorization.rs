@@ -4,6 +4,8 @@ use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Authorization {
+    /// The configuration has an `authorization` block, even an empty one.
+    pub has_block: bool,
     /// The one user of a server without a list of users.
     pub user: Option<String>,
     pub password: Option<String>,

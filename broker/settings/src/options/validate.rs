@@ -9,6 +9,7 @@ impl Options {
         let checks = [
             self.limits_agree(),
             self.names_are_words(),
+            self.account_names_are_words(),
             self.addresses_are_reachable(),
             self.no_auth_user_exists(),
             self.operators_rule_alone(),
@@ -55,6 +56,24 @@ impl Options {
             return Err("cluster name cannot contain spaces".into());
         }
         Ok(())
+    }
+
+    /// Account names are arguments of the route protocol. A standalone server tolerates spaces, as
+    /// nats-server does, because its streams are stored under the account's name.
+    fn account_names_are_words(&self) -> Result<(), String> {
+        let is_clustered = self.cluster.port.is_some();
+        let is_refused = |c: char| c.is_ascii_control() || (c == ' ' && is_clustered);
+        let callout = self.authorization.auth_callout.iter();
+        let configured = self.accounts.iter().map(|account| &account.name);
+        let mut names = configured
+            .chain(&self.system_account)
+            .chain(callout.flat_map(|callout| &callout.account));
+        match names.find(|name| name.contains(is_refused)) {
+            Some(name) => Err(format!(
+                "account name {name:?} cannot contain whitespace or control characters"
+            )),
+            None => Ok(()),
+        }
     }
 
     fn addresses_are_reachable(&self) -> Result<(), String> {

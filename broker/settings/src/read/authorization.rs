@@ -9,7 +9,10 @@ use crate::value::{Entry, Value};
 impl Reader<'_> {
     pub fn authorization(&mut self, entry: &Entry) -> Option<Authorization> {
         let map = self.map(entry)?;
-        let mut authorization = Authorization::default();
+        let mut authorization = Authorization {
+            has_block: true,
+            ..Authorization::default()
+        };
         for entry in &map.entries {
             match entry.key.to_ascii_lowercase().as_str() {
                 "user" | "username" => set(&mut authorization.user, self.text(entry)),
@@ -106,9 +109,6 @@ impl Reader<'_> {
                 }
                 _ => self.unknown(entry),
             }
-        }
-        if permissions.responses.is_some() {
-            permissions.publish.allow.get_or_insert_default();
         }
         Some(permissions)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::tls::Side;
-use super::{Reader, duration, is_url, set};
+use super::{Reader, duration, is_url, redacted_url, set};
 use crate::options::{Cluster, ClusterAuthorization, Compression, Permissions, RoutePool};
 use crate::value::{Entry, Value};
 
@@ -171,7 +171,7 @@ impl Reader<'_> {
             if !is_url(&url) {
                 self.problem(
                     &node.position,
-                    format!("error parsing {what} url [{url:?}]"),
+                    format!("error parsing {what} url [{:?}]", redacted_url(&url)),
                 );
             } else if urls.contains(&url) {
                 self.warning(&node.position, format!("Duplicate {what} entry detected"));

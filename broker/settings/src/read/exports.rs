@@ -273,7 +273,10 @@ fn duplicate(import: &Import, earlier: &[Import]) -> Option<String> {
 fn check_name(subject: &str, to: &str) -> Result<(), String> {
     let wildcards = subject.split('.').filter(|token| *token == "*").count();
     if wildcards == 0 && !subject.ends_with('>') {
-        return Ok(());
+        return match to.bytes().any(|byte| byte.is_ascii_whitespace()) {
+            true => Err("a subject cannot contain whitespace".to_owned()),
+            false => Ok(()),
+        };
     }
     let Err(error) = Renaming::new(subject, to) else {
         return Ok(());

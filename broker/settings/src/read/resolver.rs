@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::{Reader, is_url, nkey, set};
+use super::{Reader, is_url, nkey, redacted_url, set};
 use crate::options::{DirectoryKind, OperatorSource, Resolver};
 use crate::value::{Entry, Map, Value};
 
@@ -103,7 +103,10 @@ impl Reader<'_> {
         match url {
             Some(url) if is_url(&url) && !url.is_empty() => Some(Resolver::Url(url)),
             Some(url) => {
-                let reason = format!("error parsing account resolver url [{url:?}]");
+                let reason = format!(
+                    "error parsing account resolver url [{:?}]",
+                    redacted_url(&url)
+                );
                 self.problem(&entry.value.position, reason);
                 None
             }

@@ -2,7 +2,7 @@
 //! that a file is judged as a whole, and then remembered so that the server can refuse to start.
 
 use super::tls::Side;
-use super::{Reader, is_url, nkey};
+use super::{Reader, is_url, nkey, redacted_url};
 use crate::options::{Options, Unserved};
 use crate::value::{Entry, Map, Value};
 
@@ -295,7 +295,7 @@ impl Reader<'_> {
         if !is_url(&url) {
             self.problem(
                 &entry.value.position,
-                format!("error parsing url [{url:?}]"),
+                format!("error parsing url [{:?}]", redacted_url(&url)),
             );
         }
     }

@@ -2,6 +2,15 @@
 
 use crate::options::Port;
 
+/// A URL, valid or not, without its credentials.
+pub fn redacted_url(url: &str) -> String {
+    let Some((before, host)) = url.rsplit_once('@') else {
+        return url.to_owned();
+    };
+    let scheme = before.find("://").map_or("", |at| &before[..at + 3]);
+    format!("{scheme}[REDACTED]@{host}")
+}
+
 /// Whether a text can be taken as a URL. Servers connect to `scheme://[user[:password]@]host:port`,
 /// and old files leave the scheme out.
 pub fn is_url(text: &str) -> bool {
@@ -59,9 +68,12 @@ pub struct ClusterUrl {
 
 /// Reads `nats://[user:password@]host:port`, where the port may be -1.
 pub fn cluster_url(text: &str) -> Result<ClusterUrl, String> {
-    let (_, rest) = text
-        .split_once("://")
-        .ok_or_else(|| format!("cluster url {text:?} must be like nats://host:port"))?;
+    let (_, rest) = text.split_once("://").ok_or_else(|| {
+        format!(
+            "cluster url {:?} must be like nats://host:port",
+            redacted_url(text)
+        )
+    })?;
     let authority = rest.split('/').next().unwrap_or_default();
     let (login, address) = match authority.rsplit_once('@') {
         Some((login, address)) => (Some(login), address),

@@ -232,6 +232,8 @@ impl Changes {
         let users = |options: &Options| {
             let authorization = &options.authorization;
             (
+                // The block alone ends anonymous access beside a lone system account.
+                authorization.has_block && options.accounts.len() == 1,
                 authorization.users.clone(),
                 authorization.default_permissions.clone(),
             )

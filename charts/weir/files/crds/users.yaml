@@ -169,7 +169,7 @@ spec:
                         type: integer
                     type: object
                   publish:
-                    description: 'Subjects to publish to. Default: all.'
+                    description: 'Subjects to publish to. Default: all, but with `allowResponses` only responses and what `allow` lists.'
                     properties:
                       allow:
                         description: 'Default: everything.'

@@ -149,7 +149,7 @@ fn a_service_lets_users_in() {
     let mut world = World::configured();
     let login = world.login().expect("a login");
     assert_eq!((login.account.as_str(), login.user), ("B", asked()));
-    assert!(login.delegated && login.permissions.can_publish(callout::SUBJECT.as_bytes()));
+    assert!(login.callout.is_some() && login.permissions.can_publish(callout::SUBJECT.as_bytes()));
     world.user.name = "Ann".to_owned();
     world.user.audience = "A".to_owned();
     world.user.expires_at_s = Some(NOW_S + 5);
@@ -194,7 +194,11 @@ fn answers_that_are_no_good() {
         world.login().expect_err("refused")
     };
     let other = || key(Kind::User, 9).public_key();
-    let changes: [fn(&mut World); 9] = [
+    let changes: [fn(&mut World); 13] = [
+        |world| world.user.body.limits.publish.deny = vec!["a ".to_owned()],
+        |world| world.user.body.limits.subscribe.deny = vec!["a\r\n".to_owned()],
+        |world| world.user.body.limits.subscribe.deny = vec!["a.>.b".to_owned()],
+        |world| world.user.body.limits.src = vec!["nowhere".to_owned()],
         |world| world.user.subject = key(Kind::User, 9).public_key(),
         |world| world.response.subject = key(Kind::User, 9).public_key(),
         |world| world.response.audience = key(Kind::Server, 9).public_key(),
@@ -286,21 +290,28 @@ fn operators_accounts_delegate() {
 fn logins_end_with_what_they_rest_on() {
     let mut world = World::operator();
     let login = world.login().expect("a login");
+    world.signer = key(Kind::Account, 4);
+    world.user.body.issuer_account.clone_from(&login.account);
+    let by_signing_key = world.login().expect("a login");
     let keeps = |world: &World, login: &Login| {
-        Authenticator::new(world.rules.clone()).keeps(login, &world.accounts, NOW_S)
+        let grant = login.callout.as_ref().expect("a grant");
+        Authenticator::new(world.rules.clone()).verify_grant(
+            grant,
+            &attempt(&world.options),
+            &world.accounts,
+        )
     };
     assert!(keeps(&world, &login).is_ok());
     let mut account = (*world.accounts.0[1]).clone();
     account.expires_at_s = Some(NOW_S + 9);
+    account.body.signing_keys.clear();
+    account.body.default_permissions.publish.deny = vec!["a".to_owned()];
     world.accounts.0[1] = Arc::new(account.clone());
     let kept = keeps(&world, &login).expect("it stands");
     assert_eq!(kept.account_expires_at_s, Some(NOW_S + 9));
-    let stranger = Login {
-        issuer: Some(key(Kind::Account, 9).public_key()),
-        ..login.clone()
-    };
+    assert!(login.permissions.can_publish(b"a") && !kept.permissions.can_publish(b"a"));
     assert!(matches!(
-        keeps(&world, &stranger),
+        keeps(&world, &by_signing_key),
         Err(AuthError::UnknownSigner(_))
     ));
     account.body.revocations.0.insert(asked(), NOW_S);
@@ -314,4 +325,44 @@ fn logins_end_with_what_they_rest_on() {
         keeps(&world, &login),
         Err(AuthError::UnknownAccount(_))
     ));
+}
+
+#[test]
+fn the_service_only_sees_verified_users() {
+    let is_delegated = |signer: u8, change: fn(&mut UserLimits, &mut AccountClaims)| {
+        let mut world = World::operator();
+        let mut user = UserClaims::decode(&world.options.jwt).expect("it decodes");
+        user.body.issuer_account = world.issuer.public_key();
+        change(
+            &mut user.body.limits,
+            Arc::make_mut(&mut world.accounts.0[0]),
+        );
+        world.options.jwt = user
+            .encode(&key(Kind::Account, signer), NOW_S)
+            .expect("it encodes");
+        match world.decide() {
+            Verdict::Delegated(_) => true,
+            Verdict::Decided(Err(_)) => false,
+            Verdict::Decided(Ok(_)) => panic!("the service was bypassed"),
+        }
+    };
+    assert!(is_delegated(1, |_, _| {}));
+    assert!(!is_delegated(9, |_, _| {}));
+    let changes: [fn(&mut UserLimits, &mut AccountClaims); 5] = [
+        |user, _| user.bearer_token = false,
+        |user, _| user.src = vec!["10.0.0.0/8".to_owned()],
+        |user, _| user.allowed_connection_types = vec!["MQTT".to_owned()],
+        |_, account| account.body.limits.disallow_bearer = true,
+        |_, account| account.body.revocations.0 = [("*".to_owned(), NOW_S)].into(),
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        assert!(!is_delegated(1, change), "change {at}");
+    }
+}
+
+#[test]
+fn the_service_cannot_place_users_in_an_expired_account() {
+    let mut world = World::operator();
+    Arc::make_mut(&mut world.accounts.0[1]).expires_at_s = Some(NOW_S);
+    assert!(matches!(world.login(), Err(AuthError::AccountTime(_))));
 }

@@ -345,7 +345,7 @@ fn templates_that_cannot_be_filled_safely_are_refused() {
     }
     let mut world = World::new();
     let mut template = UserLimits::unlimited();
-    let bomb = ["{{tag(n)}}"; 5].join(".");
+    let bomb = "{{tag(n)}}.{{ tag(n)}}.{{tag(n) }}.{{ tag(n) }}".to_owned();
     template.publish.allow = vec![bomb.clone()];
     let scoped_key = scoped(&mut world, template);
     let mut user = scoped_user(&world);
@@ -418,4 +418,68 @@ fn golden_tokens_log_in() {
     assert!(bearer.permissions.can_publish(b"default.1"));
     assert!(!bearer.permissions.can_publish(b"other"));
     assert!(login("user", Some("scoped_nonce_signature")).is_err());
+}
+
+#[test]
+fn a_response_permission_alone_allows_no_other_publishing() {
+    let mut world = World::new();
+    let mut own = world.user();
+    own.body.limits.responses = Some(jwt::ResponsePermission::default());
+    let scoped_key = scoped(&mut world, own.body.limits.clone());
+    let mut logins = vec![
+        world.login(&own),
+        world.login_as(&scoped_user(&world), &scoped_key),
+    ];
+    world.account.body.default_permissions.responses = own.body.limits.responses;
+    logins.push(world.login(&world.user()));
+    for login in logins {
+        let permissions = login.expect("a login").permissions;
+        assert!(!permissions.can_publish(b"a"));
+        assert_eq!(
+            permissions.responses(),
+            Some(crate::ResponseRules::default())
+        );
+    }
+}
+
+#[test]
+fn a_bearer_jwt_is_never_public_even_if_the_client_signs() {
+    let mut world = World::new();
+    let is_public = |login: Result<Login, AuthError>| login.expect("a login").public_jwt.is_some();
+    let mut user = world.user();
+    assert!(is_public(world.login(&user)));
+    user.body.limits.bearer_token = true;
+    assert!(!is_public(world.login(&user)));
+    let scoped_key = scoped(&mut world, user.body.limits);
+    assert!(!is_public(
+        world.login_as(&scoped_user(&world), &scoped_key)
+    ));
+}
+
+#[test]
+fn template_values_stay_data() {
+    let login = |allow: &str, deny: &str, name: &str| {
+        let mut world = World::new();
+        let mut template = UserLimits::unlimited();
+        template.subscribe.allow = vec![allow.to_owned()];
+        template.subscribe.deny = vec![deny.to_owned()];
+        let scoped_key = scoped(&mut world, template);
+        let mut user = scoped_user(&world);
+        user.name = name.to_owned();
+        world
+            .login_as(&user, &scoped_key)
+            .map(|login| login.permissions)
+    };
+    for name in ["a q", "a\tq", "a\r\nq", "a ", "", "{{tag(x)}}"] {
+        let permissions = login("{{name()}}", "no", name).expect("a login");
+        assert!(!permissions.can_subscribe(b"a", Some(b"q")), "{name:?}");
+        assert!(login(">", "{{name()}}", name).is_err(), "{name:?}");
+    }
+    assert!(login("{{name()}}", "no", &"a".repeat(5000)).is_err());
+    assert!(matches!(
+        login(">", "a..b", "ann"),
+        Err(AuthError::Permissions(_))
+    ));
+    let repeated = login("{{tag(team)}}.{{tag(team)}}", "no", "ann").expect("a login");
+    assert!(repeated.can_subscribe(b"red.red", None) && !repeated.can_subscribe(b"red.blue", None));
 }

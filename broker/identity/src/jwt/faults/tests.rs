@@ -168,3 +168,28 @@ fn users() {
     user.body.limits.publish.allow = vec!["a..b".to_owned()];
     assert_eq!(user.faults().len(), 2);
 }
+
+#[test]
+fn whitespace_is_refused_wherever_it_could_reach_the_wire() {
+    use serde_json::json;
+    for text in ["ab", "a b", "a\tb", "a\rb", "a\nb"] {
+        let latency = json!({"sampling": 1, "results": text});
+        for body in [
+            json!({"exports": [{"subject": text}]}),
+            json!({"exports": [{"subject": "a", "type": "service", "service_latency": latency}]}),
+            json!({"imports": [{"subject": text, "account": "A"}]}),
+            json!({"imports": [{"subject": "a", "account": text}]}),
+            json!({"imports": [{"subject": "a", "account": "A", "to": text}]}),
+            json!({"imports": [{"subject": "a", "account": "A", "local_subject": text}]}),
+            json!({"mappings": {text: [{"subject": "a"}]}}),
+            json!({"mappings": {"a": [{"subject": text}]}}),
+            json!({"trace": {"dest": text}}),
+            json!({"default_permissions": {"pub": {"deny": [text]}}}),
+        ] {
+            let mut claims = account();
+            claims.body = serde_json::from_value(body.clone()).expect("an account");
+            claims.body.limits = OperatorLimits::unlimited();
+            assert_eq!(claims.faults().is_empty(), text == "ab", "{body}");
+        }
+    }
+}

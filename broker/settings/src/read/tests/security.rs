@@ -32,8 +32,6 @@ fn permissions_are_short_or_long() {
     assert_eq!(permissions[0].subscribe.allow, Some(strings(&["y", "z q"])));
     assert_eq!(permissions[1].publish.deny, strings(&["y"]));
     assert_eq!(permissions[1].subscribe.allow, None);
-    // Who may answer may publish nothing else, unless told so.
-    assert_eq!(permissions[2].publish.allow, Some(Vec::new()));
     let responses = permissions[2].responses.clone().unwrap();
     assert_eq!(
         (responses.max_messages, responses.expires),
@@ -391,4 +389,33 @@ fn public_keys_have_a_kind_and_a_checksum() {
     }
     assert!(!nkey::is_any_public(&USER_KEY.replace("LX", "LY")));
     assert!(!nkey::is_any_public(&USER_KEY.to_lowercase()));
+}
+
+#[test]
+fn whitespace_is_refused_wherever_it_could_reach_a_route() {
+    let import = r#"accounts { A { exports: [{stream: ">"}] }, B { imports: [IMPORT] } }"#;
+    for template in [
+        "accounts: [TEXT]",
+        "system_account: TEXT, accounts: [TEXT]",
+        "accounts { A { exports: [{stream: TEXT}] } }",
+        "accounts { A { trace_dest: TEXT } }",
+        "accounts { A { mappings { a: TEXT } } }",
+        &import.replace("IMPORT", "{stream: {account: A, subject: TEXT}}"),
+        &import.replace("IMPORT", "{stream: {account: A, subject: a}, to: TEXT}"),
+        &import.replace("IMPORT", "{stream: {account: A, subject: a}, prefix: TEXT}"),
+    ] {
+        for text in ["ab", "a b", "a\tb", "a\rb", "a\nb"] {
+            let config =
+                template.replace("TEXT", &format!("{text:?}")) + "\ncluster { port: 6222 }";
+            let is_valid = super::read(&config).is_ok_and(|options| options.validate().is_ok());
+            assert_eq!(is_valid, text == "ab", "{config}");
+        }
+    }
+    assert!(ok("accounts: ['a b']").validate().is_ok());
+}
+
+#[test]
+fn errors_do_not_quote_the_credentials_of_a_url() {
+    let config = "cluster { port: 6222, routes: ['nats://u:se@cret@host:port'] }";
+    check_errors(config, &[r#"["nats://[REDACTED]@host:port"]"#]);
 }

@@ -1,0 +1,208 @@
+//! Verification of user JWTs, whether a client presented them or a callout service issued them.
+
+use std::sync::Arc;
+
+use super::admission::{Candidate, Context, Proof};
+use super::scope::expand;
+use super::{AuthError, Authenticator, ConnectionKind, OwnKey};
+use crate::jwt::{AccountClaims, NO_LIMIT, UserClaims, UserLimits};
+use crate::{Limits, Login, Permissions};
+
+/// Where a user JWT came from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The client's `CONNECT`.
+    Client,
+    /// The configured `default_sentinel`.
+    Sentinel,
+    /// A callout service, which has authenticated the client itself.
+    Callout,
+}
+
+impl Authenticator {
+    /// Verifies a user and the chain of trust above it. In operator mode, also returns the claims
+    /// of its account.
+    pub(super) fn verify_user(
+        &self,
+        user: &UserClaims,
+        origin: Origin,
+        context: Context<'_>,
+    ) -> Result<(Login, Option<Arc<AccountClaims>>), AuthError> {
+        if !user.is_valid_at(context.attempt.now_s) {
+            return Err(AuthError::UserTime);
+        }
+        if let Some(fault) = user.faults().into_iter().next() {
+            return Err(AuthError::UserToken(fault));
+        }
+        let (account, limits) = if self.is_operator_mode() {
+            let account = self.trusted_account(account_of(user), origin, context)?;
+            let limits = self.effective_limits(user, &account)?;
+            (Some(account), limits)
+        } else {
+            self.check_configured_issuer(user)?;
+            (None, user.body.limits.clone())
+        };
+        let candidate = candidate(user, account.as_deref(), limits, origin, context)?;
+        Ok((candidate.admit(context)?, account))
+    }
+
+    /// The JWT that the client presents, or else the default sentinel.
+    pub(super) fn presented_user(&self, jwt: &str) -> Result<(UserClaims, Origin), AuthError> {
+        let error = match UserClaims::decode(jwt) {
+            Ok(user) => return Ok((user, Origin::Client)),
+            Err(_) if jwt.is_empty() => AuthError::NoToken,
+            Err(error) => AuthError::from(error),
+        };
+        let sentinel = self.rules.default_sentinel.as_deref().ok_or(error)?;
+        Ok((UserClaims::decode(sentinel)?, Origin::Sentinel))
+    }
+
+    fn trusted_account(
+        &self,
+        name: &str,
+        origin: Origin,
+        context: Context<'_>,
+    ) -> Result<Arc<AccountClaims>, AuthError> {
+        // A callout service is limited by its `allowed_accounts` instead.
+        let pinned = &self.rules.pinned_accounts;
+        if origin != Origin::Callout && !pinned.is_empty() && !pinned.iter().any(|key| key == name)
+        {
+            return Err(AuthError::AccountNotPinned(name.to_owned()));
+        }
+        let account = context
+            .accounts
+            .account(name)
+            .filter(|account| account.subject == name)
+            .ok_or_else(|| AuthError::UnknownAccount(name.to_owned()))?;
+        self.check_account(&account, context.attempt.now_s)?;
+        Ok(account)
+    }
+
+    /// Without operators, only the callout's issuer signs users, and their audience is the account.
+    fn check_configured_issuer(&self, user: &UserClaims) -> Result<(), AuthError> {
+        if !user.body.issuer_account.is_empty() {
+            let reason = "issuer_account is only valid in operator mode";
+            return Err(AuthError::UserToken(reason.to_owned()));
+        }
+        let callout = self.rules.callout.as_ref();
+        if callout.is_none_or(|callout| callout.issuer != user.issuer) {
+            return Err(AuthError::UnknownSigner(user.issuer.clone()));
+        }
+        match self.rules.accounts.contains(&user.audience) {
+            true => Ok(()),
+            false => Err(AuthError::UnknownAccount(user.audience.clone())),
+        }
+    }
+
+    pub(super) fn check_account(
+        &self,
+        account: &AccountClaims,
+        now_s: i64,
+    ) -> Result<(), AuthError> {
+        if !self.trusted.contains_key(&account.issuer) {
+            return Err(AuthError::AccountNotTrusted(account.subject.clone()));
+        }
+        // Unlike a user's, an account's token is over when the second comes in which it expires.
+        let is_over = account.expires_at_s.is_some_and(|end| end <= now_s);
+        if is_over || !account.is_valid_at(now_s) {
+            return Err(AuthError::AccountTime(account.subject.clone()));
+        }
+        Ok(())
+    }
+
+    /// What the user may do: as its token says, or as the scope of the signing key says.
+    fn effective_limits(
+        &self,
+        user: &UserClaims,
+        account: &AccountClaims,
+    ) -> Result<UserLimits, AuthError> {
+        let unknown = || AuthError::UnknownSigner(user.issuer.clone());
+        let own_key = self.trusted.get(&account.issuer).copied();
+        if user.issuer == account.subject && own_key == Some(OwnKey::MayNotSign) {
+            return Err(unknown());
+        }
+        match account.signer(&user.issuer).ok_or_else(unknown)? {
+            None => Ok(user.body.limits.clone()),
+            Some(_) if user.body.limits != UserLimits::default() => Err(AuthError::ScopedUser),
+            Some(scope) => expand(&scope.template, user, account),
+        }
+    }
+}
+
+/// The public key of the account that a user belongs to.
+pub(super) fn account_of(user: &UserClaims) -> &str {
+    match user.body.issuer_account.as_str() {
+        "" => &user.issuer,
+        account => account,
+    }
+}
+
+/// `limits` are the user's own, or those of its scope.
+fn candidate<'a>(
+    user: &'a UserClaims,
+    account: Option<&AccountClaims>,
+    limits: UserLimits,
+    origin: Origin,
+    context: Context<'_>,
+) -> Result<Candidate<'a>, AuthError> {
+    let name = account.map_or(&user.audience, |account| &account.subject);
+    let defaults = || {
+        account?
+            .body
+            .default_permissions
+            .as_user_limits()
+            .permission_rules()
+    };
+    let rules = limits.permission_rules().or_else(defaults);
+    let granted = account.map(|account| &account.body.limits);
+    let of_account = granted.map_or_else(Limits::default, |it| limits_of(it.payload, it.subs));
+    let proof = match (origin, limits.bearer_token) {
+        (Origin::Callout, _) => Proof::Waived,
+        (_, false) => Proof::Signature(&user.subject),
+        (_, true) if granted.is_some_and(|granted| granted.disallow_bearer) => {
+            Proof::Failed(AuthError::BearerToken)
+        }
+        (_, true) => Proof::Waived,
+    };
+    let is_public = origin == Origin::Client && matches!(proof, Proof::Signature(_));
+    let login = Login {
+        permissions: Permissions::try_new(rules.unwrap_or_default())?,
+        limits: match origin {
+            // nats-server ignores the payload and subscription limits of callout users, so
+            // services leave them at zero.
+            Origin::Callout => of_account,
+            Origin::Client | Origin::Sentinel => {
+                limits_of(limits.payload, limits.subs).stricter(of_account)
+            }
+        },
+        expires_at_s: user.expires_at_s,
+        account_expires_at_s: account.and_then(|account| account.expires_at_s),
+        nkey: Some(user.subject.clone()),
+        issuer: Some(account.map_or(name, |_| &user.issuer).clone()),
+        name_tag: user.name.clone(),
+        tags: user.tags.clone(),
+        public_jwt: is_public.then(|| context.attempt.options.jwt.as_str().into()),
+        ..Login::unrestricted(name, &user.subject)
+    };
+    // A connection type that this server does not know allows nothing.
+    let types = &limits.allowed_connection_types;
+    let known = types
+        .iter()
+        .filter_map(|name| ConnectionKind::from_name(name));
+    Ok(Candidate {
+        login,
+        connection_kinds: (!types.is_empty()).then(|| known.collect()),
+        proxy_required: limits.proxy_required,
+        proof,
+        is_revoked: account.is_some_and(|it| it.is_revoked(&user.subject, user.issued_at_s)),
+        restrictions: Some(limits),
+    })
+}
+
+fn limits_of(payload: i64, subs: i64) -> Limits {
+    let limit = |value: i64| (value != NO_LIMIT).then(|| u64::try_from(value).unwrap_or(0));
+    Limits {
+        max_payload: limit(payload),
+        max_subscriptions: limit(subs),
+    }
+}
