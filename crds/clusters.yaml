@@ -412,7 +412,9 @@ spec:
                     description: Other servers of the cluster, on port 6222.
                     properties:
                       tls:
-                        description: 'Encrypts connections between servers. Default: they are not encrypted.'
+                        description: |-
+                          The certificate for mutual TLS between servers. Default: one from a CA that the operator manages. Can be added,
+                          changed or removed while the cluster runs.
                         properties:
                           issuerRef:
                             description: |-
@@ -446,7 +448,7 @@ spec:
                           secretName:
                             description: |-
                               Name of a Secret in the same namespace with `tls.crt`, `tls.key` and `ca.crt`, for the names
-                              `*.CLUSTER-servers.NAMESPACE.svc`. Each server shows it and demands one that `ca.crt` signed. What
+                              `*.CLUSTER-servers.NAMESPACE.svc`. Each server presents it and pins its key: other certificates of the same CA are refused. What
                               servers could not use is reported, and they keep the one they have.
                             maxLength: 253
                             minLength: 1
@@ -456,9 +458,6 @@ spec:
                         - message: 'say where the certificate comes from: write either secretName, for a Secret that holds one, or issuerRef, for an issuer of cert-manager'
                           rule: has(self.secretName) != has(self.issuerRef)
                     type: object
-                    x-kubernetes-validations:
-                    - message: 'encryption between servers can not be switched in a running cluster: they would not find each other; create another Cluster instead'
-                      rule: has(self.tls) == has(oldSelf.tls)
                   websocket:
                     description: 'Clients that speak WebSocket, such as browsers, on port 8080. Default: none are accepted.'
                     properties:
@@ -1377,7 +1376,7 @@ spec:
               conditions:
                 description: |-
                   `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`, `Resizing`,
-                  `ConfigApplied`, `ServersApart` and `CertificateExpiring`.
+                  `ConfigApplied`, `ServersApart`, `CertificateExpiring` and `RoutesAuthenticated`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -23,7 +23,7 @@ spec:
     client:
       tls:
         secretName: secure-tls
-    # Between brokers. Each shows its certificate, and wants to see one that ca.crt signed.
+    # Between brokers. Optional: without it they use a certificate from a CA that the operator manages.
     cluster:
       tls:
         secretName: secure-tls

@@ -1,5 +1,6 @@
 //! `weir up`, as a person runs it.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
@@ -50,6 +51,10 @@ fn the_example_comes_up_and_is_still_there_the_next_time() {
         assert!(said.contains(&format!("created    {created}")), "{said}");
     }
     assert!(said.contains("clerk.creds"), "{said}");
+    let config = dir.path().join("weir-0/broker.conf");
+    let written = std::fs::read_to_string(&config).expect("a configuration");
+    assert!(written.contains("user: route, password: "), "{written}");
+    assert_eq!(config.metadata().expect("a file").mode() & 0o077, 0);
 
     let second = up(Path::new(EXAMPLE), dir.path(), port, "3");
     let said = text(&second.stdout);

@@ -25,9 +25,10 @@ pub use settings::{
 };
 pub use status::{
     AVAILABLE, CERTIFICATE_EXPIRING, CONFIG_APPLIED, CertificateStatus, ClusterStatus, Endpoints,
-    Member, QUORUM_HEALTHY, RESIZING, SAFE_TO_RESTART, SERVERS_APART, UPGRADING, UpdateStatus,
+    Member, QUORUM_HEALTHY, RESIZING, ROUTES_AUTHENTICATED, SAFE_TO_RESTART, SERVERS_APART,
+    UPGRADING, UpdateStatus,
 };
-pub use tls::{ClientTls, IssuerRef, RouteTls};
+pub use tls::{ClientTls, IssuerRef, ROTATE_CA_ANNOTATION, RouteTls};
 
 /// Brokers that form one cluster.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]

@@ -6,7 +6,7 @@
 //! 2. `validate`: what it wants, completely decided; pure. Certificates that cert-manager is to make (`issue`) are
 //!    asked for here, and waited for;
 //! 3. `observe`: what the brokers say;
-//! 4. `scale`, `build`: how many servers there are now, and all objects; pure;
+//! 4. `scale`, `route_tls`, `build`: how many servers there are now, how they authenticate each other, and all objects; no I/O;
 //! 5. `apply`: makes the Kubernetes API hold them;
 //! 6. `fleet`, `config_sync`, `roll`, `volumes`: what running servers need next; pure; `act` does it;
 //! 7. `status`: conditions out of all that.
@@ -30,6 +30,7 @@ mod overrides;
 mod pages;
 mod quantity;
 mod roll;
+mod route_tls;
 mod scale;
 mod status;
 mod storage_keys;
@@ -80,6 +81,8 @@ const SETTLED: Duration = Duration::from_secs(30);
 pub enum Error {
     #[error(transparent)]
     Dereference(#[from] dereference::Error),
+    #[error("issuing the route certificate")]
+    RouteCertificate(#[from] rcgen::Error),
     #[error("applying")]
     Apply(#[from] apply::Error),
     #[error("acting")]
@@ -265,7 +268,14 @@ impl Pass<'_> {
         let observed = observe::observe(&self.found.pods).await;
         let mut plan = scale::plan(valid, &self.found, &observed);
         let catching_up = CatchingUp::of(&self.found.pods, &observed);
-        let mut built = build::build(valid, &plan.sizes);
+        let route_tls = route_tls::plan(&route_tls::Inputs {
+            cluster: self.cluster,
+            valid,
+            found: &self.found,
+            observed: &observed,
+            now: self.now,
+        })?;
+        let mut built = build::build(valid, &plan.sizes, &route_tls);
         if catching_up.is_any() {
             built.objects.forbid_disruption();
         }
@@ -295,7 +305,12 @@ impl Pass<'_> {
         acts.note_caught_up(&catching_up.done).await?;
         acts.resize(&mut plan).await?;
         let unreloaded = self
-            .sync_configs(&acts, &servers, &built.config_hashes)
+            .sync_configs(
+                &acts,
+                &servers,
+                &built.config_hashes,
+                route_tls.is_cutover(),
+            )
             .await?;
         let roll = self.roll(&acts, &servers, &unreloaded, &plan).await?;
         let (growing, not_growing) = self.tend_volumes(&acts, &plan, &observed).await?;
@@ -305,6 +320,7 @@ impl Pass<'_> {
             has_pods: !self.found.pods.is_empty(),
             plan: &plan,
             roll: &roll,
+            route_tls: &route_tls,
             waiting: waiting(&servers, &unreloaded),
             applied: &applied,
             observed: &observed,
@@ -347,9 +363,10 @@ impl Pass<'_> {
         acts: &Acts<'_>,
         servers: &[Server],
         hashes: &BTreeMap<String, String>,
+        all_at_once: bool,
     ) -> Result<BTreeSet<String>, Error> {
         let mut unreloaded = BTreeSet::new();
-        for (server, step) in config_sync::steps(servers, self.now) {
+        for (server, step) in config_sync::steps(servers, all_at_once, self.now) {
             let hash = hashes.get(&server.name).map(String::as_str);
             let hash = hash.unwrap_or_default();
             match step {

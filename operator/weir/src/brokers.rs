@@ -1,5 +1,7 @@
 //! The broker processes: this very program, started again with a configuration file.
 
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -92,7 +94,7 @@ impl Layout<'_> {
     }
 
     /// The configuration of one broker, in nats-server's language.
-    fn configuration(&self, index: u16, bootstrap: &Bootstrap) -> String {
+    fn configuration(&self, index: u16, bootstrap: &Bootstrap, route_password: &str) -> String {
         let name = broker_name(index);
         let port = self.first_port + index;
         let store = self.directory(&name);
@@ -119,7 +121,8 @@ impl Layout<'_> {
                 .map(|port| format!("\"nats://127.0.0.1:{}\"", port + CLUSTER_PORT_OFFSET))
                 .collect();
             text.push_str(&format!(
-                "cluster {{ name: weir, listen: \"127.0.0.1:{}\", routes: [{}] }}\n",
+                "cluster {{ name: weir, listen: \"127.0.0.1:{}\", routes: [{}], \
+                 authorization {{ user: route, password: \"{route_password}\" }} }}\n",
                 port + CLUSTER_PORT_OFFSET,
                 routes.join(", "),
             ));
@@ -132,14 +135,19 @@ impl Brokers {
     /// Starts all brokers.
     pub fn start(layout: &Layout<'_>, bootstrap: &Bootstrap) -> anyhow::Result<Self> {
         let mut processes = Vec::new();
+        // Other users of this machine can reach the route ports. All brokers start together, so each run has its own.
+        let route_password = format!("{:032x}", rand::random::<u128>());
         for index in 0..layout.replicas {
             let name = broker_name(index);
             let directory = layout.directory(&name);
             std::fs::create_dir_all(&directory)
                 .with_context(|| format!("data directory {}", directory.display()))?;
             let configuration = directory.join("broker.conf");
-            std::fs::write(&configuration, layout.configuration(index, bootstrap))
-                .with_context(|| format!("configuration {}", configuration.display()))?;
+            write_private(
+                &configuration,
+                &layout.configuration(index, bootstrap, &route_password),
+            )
+            .with_context(|| format!("configuration {}", configuration.display()))?;
             let log = directory.join("broker.log");
             let child = spawn(&configuration, &log)?;
             let started = Instant::now();
@@ -215,6 +223,19 @@ impl Broker {
         self.started = Instant::now();
         Ok(())
     }
+}
+
+/// Replaces a file with one that only its owner can read.
+fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
+    if path.exists() {
+        std::fs::remove_file(path)?;
+    }
+    let mut file = std::fs::File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    file.write_all(text.as_bytes())
 }
 
 /// Starts one broker process.

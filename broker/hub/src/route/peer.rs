@@ -128,14 +128,14 @@ impl Hub {
             pass: introduction.pass,
             ..Guest::default()
         });
+        // Registered before it is checked, so that a concurrent reload or shutdown cannot miss it.
+        self.routes.note_guest(&guest);
         let is_member = introduction.cluster == cluster.name
             || self.routes.is_connected(&introduction.server_id);
         if !is_member || !self.routes.admits_guest(&guest).await {
             tracing::warn!(%peer, "peer stream refused: wrong cluster name or credentials");
             return;
         }
-        // Known before it is taken, so that none is overlooked when all are ended.
-        self.routes.note_guest(&guest);
         let Some(take_over) = self.routes.peer_streams.lock().clone() else {
             tracing::debug!(%peer, "peer stream refused: nobody takes them yet");
             return;
@@ -160,8 +160,10 @@ impl Hub {
 
 impl Routes {
     async fn admits_guest(&self, guest: &Guest) -> bool {
-        self.admits(&guest.certificates, &guest.user, &guest.pass)
-            .await
+        self.accepts_still(&guest.certificates)
+            && self
+                .admits(&guest.certificates, &guest.user, &guest.pass)
+                .await
     }
 
     fn note_guest(&self, guest: &Arc<Guest>) {
@@ -178,7 +180,7 @@ impl Routes {
     /// Ends the streams of servers that may not be members any more.
     pub async fn recheck_guests(&self) {
         for guest in self.guests() {
-            if !self.accepts_still(&guest.certificates) || !self.admits_guest(&guest).await {
+            if !self.admits_guest(&guest).await {
                 guest.send_away();
             }
         }

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     account::Account,
     batch,
-    connection::{Connection, traits},
+    connection::{Connection, traits, wish},
     deliver::{self, Message, Unseen},
     delivery::{Origin, OriginKind},
     drive::{Next, Protocol},
@@ -317,6 +317,8 @@ impl RouteSession {
 
     fn begin(&mut self, info: &PeerInfo, share: Arc<Share>) {
         self.connection.set_trait(traits::INTRODUCED, true);
+        // A reload during the handshake did not see this connection.
+        self.connection.wish(wish::REAUTHENTICATE);
         self.connection.facts.lock().name = info.server_name.as_str().into();
         if self.hub.phase() == Phase::Stopped {
             self.connection.close(CloseReason::ServerShutdown);

@@ -101,12 +101,6 @@ pub async fn of_changes(world: &mut World) -> anyhow::Result<Outcome> {
             "volumes can not shrink; add a pool with smaller volumes, and scale the old one down",
         ),
         (
-            CLUSTER,
-            "main",
-            json!({"listeners": {"cluster": {"tls": {"secretName": "any"}}}}),
-            "encryption between servers can not be switched in a running cluster: they would not find each other; create another Cluster instead",
-        ),
-        (
             ACCOUNT,
             "shop",
             json!({"keySecretRef": {"name": "any", "key": "seed"}}),

@@ -215,12 +215,10 @@ pub struct WebSocketListener {
 
 /// The servers' listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[x_kube(validation = Rule::new("has(self.tls) == has(oldSelf.tls)").message(
-    "encryption between servers can not be switched in a running cluster: they would not find each other; create another Cluster instead"
-))]
 #[serde(rename_all = "camelCase")]
 pub struct RouteListener {
-    /// Encrypts connections between servers. Default: they are not encrypted.
+    /// The certificate for mutual TLS between servers. Default: one from a CA that the operator manages. Can be added,
+    /// changed or removed while the cluster runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<RouteTls>,
 }

@@ -22,6 +22,8 @@ pub const CONFIG_APPLIED: &str = "ConfigApplied";
 pub const SERVERS_APART: &str = "ServersApart";
 /// A certificate ends soon, or has ended.
 pub const CERTIFICATE_EXPIRING: &str = "CertificateExpiring";
+/// Routes and Raft peers require mutual TLS with a pinned certificate.
+pub const ROUTES_AUTHENTICATED: &str = "RoutesAuthenticated";
 
 /// What is known about a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -31,7 +33,7 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`, `Resizing`,
-    /// `ConfigApplied`, `ServersApart` and `CertificateExpiring`.
+    /// `ConfigApplied`, `ServersApart`, `CertificateExpiring` and `RoutesAuthenticated`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

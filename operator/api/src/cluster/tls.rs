@@ -3,6 +3,9 @@
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
+/// On a Cluster: each new value rotates the managed route CA and retires all previous route certificates.
+pub const ROTATE_CA_ANNOTATION: &str = "weir.dev/rotate-route-ca";
+
 /// The group of cert-manager's own issuers.
 const CERT_MANAGER: &str = "cert-manager.io";
 
@@ -52,7 +55,7 @@ pub struct ClientTls {
 #[serde(rename_all = "camelCase")]
 pub struct RouteTls {
     /// Name of a Secret in the same namespace with `tls.crt`, `tls.key` and `ca.crt`, for the names
-    /// `*.CLUSTER-servers.NAMESPACE.svc`. Each server shows it and demands one that `ca.crt` signed. What
+    /// `*.CLUSTER-servers.NAMESPACE.svc`. Each server presents it and pins its key: other certificates of the same CA are refused. What
     /// servers could not use is reported, and they keep the one they have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]

@@ -81,6 +81,7 @@ pub async fn apply(
         service_account,
         config,
         certificates,
+        route_ca,
         client_service,
         websocket_service,
         servers_service,
@@ -90,6 +91,14 @@ pub async fn apply(
     } = objects;
     let mut to = Target::new(client, cluster, is_settled);
     to.hold::<ServiceAccount>(service_account).await?;
+    // The CA is stored before any broker trusts it. Creating it is no repair: an upgraded Cluster has none yet.
+    match route_ca {
+        Some(ca) => drop(Target::new(client, cluster, false).hold(ca).await?),
+        None => {
+            to.remove::<Secret>(&names::route_ca_secret(&cluster.name))
+                .await?
+        }
+    }
     // Before the configuration, whose hash tells servers that there are new ones.
     match certificates {
         Some(certificates) => drop(to.hold(certificates).await?),
@@ -219,19 +228,8 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Whether an object that exists is this cluster's. One without an owner is taken over: its owner
-    /// was deleted and left it behind.
     fn owns<K: Resource>(&self, found: &K) -> bool {
-        let owners = found.meta().owner_references.iter().flatten();
-        let mut controllers = owners.filter(|owner| owner.controller == Some(true));
-        match controllers.next() {
-            Some(owner) => owner.uid == self.cluster.owner.uid,
-            None => {
-                let labels = found.meta().labels.as_ref();
-                labels.and_then(|labels| labels.get(names::CLUSTER_LABEL))
-                    == Some(&self.cluster.name)
-            }
-        }
+        names::is_owned(found.meta(), &self.cluster.name, &self.cluster.owner.uid)
     }
 
     fn api<K>(&self) -> Api<K>

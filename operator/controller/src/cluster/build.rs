@@ -20,6 +20,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
 use super::names;
+use super::route_tls::RouteTls;
 use super::validate::{ValidCluster, ValidPool};
 
 pub use config::sample as sample_config;
@@ -31,6 +32,7 @@ pub struct Objects {
     pub service_account: ServiceAccount,
     pub config: Secret,
     pub certificates: Option<Secret>,
+    pub route_ca: Option<Secret>,
     pub client_service: Service,
     pub websocket_service: Option<Service>,
     pub servers_service: Service,
@@ -51,8 +53,9 @@ pub struct Built {
 }
 
 /// Builds a cluster. A cluster that hibernates has its configuration and no pods.
-pub fn build(cluster: &ValidCluster, sizes: &Sizes) -> Built {
-    let config = config::render(cluster, sizes);
+pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Built {
+    let rollout = route_tls.rollout.as_ref();
+    let config = config::render(cluster, sizes, rollout);
     let stateful_sets = cluster
         .pools
         .iter()
@@ -62,7 +65,11 @@ pub fn build(cluster: &ValidCluster, sizes: &Sizes) -> Built {
     Built {
         objects: Objects {
             service_account: service_account::service_account(cluster),
-            config: config::secret(cluster, &config),
+            config: config::secret(cluster, &config, rollout),
+            route_ca: route_tls
+                .authority
+                .as_ref()
+                .map(|ca| config::route_ca(cluster, ca)),
             certificates: config::certificates(cluster),
             client_service: services::client(cluster),
             websocket_service: services::websocket(cluster),

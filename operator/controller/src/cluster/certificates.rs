@@ -2,7 +2,7 @@
 //!
 //! People keep them in Secrets of their own, or have cert-manager make them. Servers mount copies, in one Secret of the operator's: what
 //! servers could not use is never copied, so they keep the last certificates that were in order, also
-//! when they are restarted.
+//! when they are restarted. The route certificate reaches them through `route_tls` instead.
 
 use std::collections::BTreeMap;
 
@@ -343,7 +343,7 @@ impl TlsSecret {
 
     /// Whether a server could use it, as the server would find out; otherwise why not. Where certificates are
     /// asked for, it is also shown as a client's: by other servers, and by the operator.
-    fn check(&self, verifies: bool) -> Result<(), String> {
+    pub fn check(&self, verifies: bool) -> Result<(), String> {
         let chain: Result<Vec<_>, _> =
             CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect();
         let chain = chain.map_err(|error| format!("tls.crt is no certificate in PEM: {error}"))?;
@@ -382,7 +382,7 @@ impl TlsSecret {
 }
 
 /// An entry of a Secret; empty if there is none.
-fn text(secret: &Secret, key: &str) -> String {
+pub fn text(secret: &Secret, key: &str) -> String {
     let value = secret.data.as_ref().and_then(|data| data.get(key));
     let value = value.map(|value| value.0.as_slice());
     String::from_utf8_lossy(value.unwrap_or_default()).into_owned()

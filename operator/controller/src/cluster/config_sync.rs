@@ -27,8 +27,8 @@ pub enum Sync {
     Restart,
 }
 
-/// What servers need now.
-pub fn steps(servers: &[Server], now: Timestamp) -> Vec<(&Server, Sync)> {
+/// What servers need now. `all_at_once` is for a change without which they cannot reconnect to each other.
+pub fn steps(servers: &[Server], all_at_once: bool, now: Timestamp) -> Vec<(&Server, Sync)> {
     let turn = turn(servers, now).map(|server| server.name.as_str());
     let steps = servers.iter().map(|server| (server, sync(server, now)));
     steps
@@ -37,7 +37,7 @@ pub fn steps(servers: &[Server], now: Timestamp) -> Vec<(&Server, Sync)> {
             Sync::Restart => true,
             // Nobody uses a server that is not ready, and a new configuration may be what it needs.
             Sync::UpdateFiles | Sync::Reload { .. } => {
-                server.pod != PodState::Ready || turn == Some(server.name.as_str())
+                all_at_once || server.pod != PodState::Ready || turn == Some(server.name.as_str())
             }
         })
         .collect()
@@ -125,7 +125,7 @@ mod tests {
         };
         let stale = |asked| ConfigState::Stale { asked };
         let asked = |servers: &[Server]| -> Vec<String> {
-            let steps = steps(servers, now).into_iter();
+            let steps = steps(servers, false, now).into_iter();
             steps.map(|(server, _)| server.name.clone()).collect()
         };
         let mut servers = [0, 1, 2].map(|ordinal| named(ordinal, stale(None)));
@@ -144,5 +144,6 @@ mod tests {
         assert_eq!(asked(&servers), [""; 0]);
         servers[0].pod = PodState::Starting;
         assert_eq!(asked(&servers), ["shop-0"]);
+        assert_eq!(steps(&servers, true, now).len(), 2);
     }
 }

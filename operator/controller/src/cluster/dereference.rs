@@ -27,6 +27,9 @@ pub struct Found {
     pub issuance: Issuance,
     /// The certificates that servers have.
     pub kept_tls: BTreeMap<Listener, TlsSecret>,
+    /// The Secrets with the configuration and the managed route CA, if the Cluster owns them.
+    pub config: Option<Secret>,
+    pub route_ca: Option<Secret>,
     /// What the Secret for encrypted storage holds, if one is named and there.
     pub storage_keys: Option<StorageKeys>,
     /// The same for the archive.
@@ -89,6 +92,8 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
     Ok(Found {
         tls,
         kept_tls,
+        config: owned_secret(cluster, client, &names::config_secret(&name)).await?,
+        route_ca: owned_secret(cluster, client, &names::route_ca_secret(&name)).await?,
         storage_keys: storage_keys(cluster, client, &namespace).await?,
         archive_keys: archive_keys(cluster, client, &namespace).await?,
         issuance: issuance(client, &namespace, &labelled).await?,
@@ -113,6 +118,7 @@ pub fn secrets(cluster: &Cluster) -> Vec<String> {
         names::keys_secret(&name),
         names::config_secret(&name),
         names::certificates_secret(&name),
+        names::route_ca_secret(&name),
     ];
     certificates::named(&name, &cluster.spec)
         .into_iter()
@@ -259,6 +265,16 @@ async fn secret(client: &Client, namespace: &str, name: &str) -> Result<Option<S
     })
 }
 
+async fn owned_secret(
+    cluster: &Cluster,
+    client: &Client,
+    name: &str,
+) -> Result<Option<Secret>, Error> {
+    let found = secret(client, &cluster.namespace().unwrap_or_default(), name).await?;
+    let uid = cluster.uid().unwrap_or_default();
+    Ok(found.filter(|found| names::is_owned(&found.metadata, &cluster.name_any(), &uid)))
+}
+
 /// The Secrets that hold certificates, and what servers mount at present.
 async fn certificates(
     cluster: &Cluster,
@@ -278,16 +294,9 @@ async fn certificates(
             tls.insert(name, secret);
         }
     }
-    let mounted = get(&names::certificates_secret(&cluster.name_any())).await?;
-    let is_ours = |secret: &Secret| {
-        let owner = cluster.metadata.uid.as_deref();
-        let owners = secret.owner_references().iter();
-        owner.is_some()
-            && owners
-                .map(|one| one.uid.as_str())
-                .any(|uid| Some(uid) == owner)
-    };
-    let kept = mounted.filter(is_ours).as_ref().map(Certificates::kept);
+    let mounted = names::certificates_secret(&cluster.name_any());
+    let mounted = owned_secret(cluster, client, &mounted).await?;
+    let kept = mounted.as_ref().map(Certificates::kept);
     Ok((tls, kept.unwrap_or_default()))
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
 pub const CLIENT_PORT: i32 = 4222;
 pub const CLUSTER_PORT: i32 = 6222;
 pub const MONITOR_PORT: i32 = 8222;
@@ -22,13 +24,14 @@ pub const CONFIG_REFUSED_ANNOTATION: &str = "weir.dev/config-refused";
 pub const CAUGHT_UP_ANNOTATION: &str = "weir.dev/caught-up";
 /// What the configuration is called in a server's metadata.
 pub const CONFIG_METADATA: &str = "weir_config";
+/// The revision of the route certificates in a server's metadata.
+pub const ROUTE_TLS_METADATA: &str = "weir_route_tls";
 
 pub const CONTAINER: &str = "broker";
 pub const DATA_VOLUME: &str = "data";
 pub const DATA_PATH: &str = "/data";
 pub const CONFIG_PATH: &str = "/etc/weir/config";
 pub const CLIENT_TLS_PATH: &str = "/etc/weir/tls/client";
-pub const ROUTE_TLS_PATH: &str = "/etc/weir/tls/cluster";
 pub const WEBSOCKET_TLS_PATH: &str = "/etc/weir/tls/websocket";
 
 /// Labels of everything that belongs to a cluster.
@@ -37,6 +40,20 @@ pub fn labels(cluster: &str) -> BTreeMap<String, String> {
     let manager = crate::context::MANAGER.to_owned();
     labels.insert("app.kubernetes.io/managed-by".to_owned(), manager);
     labels
+}
+
+/// Whether an object belongs to the Cluster with this name and uid. An orphan with the Cluster's label is adopted.
+pub fn is_owned(object: &ObjectMeta, cluster: &str, uid: &str) -> bool {
+    let mut owners = object.owner_references.iter().flatten();
+    match owners.find(|owner| owner.controller == Some(true)) {
+        Some(owner) => owner.uid == uid,
+        None => {
+            let labels = object.labels.as_ref();
+            labels
+                .and_then(|labels| labels.get(CLUSTER_LABEL))
+                .is_some_and(|label| label == cluster)
+        }
+    }
 }
 
 /// Labels that select the pods of a cluster.
@@ -99,6 +116,11 @@ pub fn config_secret(cluster: &str) -> String {
 /// Of the Secret with the certificates that servers show.
 pub fn certificates_secret(cluster: &str) -> String {
     format!("{cluster}-certificates")
+}
+
+/// Of the Secret with the operator-managed CA for routes.
+pub fn route_ca_secret(cluster: &str) -> String {
+    format!("{cluster}-managed-route-ca")
 }
 
 /// Of the certificate that cert-manager makes for a listener, and of its Secret.

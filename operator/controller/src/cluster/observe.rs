@@ -32,6 +32,8 @@ pub struct Answers {
     pub id: String,
     /// The configuration that it has read.
     pub config: Option<String>,
+    /// The revision of the route certificates that it has loaded.
+    pub route_tls: Option<String>,
     /// When the certificates end that its listeners show.
     pub certificate_ends: BTreeMap<Listener, Timestamp>,
     /// Bytes of messages in its files.
@@ -139,6 +141,7 @@ pub async fn observe(pods: &BTreeMap<String, Pod>) -> Observed {
                     certificate_ends: varz.certificate_ends(),
                     id: varz.server_id,
                     config: varz.metadata.remove(names::CONFIG_METADATA),
+                    route_tls: varz.metadata.remove(names::ROUTE_TLS_METADATA),
                     stored_bytes: varz.jetstream.stats.map(|stats| stats.storage),
                 };
                 observed.servers.insert(server.clone(), answers);

@@ -13,7 +13,7 @@ use settings::options::{Authorization, HandshakeFirst, Options, Tls};
 use settings::{Problems, Source, unserved};
 
 use super::validate::{Invalid, ValidCluster};
-use super::{build, names};
+use super::{build, names, route_tls};
 
 /// Where the configuration seems to be while it is checked.
 const FILE: &str = "weir.conf";
@@ -218,7 +218,11 @@ const DECIDED: &[Decided] = &[
             let place = (&cluster.name, &cluster.host, cluster.port);
             let found = (&cluster.routes, &cluster.advertise, cluster.no_advertise);
             let tls = certificates(cluster.tls.as_ref());
-            format!("{place:?} {found:?} {:?} {tls}", cluster.authorization)
+            let pins = cluster.tls.as_ref().map(|tls| &tls.pinned_certs);
+            format!(
+                "{place:?} {found:?} {:?} {tls} {pins:?}",
+                cluster.authorization
+            )
         },
     ),
     (
@@ -292,12 +296,16 @@ pub fn read(text: &str) -> Result<Options, Problems> {
 }
 
 fn is_certificate(path: &Path) -> bool {
-    let folders = [
-        names::CLIENT_TLS_PATH,
-        names::ROUTE_TLS_PATH,
-        names::WEBSOCKET_TLS_PATH,
+    let folders = [names::CLIENT_TLS_PATH, names::WEBSOCKET_TLS_PATH];
+    let route_files = [
+        route_tls::CERTIFICATE_FILE,
+        route_tls::KEY_FILE,
+        route_tls::CA_FILE,
     ];
     folders.iter().any(|folder| path.starts_with(folder))
+        || route_files
+            .iter()
+            .any(|file| path == Path::new(names::CONFIG_PATH).join(file))
 }
 
 /// Without places in a file that people have not written.

@@ -13,12 +13,13 @@ use kube::{Api, Resource, ResourceExt};
 
 use super::apply::Applied;
 use super::catching_up::CatchingUp;
-use super::certificates::Listener;
+use super::certificates::{Listener, TlsSecret};
 use super::conditions::{self, Claim};
 use super::fleet::{PodState, Server};
 use super::names;
 use super::observe::Observed;
 use super::roll::Decision;
+use super::route_tls::RouteTls;
 use super::scale::{Next, Plan};
 use super::validate::{Invalid, ValidCluster};
 use crate::context::{Context, MANAGER};
@@ -34,6 +35,7 @@ pub struct Situation<'a> {
     pub has_pods: bool,
     pub plan: &'a Plan,
     pub roll: &'a Decision,
+    pub route_tls: &'a RouteTls,
     /// Servers that wait for a restart.
     pub waiting: Vec<String>,
     pub applied: &'a Applied,
@@ -45,6 +47,20 @@ pub struct Situation<'a> {
     pub not_growing: Option<String>,
     pub config_hash: Option<String>,
     pub operator_key: String,
+}
+
+impl Situation<'_> {
+    /// The certificate of a listener that uses TLS.
+    fn certificate(&self, listener: Listener) -> Option<&TlsSecret> {
+        match listener {
+            Listener::Cluster => self
+                .route_tls
+                .rollout
+                .as_ref()
+                .map(|_| &self.route_tls.desired),
+            Listener::Client | Listener::WebSocket => self.valid.certificates.of(listener),
+        }
+    }
 }
 
 /// Whether all objects of a cluster were there when it was looked after last, with what it says now.
@@ -254,6 +270,7 @@ fn news<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<(EventType, &'a
                 EventType::Warning
             }
             api::cluster::UPGRADING | api::cluster::RESIZING if holds => EventType::Normal,
+            api::cluster::ROUTES_AUTHENTICATED => EventType::Normal,
             _ => return None,
         };
         Some((type_, condition))
@@ -297,7 +314,7 @@ fn certificates(situation: &Situation<'_>) -> Vec<CertificateStatus> {
     let used = Listener::ALL.into_iter().filter_map(|listener| {
         Some(CertificateStatus {
             listener: listener.name().to_owned(),
-            secret_name: situation.valid.certificates.of(listener)?.name.clone(),
+            secret_name: situation.certificate(listener)?.name.clone(),
             not_after: certificate_end(situation, listener).map(Time),
         })
     });

@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 use super::super::certificates::Listener;
 use super::super::names;
 use super::super::overrides::Overrides;
+use super::super::route_tls::{Authority, CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
 use super::super::validate::{ValidCluster, ValidPool};
 use super::{Sizes, metadata, servers};
 
@@ -28,7 +29,19 @@ pub struct Config {
 }
 
 /// The configuration of every server, by its name.
-pub fn render(cluster: &ValidCluster, sizes: &Sizes) -> BTreeMap<String, Config> {
+pub fn render(
+    cluster: &ValidCluster,
+    sizes: &Sizes,
+    rollout: Option<&Rollout>,
+) -> BTreeMap<String, Config> {
+    let pins = rollout.map(|rollout| rollout.pins().unwrap_or_default());
+    let revision = rollout.map_or_else(String::new, |rollout| {
+        format!(
+            ", {}: {}",
+            names::ROUTE_TLS_METADATA,
+            quoted(&rollout.revision())
+        )
+    });
     let servers = servers(cluster, sizes);
     let routes: Vec<String> = servers
         .iter()
@@ -42,10 +55,15 @@ pub fn render(cluster: &ValidCluster, sizes: &Sizes) -> BTreeMap<String, Config>
         .map(|(pool, server)| {
             let mut text = String::new();
             // Writing to a text does not fail.
-            write(&mut text, cluster, pool, server, &routes).ok();
-            let hash = hash(&text, cluster);
+            write(&mut text, cluster, pool, server, &routes, pins.as_deref()).ok();
+            let hash = hash(&format!("{text}{revision}"), cluster);
             let key = names::CONFIG_METADATA;
-            writeln!(text, "server_metadata {{ {key}: {} }}", quoted(&hash)).ok();
+            writeln!(
+                text,
+                "server_metadata {{ {key}: {}{revision} }}",
+                quoted(&hash)
+            )
+            .ok();
             (server.clone(), Config { text, hash })
         })
         .collect()
@@ -56,7 +74,8 @@ pub fn sample(cluster: &ValidCluster) -> String {
     let mut text = String::new();
     if let Some(pool) = cluster.pools.first() {
         let server = names::server(&pool.stateful_set, 0);
-        write(&mut text, cluster, pool, &server, &[]).ok();
+        let any_pin = "0".repeat(64);
+        write(&mut text, cluster, pool, &server, &[], Some(&[&any_pin])).ok();
     }
     text
 }
@@ -64,22 +83,34 @@ pub fn sample(cluster: &ValidCluster) -> String {
 /// The certificates that servers show, if any connection is encrypted.
 pub fn certificates(cluster: &ValidCluster) -> Option<Secret> {
     let data = cluster.certificates.data();
-    (!data.is_empty()).then(|| Secret {
-        metadata: metadata::owned(cluster, &names::certificates_secret(&cluster.name)),
-        data: Some(data),
-        type_: Some("Opaque".to_owned()),
-        ..Secret::default()
-    })
+    (!data.is_empty()).then(|| opaque(cluster, &names::certificates_secret(&cluster.name), data))
 }
 
-pub fn secret(cluster: &ValidCluster, configs: &BTreeMap<String, Config>) -> Secret {
-    let files = configs.iter().map(|(server, config)| {
+pub fn route_ca(cluster: &ValidCluster, authority: &Authority) -> Secret {
+    opaque(
+        cluster,
+        &names::route_ca_secret(&cluster.name),
+        authority.data(),
+    )
+}
+
+pub fn secret(
+    cluster: &ValidCluster,
+    configs: &BTreeMap<String, Config>,
+    rollout: Option<&Rollout>,
+) -> Secret {
+    let mut files = rollout.map(Rollout::data).unwrap_or_default();
+    files.extend(configs.iter().map(|(server, config)| {
         let text = config.text.clone().into_bytes();
         (names::config_file(server), ByteString(text))
-    });
+    }));
+    opaque(cluster, &names::config_secret(&cluster.name), files)
+}
+
+fn opaque(cluster: &ValidCluster, name: &str, data: BTreeMap<String, ByteString>) -> Secret {
     Secret {
-        metadata: metadata::owned(cluster, &names::config_secret(&cluster.name)),
-        data: Some(files.collect()),
+        metadata: metadata::owned(cluster, name),
+        data: Some(data),
         type_: Some("Opaque".to_owned()),
         ..Secret::default()
     }
@@ -88,7 +119,8 @@ pub fn secret(cluster: &ValidCluster, configs: &BTreeMap<String, Config>) -> Sec
 fn hash(text: &str, cluster: &ValidCluster) -> String {
     let mut hasher = Sha256::new();
     hasher.update(text);
-    let certificates = Listener::ALL.map(|listener| cluster.certificates.of(listener));
+    let certificates =
+        [Listener::Client, Listener::WebSocket].map(|listener| cluster.certificates.of(listener));
     for tls in certificates.into_iter().flatten() {
         hasher.update(tls.hash());
     }
@@ -100,12 +132,14 @@ fn hash(text: &str, cluster: &ValidCluster) -> String {
     text
 }
 
+/// Routes are plaintext if `route_pins` is `None`.
 fn write(
     out: &mut String,
     cluster: &ValidCluster,
     pool: &ValidPool,
     server: &str,
     routes: &[String],
+    route_pins: Option<&[&str]>,
 ) -> fmt::Result {
     let spec = &cluster.spec;
     let mut more = Overrides::of(spec);
@@ -146,14 +180,15 @@ fn write(
     if tells_no_addresses(&spec.listeners) {
         writeln!(out, "  no_advertise: true")?;
     }
-    if spec.listeners.cluster.tls.is_some() {
-        // Certificates have names, not addresses: servers must tell each other the former.
-        let own = format!("{host}:{}", names::CLUSTER_PORT);
-        writeln!(out, "  advertise: {}", quoted(&own))?;
-        let path = names::ROUTE_TLS_PATH;
-        let pair = certificate(path);
-        let certificates = format!("{pair}, ca_file: \"{path}/ca.crt\", verify: true");
-        write_tls(out, "  ", certificates, more.take(&["cluster", "tls"]))?;
+    let mut tls_options = more.take(&["cluster", "tls"]);
+    if let Some(pins) = route_pins {
+        let path = names::CONFIG_PATH;
+        let certificates = format!(
+            "cert_file: \"{path}/{CERTIFICATE_FILE}\", key_file: \"{path}/{KEY_FILE}\", ca_file: \"{path}/{CA_FILE}\", verify: true"
+        );
+        // Last, so that it takes precedence over `configOverrides`.
+        tls_options.push(format!("pinned_certs: {}", serde_json::json!(pins)));
+        write_tls(out, "  ", certificates, tls_options)?;
     }
     write_more(out, "  ", more.take(&["cluster"]))?;
     writeln!(out, "}}")?;

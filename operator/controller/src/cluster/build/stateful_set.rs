@@ -258,15 +258,19 @@ fn secrets(cluster: &ValidCluster) -> Vec<Mounted> {
         items: None,
         path: names::CONFIG_PATH,
     }];
-    let encrypted = Listener::ALL
+    // The route certificate is in the configuration Secret.
+    let listeners = [
+        (Listener::Client, "client-tls", names::CLIENT_TLS_PATH),
+        (
+            Listener::WebSocket,
+            "websocket-tls",
+            names::WEBSOCKET_TLS_PATH,
+        ),
+    ];
+    let encrypted = listeners
         .into_iter()
-        .filter(|listener| cluster.certificates.of(*listener).is_some());
-    all.extend(encrypted.map(|listener| {
-        let (volume, path) = match listener {
-            Listener::Client => ("client-tls", names::CLIENT_TLS_PATH),
-            Listener::Cluster => ("cluster-tls", names::ROUTE_TLS_PATH),
-            Listener::WebSocket => ("websocket-tls", names::WEBSOCKET_TLS_PATH),
-        };
+        .filter(|(listener, ..)| cluster.certificates.of(*listener).is_some());
+    all.extend(encrypted.map(|(listener, volume, path)| {
         let items = listener.entries().map(|(key, file)| KeyToPath {
             key,
             path: file.to_owned(),

@@ -22,9 +22,10 @@ use super::super::dereference::Found;
 use super::super::issue::{Certificate, Issuance};
 use super::super::names;
 use super::super::overrides::read;
+use super::super::route_tls::{Inputs, RouteTls, plan};
 use super::super::storage_keys::StorageKeys;
 use super::super::validate::{Invalid, ValidCluster, validate};
-use super::{Built, Sizes, build, issued};
+use super::{Built, Sizes, issued};
 
 const IMAGE: &str = "weir:test";
 /// The certificate that cert-manager makes for a fixture.
@@ -34,7 +35,7 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src/cluster/fixtures")
 }
 
-fn fixture(name: &str) -> Cluster {
+pub fn fixture(name: &str) -> Cluster {
     let text = std::fs::read_to_string(folder().join(format!("{name}.yaml"))).expect("a fixture");
     serde_yaml::from_str(&text).expect("a Cluster")
 }
@@ -58,6 +59,8 @@ pub fn found() -> Found {
         roots,
         tls: BTreeMap::from(["shop-client", "shop-routes", ISSUED].map(tls)),
         kept_tls: BTreeMap::new(),
+        config: None,
+        route_ca: None,
         storage_keys: Some(StorageKeys {
             key: reconcile::Secret::new("new \"key\"".to_owned()),
             previous: Some(reconcile::Secret::new("$OLD".to_owned())),
@@ -109,13 +112,30 @@ pub fn valid(name: &str) -> ValidCluster {
     valid
 }
 
+/// The route certificates of a Cluster without pods.
+pub fn route_tls(valid: &ValidCluster) -> RouteTls {
+    let inputs = Inputs {
+        cluster: &Cluster::new(&valid.name, valid.spec.clone()),
+        valid,
+        found: &found(),
+        observed: &Default::default(),
+        now: Timestamp::constant(1_800_000_000, 0),
+    };
+    plan(&inputs).expect("certificates are issued")
+}
+
+/// What is built for a Cluster without pods.
+pub fn build(cluster: &ValidCluster, sizes: &Sizes) -> Built {
+    super::build(cluster, sizes, &route_tls(cluster))
+}
+
 /// What is built from a fixture.
 pub fn built(name: &str) -> Built {
     build(&valid(name), &Sizes::new())
 }
 
 /// Reads a server's configuration as the broker would.
-fn options(secret: &Secret, server: &str) -> Options {
+pub fn options(secret: &Secret, server: &str) -> Options {
     let files = secret.data.as_ref().expect("there are some");
     let text = &files
         .get(&names::config_file(server))
@@ -136,7 +156,10 @@ fn documents(cluster: &ValidCluster) -> String {
         document(&mut out, &certificate);
     }
     document(&mut out, &objects.service_account);
-    for secret in std::iter::once(&objects.config).chain(&objects.certificates) {
+    for secret in std::iter::once(&objects.config)
+        .chain(&objects.certificates)
+        .chain(&objects.route_ca)
+    {
         let mut secret = secret.clone();
         for text in secret.data.iter_mut().flatten() {
             text.1.0.clear();
@@ -190,7 +213,10 @@ fn configurations_are_those_of_the_files() {
         let lines = text.lines().map(|line| match line.find(": eyJ") {
             Some(at) => format!("{}: TOKEN", &line[..at]),
             None if line.starts_with("server_metadata") => "server_metadata HASH".to_owned(),
-            None => line.to_owned(),
+            None => match line.split_once("pinned_certs: [\"") {
+                Some((before, _)) => format!("{before}pinned_certs: PINS }}"),
+                None => line.to_owned(),
+            },
         });
         let lines: Vec<String> = lines.collect();
         check(name, "conf", &(lines.join("\n") + "\n"));

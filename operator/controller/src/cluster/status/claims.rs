@@ -60,6 +60,7 @@ pub fn claims(
         config,
         apart(situation),
         expiring(situation, now),
+        situation.route_tls.condition(),
     ]
 }
 
@@ -101,13 +102,17 @@ fn ready(
     if let Some(kept) = kept_certificate(situation, READY, false) {
         return kept;
     }
+    if !situation.route_tls.is_settled() {
+        let routes = situation.route_tls.condition();
+        return Claim::new(READY, false, routes.reason, routes.message);
+    }
     Claim::new(READY, true, "Ready", "all servers are ready and up to date")
 }
 
 /// Clients, and other servers, refuse servers whose certificate has ended.
 fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
     let ended = Listener::ALL.into_iter().find_map(|listener| {
-        let tls = situation.valid.certificates.of(listener)?;
+        let tls = situation.certificate(listener)?;
         let end = certificate_end(situation, listener).filter(|end| *end <= now)?;
         Some((listener.name(), &tls.name, end))
     });
@@ -119,7 +124,7 @@ fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
 /// What people should renew, before clients and other servers refuse it.
 fn expiring(situation: &Situation<'_>, now: Timestamp) -> Claim {
     let due = Listener::ALL.into_iter().find_map(|listener| {
-        let tls = situation.valid.certificates.of(listener)?;
+        let tls = situation.certificate(listener)?;
         let end = certificate_end(situation, listener)?;
         (end.duration_since(now) <= tls.notice()).then(|| (listener.name(), &tls.name, end))
     });
@@ -388,6 +393,10 @@ fn stalled(
         && let Some(kept) = kept_certificate(situation, STALLED, true)
     {
         return kept;
+    }
+    if situation.route_tls.rejected.is_some() {
+        let routes = situation.route_tls.condition();
+        return Claim::new(STALLED, true, routes.reason, routes.message);
     }
     if let Some(full) = full_volume(situation.servers, STALLED, true) {
         return full;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::{IMAGE, ISSUED, built, certificate, fixture, found, issuance, valid};
-use crate::cluster::build::{Sizes, build, issued};
+use super::{IMAGE, ISSUED, build, built, certificate, fixture, found, issuance, valid};
+use crate::cluster::build::{Sizes, issued};
 use crate::cluster::certificates::{Certificates, Listener, TlsSecret};
 use crate::cluster::dereference::Found;
 use crate::cluster::issue::Issuance;

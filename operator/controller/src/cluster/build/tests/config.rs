@@ -126,6 +126,7 @@ fn what_brokers_could_not_use_or_the_operator_needs_is_refused() {
             "use jetstream.limits",
         ),
         ("{cluster: {name: other}}", "the operator joins"),
+        ("{cluster: {tls: {insecure: true}}}", "the operator joins"),
         (
             "{cluster: {routes: [\"nats://a:1\"]}}",
             "the operator joins",
@@ -159,6 +160,19 @@ fn what_servers_would_not_start_with_is_refused_before_any_is_restarted() {
     let refused = checked(cluster).expect_err("no message fits");
     assert_eq!(refused.reason(), "InvalidConfig");
     assert!(refused.to_string().contains("max_pending"), "{refused}");
+}
+
+#[test]
+fn overrides_cannot_remove_the_route_pins() {
+    let mut cluster = valid("minimal");
+    let added = "{cluster: {tls: {pinned_certs: [], timeout: 9}}}";
+    cluster.spec.config_overrides = serde_yaml::from_str(added).expect(added);
+    let built = super::build(&checked(cluster).expect(added), &Default::default());
+    let tls = options(&built.objects.config, "shop-0")
+        .cluster
+        .tls
+        .expect("routes use TLS");
+    assert_eq!((tls.pinned_certs.len(), tls.timeout.as_secs()), (1, 9));
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use api::cluster::{Expose, ServiceType};
 use settings::options::Port;
 
-use super::{options, valid};
-use crate::cluster::build::{Built, Sizes, build};
+use super::{build, options, valid};
+use crate::cluster::build::{Built, Sizes};
 use crate::cluster::validate::ValidCluster;
 
 #[test]

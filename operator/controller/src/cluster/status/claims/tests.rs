@@ -4,9 +4,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::*;
 use crate::cluster::apply::Applied;
-use crate::cluster::build::tests::{built, valid};
+use crate::cluster::build::tests::{built, route_tls, valid};
 use crate::cluster::catching_up::CatchingUp;
 use crate::cluster::observe::{Blocker, Observed, Reliance};
+use crate::cluster::route_tls::RouteTls;
 use crate::cluster::scale::Plan;
 use crate::cluster::validate::ValidCluster;
 
@@ -17,6 +18,7 @@ struct World {
     has_pods: bool,
     next: Next,
     roll: Decision,
+    route_tls: RouteTls,
     waiting: Vec<String>,
     observed: Observed,
     catching_up: CatchingUp,
@@ -45,6 +47,7 @@ impl World {
             has_pods: true,
             next: Next::Nothing,
             roll: Decision::Done,
+            route_tls: route_tls(&valid("minimal")),
             waiting: Vec::new(),
             observed: Observed {
                 servers: [("shop-0".to_owned(), Default::default())].into(),
@@ -109,6 +112,7 @@ impl World {
             has_pods: self.has_pods,
             plan: &plan,
             roll: &self.roll,
+            route_tls: &self.route_tls,
             waiting: self.waiting.clone(),
             applied: &applied,
             observed: &self.observed,
@@ -150,6 +154,27 @@ const TABLE: &[Row] = &[
     ("in order", |_| {}, RECONCILING, NO, "Done"),
     ("in order", |_| {}, STALLED, NO, "Working"),
     ("in order", |_| {}, SAFE_TO_RESTART, YES, "Safe"),
+    (
+        "in order",
+        |_| {},
+        api::cluster::ROUTES_AUTHENTICATED,
+        YES,
+        "MutualTLS",
+    ),
+    (
+        "routes are plaintext",
+        |world| world.route_tls.rollout = None,
+        READY,
+        NO,
+        "MigrationPending",
+    ),
+    (
+        "the route certificate is rejected",
+        |world| world.route_tls.rejected = Some("expired".to_owned()),
+        STALLED,
+        YES,
+        "CertificateUnusable",
+    ),
     (
         "a server is away",
         |world| world.servers[1].pod = PodState::Missing,

@@ -1,0 +1,240 @@
+//! Mutual TLS between brokers, for routes and Raft peers. No I/O.
+//!
+//! The desired certificate comes from `listeners.cluster.tls` or from the managed CA (`authority`). Brokers reach it
+//! in steps (`rollout`). The current step is stored in the configuration Secret, so a broker gets its configuration
+//! and certificates atomically and without a restart, and the operator keeps nothing in memory. Only options that
+//! every released broker understands are used.
+
+mod authority;
+mod rollout;
+mod x509;
+
+#[cfg(test)]
+mod tests;
+
+use api::cluster::{
+    CONFIG_APPLIED, Cluster, QUORUM_HEALTHY, ROTATE_CA_ANNOTATION, ROUTES_AUTHENTICATED, UPGRADING,
+};
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+
+use super::certificates::{Listener, TlsSecret};
+use super::conditions::Claim;
+use super::dereference::Found;
+use super::names;
+use super::observe::Observed;
+use super::validate::ValidCluster;
+
+pub use authority::Authority;
+pub use rollout::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
+
+/// The decision of one reconciliation.
+#[derive(Clone, Debug)]
+pub struct RouteTls {
+    /// The certificate that brokers should end up with.
+    pub desired: TlsSecret,
+    /// The managed CA, unless the Cluster brings its own certificate.
+    pub authority: Option<Authority>,
+    /// What brokers are configured with now. `None` only while a plaintext Cluster awaits its migration.
+    pub rollout: Option<Rollout>,
+    /// Why `desired` is not rolled out.
+    pub rejected: Option<String>,
+    /// Brokers that have yet to load `rollout`.
+    pub pending: Vec<String>,
+    /// Every broker that answers requires a pinned certificate.
+    pub is_enforced: bool,
+}
+
+/// Everything that the decision depends on.
+pub struct Inputs<'a> {
+    pub cluster: &'a Cluster,
+    pub valid: &'a ValidCluster,
+    pub found: &'a Found,
+    pub observed: &'a Observed,
+    pub now: Timestamp,
+}
+
+/// Decides the next step. Deterministic except for newly generated keys.
+///
+/// # Errors
+/// A key or certificate could not be generated.
+pub fn plan(inputs: &Inputs<'_>) -> Result<RouteTls, rcgen::Error> {
+    let (desired, authority) = match inputs.valid.certificates.of(Listener::Cluster) {
+        Some(supplied) => (supplied.clone(), None),
+        None => {
+            let stored = inputs.found.route_ca.as_ref();
+            let authority = Authority::renew(stored, inputs.valid, inputs.request(), inputs.now)?;
+            (authority.leaf.clone(), Some(authority))
+        }
+    };
+    let problem = inputs.verify(&desired).err();
+    let rollout = inputs.next(&desired, problem.is_none());
+    let is_presented = rollout.as_ref().is_some_and(|now| now.presents(&desired));
+    let mut answers = inputs.observed.servers.values();
+    Ok(RouteTls {
+        rejected: problem.filter(|_| !is_presented),
+        pending: rollout.iter().flat_map(|now| inputs.pending(now)).collect(),
+        is_enforced: rollout.as_ref().is_some_and(|now| !now.is_migrating())
+            && answers.all(|one| one.route_tls.as_deref().is_some_and(rollout::is_pinned)),
+        desired,
+        authority,
+        rollout,
+    })
+}
+
+impl Inputs<'_> {
+    fn next(&self, desired: &TlsSecret, is_usable: bool) -> Option<Rollout> {
+        let request = self.request();
+        if self.brokers().next().is_none() {
+            return Some(Rollout::new(desired, request));
+        }
+        let Some(mut rollout) = self.found.config.as_ref().and_then(Rollout::read) else {
+            return self.first(desired, is_usable);
+        };
+        if !rollout.presents(desired) && self.verify(&rollout.presented()).is_err() {
+            // Brokers cannot connect with what they have, so there is nothing to stay compatible with.
+            rollout.cut_over(desired, request);
+        } else if self.pending(&rollout).is_empty() {
+            rollout.advance(is_usable.then_some(desired), request);
+        }
+        Some(rollout)
+    }
+
+    /// The first step for running brokers without a stored one: an earlier operator configured them, or the
+    /// configuration Secret was lost.
+    fn first(&self, desired: &TlsSecret, is_usable: bool) -> Option<Rollout> {
+        let request = self.request();
+        if self.found.config.as_ref().is_some_and(is_plaintext) {
+            let mut answers = self.observed.servers.values();
+            let has_begun = answers.any(|one| one.route_tls.is_some());
+            let migrates = has_begun || is_usable && self.is_stable();
+            return migrates.then(|| Rollout::unpinned(desired, request));
+        }
+        let kept = self.found.kept_tls.get(&Listener::Cluster);
+        let kept = kept.filter(|kept| kept.check(true).is_ok());
+        Some(
+            match kept.or(self.valid.certificates.of(Listener::Cluster)) {
+                // Its issuer may be shared, so it is never trusted without pins.
+                Some(supplied) => Rollout::adopt(supplied, request),
+                None => Rollout::unpinned(desired, request),
+            },
+        )
+    }
+
+    /// Whether the rolling update is complete and all brokers are healthy. Until then routes stay plaintext, so
+    /// that the update can be rolled back to an operator that knows nothing else.
+    fn is_stable(&self) -> bool {
+        let Some(status) = &self.cluster.status else {
+            return false;
+        };
+        let expected = [
+            // Shows that this version of the operator wrote the status.
+            (ROUTES_AUTHENTICATED, "False"),
+            (UPGRADING, "False"),
+            (CONFIG_APPLIED, "True"),
+            (QUORUM_HEALTHY, "True"),
+        ];
+        let holds = |(type_, value): &(&str, &str)| {
+            status.conditions.iter().any(|condition| {
+                condition.type_ == *type_
+                    && condition.status == *value
+                    && condition.observed_generation == self.cluster.metadata.generation
+            })
+        };
+        let is_healthy = |broker: &String| {
+            let reliance = self.observed.reliance.get(broker);
+            self.observed.servers.contains_key(broker) && reliance.is_some_and(|one| one.current)
+        };
+        status.image == self.valid.image
+            && expected.iter().all(holds)
+            && self.found.members.iter().all(is_healthy)
+    }
+
+    /// Pods that may have read a configuration. An unscheduled one will start with the latest.
+    fn brokers(&self) -> impl Iterator<Item = &String> {
+        let pods = self.found.pods.iter();
+        pods.filter_map(|(name, pod)| pod.spec.as_ref()?.node_name.as_ref().map(|_| name))
+    }
+
+    fn pending(&self, rollout: &Rollout) -> Vec<String> {
+        let revision = Some(rollout.revision());
+        let is_pending = |broker: &&String| {
+            let answers = self.observed.servers.get(*broker);
+            answers.is_none_or(|answers| answers.route_tls != revision)
+        };
+        self.brokers().filter(is_pending).cloned().collect()
+    }
+
+    fn verify(&self, tls: &TlsSecret) -> Result<(), String> {
+        let (cluster, namespace) = (&self.valid.name, &self.valid.namespace);
+        let brokers = self.brokers();
+        let hosts = brokers.map(|broker| names::server_host(cluster, namespace, broker));
+        x509::verify(tls, &hosts.collect::<Vec<_>>(), self.now)
+    }
+
+    fn request(&self) -> Option<&str> {
+        let request = self.cluster.annotations().get(ROTATE_CA_ANNOTATION);
+        request.map(String::as_str)
+    }
+}
+
+/// Whether the Secret holds broker configurations, none of which has TLS on its routes.
+fn is_plaintext(config: &Secret) -> bool {
+    let files = config.data.iter().flatten();
+    let mut files = files.filter(|(name, _)| name.ends_with(".conf")).peekable();
+    files.peek().is_some()
+        && files.all(|(_, text)| {
+            let text = String::from_utf8_lossy(&text.0);
+            let block = text.split_once("\ncluster {\n");
+            block.is_some_and(|(_, block)| !block.contains("\n  tls {"))
+        })
+}
+
+impl RouteTls {
+    /// Whether all brokers should reload at once, because they cannot open new connections to those that have not.
+    pub fn is_cutover(&self) -> bool {
+        self.rollout.as_ref().is_some_and(Rollout::is_cutover)
+    }
+
+    /// Whether no step is left.
+    pub fn is_settled(&self) -> bool {
+        let is_done = |rollout: &Rollout| rollout.activity().is_none();
+        self.is_enforced && self.rejected.is_none() && self.rollout.as_ref().is_some_and(is_done)
+    }
+
+    /// The `RoutesAuthenticated` condition.
+    pub fn condition(&self) -> Claim {
+        let secret = &self.desired.name;
+        let pending = self.pending.join(", ");
+        let waiting = |step: &str| format!("{step}; waiting for {pending}");
+        let (reason, message) = match (&self.rejected, &self.rollout) {
+            (Some(why), _) => (
+                "CertificateUnusable",
+                format!(
+                    "brokers would reject the route certificate in Secret {secret} ({why}); they keep their current settings until it is replaced"
+                ),
+            ),
+            (None, None) => (
+                "MigrationPending",
+                "routes are plaintext and unauthenticated; mutual TLS is enabled once all brokers are up to date and healthy".to_owned(),
+            ),
+            (None, Some(rollout)) if rollout.pins().is_none() => (
+                "EnablingTLS",
+                waiting("requiring mutual TLS for new connections"),
+            ),
+            (None, Some(_)) if !self.is_enforced => (
+                "Enforcing",
+                waiting("closing connections without a pinned certificate"),
+            ),
+            (None, Some(rollout)) => match rollout.activity() {
+                Some(step) => ("Rotating", waiting(step)),
+                None => (
+                    "MutualTLS",
+                    format!("routes and Raft peers require the certificate in Secret {secret}"),
+                ),
+            },
+        };
+        Claim::new(ROUTES_AUTHENTICATED, self.is_enforced, reason, message)
+    }
+}
