@@ -12,9 +12,11 @@ mod placement;
 mod plugin;
 mod pools;
 mod refusals;
+mod release;
 mod repairs;
 mod revocation;
 mod rolls;
+mod routes;
 mod scaling;
 mod secrets;
 mod switches;
@@ -73,6 +75,10 @@ const fn shown(name: &'static str, run: Run) -> Scenario {
 }
 
 pub const ALL: &[Scenario] = &[
+    // First, because it needs a Kubernetes without Weir.
+    shown("upgrade from the last release", |world| {
+        Box::pin(release::upgraded(world))
+    }),
     needed("install", |world| Box::pin(install::install(world))),
     shown("refusal at apply", |world| {
         Box::pin(refusals::at_apply(world))
@@ -120,6 +126,12 @@ pub const ALL: &[Scenario] = &[
     shown("kubectl weir", |world| Box::pin(plugin::asked(world))),
     shown("operator upgraded", |world| {
         Box::pin(install::upgrade(world))
+    }),
+    shown("routes authenticated", |world| {
+        Box::pin(routes::authenticated(world))
+    }),
+    shown("route CA rotation", |world| {
+        Box::pin(routes::rotated(world))
     }),
     shown("pod deleted", |world| Box::pin(losses::pod_deleted(world))),
     shown("volume lost", |world| Box::pin(losses::volume_lost(world))),

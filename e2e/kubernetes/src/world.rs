@@ -31,9 +31,11 @@ pub struct World {
     pub repository: PathBuf,
     pub image: String,
     pub next_image: String,
+    /// The image of the last release, and the directory with its chart and examples.
+    pub released: Option<(String, String)>,
     nodes: Option<PathBuf>,
     evidence: PathBuf,
-    machine: Machine,
+    pub machine: Machine,
     publishing: Option<Publishing>,
     /// Credentials that a scenario issued, for the one that sees their end.
     issued: Option<Issued>,
@@ -51,6 +53,10 @@ impl World {
             repository: options.repository.canonicalize()?,
             image: options.image.clone(),
             next_image: options.next_image.clone(),
+            released: options
+                .released_image
+                .clone()
+                .zip(options.released_source.clone()),
             nodes: options.nodes.clone(),
             machine: Machine::watched(&options.evidence)?,
             evidence: options.evidence.clone(),

@@ -13,8 +13,8 @@ use crate::publishing::Publishing;
 use crate::world::{BROKERS, NAMESPACE, RELEASE, SYSTEM, World, identities, is_ready, name_of};
 
 /// The stream that examples/orders.yaml asks for, and where it is published to.
-const STREAM_NAME: &str = "ORDERS";
-const SUBJECT: &str = "orders.e2e";
+pub const STREAM_NAME: &str = "ORDERS";
+pub const SUBJECT: &str = "orders.e2e";
 /// The operator's rights end with these namespaces, until the scenario of the uninstall.
 const ITS_NAMESPACES: &str = "watchNamespaces={default,lab}";
 const ITS_ACCOUNT: &str = "--as=system:serviceaccount:weir-system:weir";
@@ -105,11 +105,16 @@ async fn make_namespace(name: &str) -> anyhow::Result<()> {
 }
 
 pub async fn helm_install(world: &World, settings: &[&str]) -> anyhow::Result<()> {
-    let (repository, tag) = world.image.rsplit_once(':').context("--image has no tag")?;
+    helm_install_chart(&world.path("charts/weir"), &world.image, settings).await
+}
+
+pub async fn helm_install_chart(chart: &str, image: &str, settings: &[&str]) -> anyhow::Result<()> {
+    let (repository, tag) = image
+        .rsplit_once(':')
+        .with_context(|| format!("{image} has no tag"))?;
     let repository = format!("image.repository={repository}");
     let tag = format!("image.tag={tag}");
-    let chart = world.path("charts/weir");
-    let mut arguments = vec!["upgrade", "--install", RELEASE, &chart];
+    let mut arguments = vec!["upgrade", "--install", RELEASE, chart];
     arguments.extend(["--namespace", SYSTEM, "--create-namespace"]);
     arguments.extend(["--set", &repository, "--set", &tag]);
     arguments.extend(settings);
