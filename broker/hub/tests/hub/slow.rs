@@ -137,12 +137,17 @@ async fn a_silent_client_is_pinged_and_then_given_up() {
 async fn what_is_on_its_way_arrives_when_the_server_ends() {
     let server = Server::start().await;
     let (mut slow, publisher) = flood(&server).await;
+    // The server's grace period must not depend on this machine's speed. A blocking task keeps paused time still.
+    let (done, reading) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || reading.recv_timeout(DEADLINE));
+    tokio::time::pause();
     server.hub.shutdown();
     let message = format!("MSG flood 1 {}\r\n{}\r\n", 64 * KIB, "x".repeat(64 * KIB));
     for _ in 0..400 {
         slow.expect(&message).await;
     }
-    drop((slow, publisher));
+    tokio::time::resume();
+    drop((done, slow, publisher));
     let emptied = tokio::time::timeout(DEADLINE, server.hub.emptied()).await;
     emptied.expect("every connection has ended");
 }
