@@ -170,7 +170,7 @@ enum Outcome {
 async fn publish(
     client: &mut Client,
     subject: &str,
-    headers: &[(&str, String)],
+    headers: &[(&'static str, String)],
     payload: &Bytes,
 ) -> Outcome {
     let mut block = wire::headers::Builder::new();
