@@ -23,7 +23,7 @@ const CLIENT: &str = "clerk";
 pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
     let Some((old, source)) = &world.released else {
         return Ok(Outcome::Skipped(
-            "WEIR_RELEASED_IMAGE is not set".to_owned(),
+            "needs the last release: name `upgrade`, or set WEIR_RELEASED_IMAGE".to_owned(),
         ));
     };
     let crds = world.path("crds");

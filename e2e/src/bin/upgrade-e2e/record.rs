@@ -50,7 +50,9 @@ pub async fn run(programs: &Path, source: &Path, out: &Path) {
 }
 
 async fn store(name: &str, server: &Path, dir: &Path) -> Value {
-    let setups = fixture::setups(name, dir);
+    let mut setups = fixture::setups(name, dir);
+    // The archive is enabled last: taking the inventory would fetch archived segments back.
+    let archiving = (name == "archived").then(|| std::mem::take(&mut setups[0].extra));
     let (replicas, store_dir, archive) = (
         setups.len(),
         setups[0].store_dir.clone(),
@@ -75,6 +77,11 @@ async fn store(name: &str, server: &Path, dir: &Path) -> Value {
         _ => {}
     }
     let inventory = inventory::take(&client).await;
+    if let Some(options) = archiving {
+        cluster.stop(0).await;
+        cluster.setup_mut(0).extra = options;
+        cluster.restart(0).await;
+    }
     match name {
         "compressed" | "archived" => full_segment_is_gone(&store_dir).await,
         "killed" => kill_under_load(&mut cluster, &client, dir).await,
