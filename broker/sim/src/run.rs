@@ -17,6 +17,8 @@ use crate::workload::{self, EVENTS, JOBS, KEYS, NEWS, copying};
 
 /// How long a healed cluster may take to work as if nothing had been.
 const HEALING_MAX: Duration = Duration::from_secs(30);
+/// After a failed upload, archiving resumes 30 s later; the observer then fetches one segment back per poll.
+const SETTLING_MAX: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 /// One of so many runs has streams that copy others: it takes longer.
 const COPYING_SHARE: u64 = 5;
@@ -248,7 +250,7 @@ type Here = BTreeMap<(NodeId, (String, String)), u64>;
 async fn settle(cluster: &mut Cluster) -> Option<String> {
     let mut views = Vec::new();
     let mut here = Here::default();
-    for _ in 0..HEALING_MAX.as_millis() / POLL.as_millis() {
+    for _ in 0..SETTLING_MAX.as_millis() / POLL.as_millis() {
         tokio::time::sleep(POLL).await;
         start_broken(cluster).await;
         views = cluster
