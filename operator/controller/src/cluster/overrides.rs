@@ -106,6 +106,7 @@ const DECIDED: &[Decided] = &[
             // Only how long logging in may take is nobody else's.
             let authorization = Authorization {
                 timeout: None,
+                has_block: false,
                 ..options.authorization.clone()
             };
             let trust = (&options.operators, &options.trusted_keys);
