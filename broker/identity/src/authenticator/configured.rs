@@ -100,6 +100,14 @@ impl Authenticator {
     fn shared_candidate<'a>(&'a self, attempt: &Attempt<'a>) -> Candidate<'a> {
         let options = attempt.options;
         let proof = match self.shared(attempt.kind) {
+            // A reload that replaces a user by a token has removed that user.
+            Some(SharedSecret::Token(token))
+                if !token.is_empty()
+                    && options.auth_token.is_empty()
+                    && !options.user.is_empty() =>
+            {
+                Proof::Failed(AuthError::UnknownUser)
+            }
             Some(SharedSecret::Token(token)) => Proof::Secret {
                 configured: token,
                 presented: &options.auth_token,
