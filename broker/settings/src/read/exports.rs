@@ -122,7 +122,8 @@ impl Reader<'_> {
             .as_ref()
             .is_some_and(|prefix| !subject::is_literal(prefix))
         {
-            let reason = "stream import prefix can not contain wildcard tokens";
+            let reason =
+                "stream import prefix can not contain wildcard tokens, empty tokens or whitespace";
             self.problem(&node.position, reason);
         }
         if import.kind == InterestKind::Stream && import.prefix.is_some() && import.to.is_some() {
