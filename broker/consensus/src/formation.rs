@@ -115,6 +115,8 @@ pub struct Formation {
     /// Since when a majority is connected.
     majority_since_ms: Option<u64>,
     roster: Option<Roster>,
+    /// Whether a roster has shown this server under its name.
+    was_on_roster: bool,
     /// Servers that were removed lately, and when.
     removed: BTreeMap<NodeId, u64>,
     started: bool,
@@ -140,6 +142,7 @@ impl Formation {
             attempt: None,
             majority_since_ms: None,
             roster: None,
+            was_on_roster: false,
             removed: BTreeMap::new(),
             started: false,
             now_ms: 0,
