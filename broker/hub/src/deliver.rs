@@ -233,7 +233,7 @@ fn to_client<F: Followed>(
         trace.reached(target, sub);
         return true;
     }
-    let Some(sid) = Field::new(sub.sid()) else {
+    let Some(sid) = sub.sid_field() else {
         return false;
     };
     let with_headers = message.header_len > 0 && target.has_trait(traits::HEADERS);
@@ -296,7 +296,7 @@ fn takes_still(message: &Message<'_>, target: &Connection) -> bool {
 }
 
 /// `echo`, and denied subjects inside a wildcard subscription.
-#[inline]
+#[inline(always)]
 fn may_receive(message: &Message<'_>, sub: &Sub, target: &Connection) -> bool {
     if message.origin.connection == target.id
         && message.origin.kind == OriginKind::Client
@@ -304,7 +304,7 @@ fn may_receive(message: &Message<'_>, sub: &Sub, target: &Connection) -> bool {
     {
         return false;
     }
-    !sub.denies(&message.subject) && !message.shown.is_some_and(|shown| sub.denies_stored(&shown))
+    !sub.denies_delivery(&message.subject, message.shown.as_deref())
 }
 
 /// Why [`to_client`] does not deliver, for who follows the message.

@@ -19,7 +19,7 @@ pub(crate) const CONSENSUS: &[u8] = b"$NRG.";
 const INBOX: &[u8] = b"_INBOX.";
 
 /// Whether only servers publish to this subject.
-#[inline]
+#[inline(always)]
 pub(crate) fn is_subject(subject: &[u8]) -> bool {
     matches!(subject.first(), Some(b'$' | b'_'))
         && (is_gateway_reply(subject)

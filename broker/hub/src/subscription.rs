@@ -10,6 +10,7 @@ use std::{
 
 use identity::Permissions;
 use parking_lot::Mutex;
+use wire::{Field, FieldBuf};
 
 use crate::{
     connection::Connection,
@@ -51,7 +52,7 @@ pub(crate) struct Subscription {
     pub target: Target,
     /// Subject, queue and sid, one after the other: one small allocation where three would cost
     /// more than the bytes themselves.
-    text: Box<[u8]>,
+    text: FieldBuf,
     subject_len: u32,
     queue_len: u32,
     /// Messages delivered so far. Written under the target's outbound lock only.
@@ -94,7 +95,7 @@ impl Sub {
         text.extend_from_slice(new.sid);
         Sub(Arc::new(Subscription {
             target: new.target,
-            text: text.into_boxed_slice(),
+            text: FieldBuf::new(text),
             subject_len: new.subject.len() as u32,
             queue_len: new.queue.len() as u32,
             delivered: AtomicU64::new(0),
@@ -138,24 +139,31 @@ impl Subscription {
         &self.text[(self.subject_len + self.queue_len) as usize..]
     }
 
+    /// The sid for an encoder; `None` unless a client subscribed.
+    #[inline]
+    pub fn sid_field(&self) -> Option<Field<'_>> {
+        self.text.tail((self.subject_len + self.queue_len) as usize)
+    }
+
     /// Whether a message on this subject must not reach the owner.
     #[inline]
     pub fn denies(&self, subject: &[u8]) -> bool {
-        self.filter.is_set.load(Ordering::Relaxed) && self.filter_denies(subject)
+        self.denies_delivery(subject, None)
     }
 
     #[cold]
-    fn filter_denies(&self, subject: &[u8]) -> bool {
+    fn filter_denies(&self, subject: &[u8], stored: Option<&[u8]>) -> bool {
         let permissions = self.filter.permissions.lock().clone();
-        permissions.is_some_and(|permissions| !permissions.can_deliver(subject, self.queue()))
+        permissions.is_some_and(|permissions| {
+            !permissions.can_deliver(subject, self.queue())
+                || stored.is_some_and(|stored| permissions.denies_delivery(stored, self.queue()))
+        })
     }
 
-    /// The same for the stored subject of a consumer's delivery, which need not be allowed but must not be denied.
+    /// The same for a message that may come from a consumer. Its `stored` subject need not be allowed but must not be denied.
     #[inline]
-    pub fn denies_stored(&self, subject: &[u8]) -> bool {
-        let denies = |permissions: &Permissions| permissions.denies_delivery(subject, self.queue());
-        self.filter.is_set.load(Ordering::Relaxed)
-            && self.filter.permissions.lock().as_ref().is_some_and(denies)
+    pub fn denies_delivery(&self, subject: &[u8], stored: Option<&[u8]>) -> bool {
+        self.filter.is_set.load(Ordering::Relaxed) && self.filter_denies(subject, stored)
     }
 
     /// Sets what must not reach the owner; see [`NewSub::deny`].

@@ -66,7 +66,7 @@ pub fn hmsg_line(
     out.extend_from_slice(CRLF);
 }
 
-#[inline]
+#[inline(always)]
 fn address(out: &mut Vec<u8>, subject: Field<'_>, sid: Field<'_>, reply: Option<Field<'_>>) {
     out.extend_from_slice(&subject);
     out.push(b' ');

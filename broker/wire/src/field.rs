@@ -46,6 +46,37 @@ impl fmt::Debug for Field<'_> {
     }
 }
 
+/// Owned text that is checked for whitespace once, for fields that are encoded many times.
+#[derive(Clone, Debug)]
+pub struct FieldBuf {
+    text: Box<[u8]>,
+    has_whitespace: bool,
+}
+
+impl FieldBuf {
+    pub fn new(text: Vec<u8>) -> FieldBuf {
+        FieldBuf {
+            has_whitespace: has_whitespace(&text),
+            text: text.into(),
+        }
+    }
+
+    /// The text from `start` on; `None` if that is empty, or if there is whitespace anywhere.
+    #[inline]
+    pub fn tail(&self, start: usize) -> Option<Field<'_>> {
+        (start < self.text.len() && !self.has_whitespace).then(|| Field(&self.text[start..]))
+    }
+}
+
+impl Deref for FieldBuf {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        &self.text
+    }
+}
+
 /// Text whose whitespace is percent-encoded: for stored subjects, which must be delivered whatever they contain.
 #[derive(Clone, Debug)]
 pub struct Escaped<'a>(Cow<'a, [u8]>);

@@ -36,5 +36,5 @@ pub mod route;
 
 pub use connect::{ConnectOptions, SubjectPermission};
 pub use error::{CloseReason, Error};
-pub use field::{Escaped, Field};
+pub use field::{Escaped, Field, FieldBuf};
 pub use info::ServerInfo;

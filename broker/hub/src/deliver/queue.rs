@@ -56,11 +56,9 @@ pub(super) fn to_local_member<F: Followed>(
         return false;
     }
     let start = random_below(members.len() as u64) as usize;
-    let (later, earlier) = members.split_at(start);
-    earlier
-        .iter()
-        .chain(later)
-        .any(|sub| to_local(message, sub, followed))
+    let mut others = members[start + 1..].iter().chain(&members[..start]);
+    to_local(message, &members[start], followed)
+        || others.any(|sub| to_local(message, sub, followed))
 }
 
 /// Chooses another server for a message that another one sent here for a member that has left.
