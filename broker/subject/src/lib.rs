@@ -2,8 +2,7 @@
 //!
 //! - [`pattern`]: is a subject valid, does a filter match it, do two filters overlap.
 //! - [`Sublist`]: who is interested in a subject. [`MatchCache`] remembers recent answers.
-//! - [`SubjectTree`]: a compact map from literal subjects to values, searchable by filter. Message
-//!   stores keep their per-subject state in it.
+//! - [`FilterIndex`]: which of many filters match a subject or overlap with a filter.
 //! - [`PatternMap`]: finds the patterns that overlap with another one.
 //! - [`Transform`]: rewrites subjects. [`Renaming`]: one that can be undone.
 //!
@@ -12,13 +11,15 @@
 //! Start with [`pattern::matches`]; everything else is a faster way to ask the same question.
 
 mod cache;
+mod filter_index;
 pub mod pattern;
 mod patterns;
 mod sublist;
 mod transform;
-mod tree;
+pub mod work;
 
 pub use cache::{CacheTally, Cached, MatchCache};
+pub use filter_index::FilterIndex;
 pub use pattern::{
     intersection, is_literal, is_subset, is_valid_publish, is_valid_subscribe, matches, overlaps,
     tokens,
@@ -26,4 +27,3 @@ pub use pattern::{
 pub use patterns::PatternMap;
 pub use sublist::{Generation, Matches, QueueMatch, Sublist};
 pub use transform::{Renaming, Transform, TransformError};
-pub use tree::SubjectTree;

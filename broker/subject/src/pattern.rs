@@ -78,6 +78,15 @@ pub fn matches(filter: &[u8], literal: &[u8]) -> bool {
     }
 }
 
+/// The first token, and the text after its separator if there is one.
+#[inline]
+pub fn split_token(text: &[u8]) -> (&[u8], Option<&[u8]>) {
+    match text.iter().position(|byte| *byte == b'.') {
+        Some(dot) => (&text[..dot], Some(&text[dot + 1..])),
+        None => (text, None),
+    }
+}
+
 /// Whether some literal subject is matched by both filters.
 pub fn overlaps(a: &[u8], b: &[u8]) -> bool {
     let mut left = tokens(a);
