@@ -11,6 +11,7 @@ use crate::connection::Connection;
 
 thread_local! {
     static DEPTH: Cell<u32> = const { Cell::new(0) };
+    static IS_URGENT: Cell<bool> = const { Cell::new(false) };
     static LAG: Cell<Lag> = const { Cell::new(Lag::None) };
     static DIRTY: RefCell<Vec<Arc<Connection>>> = const { RefCell::new(Vec::new()) };
 }
@@ -47,11 +48,16 @@ pub(crate) fn run_watching_lag<R>(f: impl FnOnce() -> R) -> (R, Lag) {
 /// A target was appended to and nobody else has promised to write it. Outside a batch it is
 /// written at once.
 pub(crate) fn promise(target: &Arc<Connection>) {
-    if DEPTH.get() == 0 {
+    if IS_URGENT.take() || DEPTH.get() == 0 {
         target.flush();
     } else {
         DIRTY.with_borrow_mut(|dirty| dirty.push(target.clone()));
     }
+}
+
+/// Has the next target that is promised written at once.
+pub(crate) fn hurry() {
+    IS_URGENT.set(true);
 }
 
 /// A target is behind.

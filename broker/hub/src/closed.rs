@@ -161,7 +161,12 @@ impl Hub {
                 }
                 let what = match reason {
                     CloseReason::SlowConsumerPendingBytes => {
-                        format!("MaxPending of {} Exceeded", connection.max_pending)
+                        match connection.out.lock().exhausted_pool {
+                            true => {
+                                "the server's memory for unsent messages is exhausted".to_owned()
+                            }
+                            false => format!("MaxPending of {} Exceeded", connection.max_pending),
+                        }
                     }
                     _ => "WriteDeadline exceeded".to_owned(),
                 };

@@ -9,14 +9,14 @@ use std::{cell::RefCell, sync::Arc, time::Instant};
 
 use smallvec::SmallVec;
 use subject::Matches;
-use wire::{CloseReason, Field, encode};
+use wire::{Field, encode};
 
 use crate::{
     account::Account,
-    batch::{self, Lag},
+    backlog::{is_critical, settle},
+    batch,
     connection::{Connection, traits},
     delivery::{Delivery, Origin, OriginKind},
-    outbound::{Outbound, Writer},
     reserved,
     sharing::{self, Way},
     subscription::{Counted, Sub, Target},
@@ -25,10 +25,6 @@ use crate::{
 
 /// Room for verb, sizes and separators of one encoded message besides its variable parts.
 const LINE_OVERHEAD_BYTES: usize = 48;
-/// A publisher is slowed down a little when a target has more than this part of its allowed backlog,
-const BEHIND_SHARE: usize = 32;
-/// and a lot when it has three quarters of it.
-const CRITICAL_SHARE: (usize, usize) = (3, 4);
 /// How often servers whose members of a queue group have left pass a message on to another one. Each time it takes that one's
 /// last member to leave in the same moment, so more would only help messages in a circle.
 pub(crate) const PASSES_MAX: u8 = 4;
@@ -320,34 +316,6 @@ fn why_not(message: &Message<'_>, sub: &Sub, target: &Connection) -> Missed {
     } else {
         Missed::NoEcho
     }
-}
-
-/// After an append: who writes it, and is the target too far behind? Returns whether the caller
-/// must put the target on its batch's list.
-#[inline]
-pub(crate) fn settle(out: &mut Outbound, target: &Connection) -> bool {
-    let pending = out.pending();
-    if pending > target.max_pending / BEHIND_SHARE {
-        let critical = is_critical(out, target);
-        batch::note_lag(if critical { Lag::Critical } else { Lag::Behind });
-        if critical && target.has_trait(traits::MISSES) {
-            target.set_full(true);
-        }
-        if pending > target.max_pending {
-            out.clear();
-            target.close(CloseReason::SlowConsumerPendingBytes);
-            return false;
-        }
-    }
-    if out.writer != Writer::Nobody {
-        return false;
-    }
-    out.writer = Writer::Promised;
-    true
-}
-
-fn is_critical(out: &Outbound, target: &Connection) -> bool {
-    out.pending() > target.max_pending / CRITICAL_SHARE.1 * CRITICAL_SHARE.0
 }
 
 /// The subscription has had all the messages it asked for.

@@ -49,6 +49,7 @@ pub enum Phase {
 
 /// All live connections of a server, and everything they have in common. Always behind an `Arc`.
 pub struct Hub {
+    pub(crate) outbound: Arc<crate::outbound::Pool>,
     options: Options,
     pub(crate) limits: ArcSwap<Limits>,
     pub(crate) tls: ArcSwapOption<TlsOptions>,
@@ -84,6 +85,7 @@ impl Hub {
     /// watches over pings and deadlines.
     pub fn new(options: Options, authenticator: Arc<dyn Authenticator>) -> Arc<Hub> {
         let hub = Arc::new(Hub {
+            outbound: crate::outbound::Pool::new(options.limits.max_pending_total),
             limits: ArcSwap::from_pointee(options.limits.clone()),
             tls: ArcSwapOption::from(options.tls.clone().map(Arc::new)),
             routes: Routes::new(options.cluster.clone(), &options.system_account),

@@ -8,6 +8,7 @@
 
 mod account;
 mod auth;
+mod backlog;
 mod batch;
 mod claimed;
 mod client;
@@ -51,6 +52,7 @@ pub use ::websocket::Origins;
 pub use ::wire::{SubjectPermission, route::compression::Level as CompressionLevel};
 pub use account::{Account, AccountLimits, InterestWatcher, UNLIMITED};
 pub use auth::{AuthFailure, Authenticator, ConnectRequest, PeerTls};
+pub use backlog::Backlog;
 pub use closed::{ByKind, Remains};
 pub use delivery::{Delivery, Handler, Origin, OriginKind, Publish, SubscriptionId, WatchId};
 pub use hub::{Hub, Phase};

@@ -124,6 +124,7 @@ impl Hub {
             }
         }
         let connection = Connection::new(NewConnection {
+            pool: self.outbound.clone(),
             id: greeting.cid,
             kind: OriginKind::Client,
             peer: greeting.peer,
@@ -181,6 +182,7 @@ impl Hub {
     /// Remembers somebody who did not get as far as to be a client.
     fn turned_away(&self, greeting: &Greeting, reason: CloseReason) {
         let connection = Connection::new(NewConnection {
+            pool: self.outbound.clone(),
             id: greeting.cid,
             kind: OriginKind::Client,
             peer: greeting.peer,

@@ -106,6 +106,8 @@ pub struct Limits {
     pub max_payload: usize,
     /// Bytes that may wait for one slow reader before it is cut off.
     pub max_pending: usize,
+    /// The same for all connections together; beyond it the clients with the largest backlogs are cut. Fixed at the start.
+    pub max_pending_total: usize,
     /// Longest protocol line, bytes.
     pub max_control_line: usize,
     /// Subscriptions per connection; 0 = no limit.
@@ -139,6 +141,7 @@ impl Default for Limits {
             max_connections: 65_536,
             max_payload: 1024 * 1024,
             max_pending: 64 * 1024 * 1024,
+            max_pending_total: usize::MAX,
             max_control_line: 4096,
             max_subscriptions: 0,
             max_sub_tokens: 0,

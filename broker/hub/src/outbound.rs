@@ -4,9 +4,13 @@
 //! A drained queue owns no memory: its chunks go back to a small pool of the thread that wrote
 //! them, where the next message finds them warm.
 
-use std::{cell::RefCell, collections::VecDeque, time::Instant};
+mod pool;
+
+use std::{cell::RefCell, collections::VecDeque, sync::Arc, time::Instant};
 
 use crate::options::WriteTimeout;
+use pool::Charge;
+pub(crate) use pool::{Pool, Pressure};
 
 /// A chunk is closed when it has this many bytes; the next message starts another. Somewhat more than
 /// one read brings in, so that what one read sends to one target is one write.
@@ -63,6 +67,9 @@ pub(crate) struct Outbound {
     written: usize,
     /// Bytes in all chunks and in the hands of a writer, not written yet.
     pending: usize,
+    pub charge: Charge,
+    /// It was cut for the pool's limit rather than its own.
+    pub exhausted_pool: bool,
     pub writer: Writer,
     /// Set while [`Writer::Blocked`]: when the socket last took something,
     blocked_since: Option<Instant>,
@@ -94,8 +101,10 @@ impl Chunk {
 }
 
 impl Outbound {
-    pub fn new() -> Outbound {
+    pub fn new(pool: Arc<Pool>) -> Outbound {
         Outbound {
+            charge: Charge::new(pool),
+            exhausted_pool: false,
             full: VecDeque::new(),
             tail: Vec::new(),
             written: 0,
@@ -155,6 +164,7 @@ impl Outbound {
     /// Accounts for what a writer did with its chunk: the rest, if any, goes back to the front.
     pub fn give_back(&mut self, chunk: Chunk, written: usize) {
         self.pending = self.pending.saturating_sub(written);
+        self.charge.set(self.pending);
         if chunk.start == chunk.bytes.len() {
             recycle(chunk.bytes);
             return;
@@ -210,6 +220,7 @@ impl Outbound {
         self.tail = Vec::new();
         self.written = 0;
         self.pending = 0;
+        self.charge.set(0);
     }
 }
 
@@ -232,7 +243,7 @@ mod tests {
     #[test]
     fn bytes_leave_in_order_however_little_the_socket_takes() {
         for step in [1000, CHUNK_BYTES, usize::MAX] {
-            let mut out = Outbound::new();
+            let mut out = Outbound::new(Pool::new(usize::MAX));
             let mut expected = Vec::new();
             for n in 0..500usize {
                 let message = vec![n as u8; 1 + n * 7 % 3000];
@@ -247,7 +258,7 @@ mod tests {
 
     #[test]
     fn a_drained_queue_owns_no_memory() {
-        let mut out = Outbound::new();
+        let mut out = Outbound::new(Pool::new(usize::MAX));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         assert_eq!(drain(&mut out, usize::MAX), b"hello");
         assert_eq!((out.tail.capacity(), out.full.capacity()), (0, 0));
@@ -256,7 +267,7 @@ mod tests {
     #[test]
     fn the_write_deadline_restarts_with_progress_or_with_a_whole_chunk() {
         use WriteTimeout::{Close, Retry};
-        let mut out = Outbound::new();
+        let mut out = Outbound::new(Pool::new(usize::MAX));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         let chunk = out.take_for(Writer::Writing).unwrap();
         out.put_back(chunk, 0, Writer::Blocked);
@@ -278,7 +289,7 @@ mod tests {
 
     #[test]
     fn a_cleared_queue_survives_a_writer_that_returns_late() {
-        let mut out = Outbound::new();
+        let mut out = Outbound::new(Pool::new(usize::MAX));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         let mut chunk = out.take_for(Writer::Writing).unwrap();
         out.clear();

@@ -64,7 +64,8 @@ impl FieldBuf {
     /// The text from `start` on; `None` if that is empty, or if there is whitespace anywhere.
     #[inline]
     pub fn tail(&self, start: usize) -> Option<Field<'_>> {
-        (start < self.text.len() && !self.has_whitespace).then(|| Field(&self.text[start..]))
+        let tail = self.text.get(start..)?;
+        (!tail.is_empty() && !self.has_whitespace).then_some(Field(tail))
     }
 }
 

@@ -262,6 +262,7 @@ impl Hub {
             }
         };
         let connection = Connection::new(NewConnection {
+            pool: self.outbound.clone(),
             id: self.next_id(),
             kind: OriginKind::Route,
             peer,

@@ -82,21 +82,35 @@ impl Account {
     /// Whether a message on `subject` reaches a subscriber. The reply subject of a request that this
     /// server imported counts only while the requester still listens.
     pub(crate) fn has_recipient(&self, subject: &[u8]) -> bool {
-        self.has_recipient_within(subject, MAX_REPLY_HOPS)
+        self.at_recipient(subject, Account::has_interest) == Some(true)
     }
 
-    fn has_recipient_within(&self, subject: &[u8], hops: usize) -> bool {
+    /// Asks about the account and subject where a message on `subject` ends up on this server, if it does anywhere.
+    pub(crate) fn at_recipient<T>(
+        &self,
+        subject: &[u8],
+        ask: impl FnOnce(&Account, &[u8]) -> T,
+    ) -> Option<T> {
+        self.follow_reply(subject, MAX_REPLY_HOPS, ask)
+    }
+
+    fn follow_reply<T>(
+        &self,
+        subject: &[u8],
+        hops: usize,
+        ask: impl FnOnce(&Account, &[u8]) -> T,
+    ) -> Option<T> {
         let responses = self.owed.get().filter(|_| hops > 0);
         let Some((responses, token)) =
             responses.and_then(|owed| Some((owed, owed.token(subject)?)))
         else {
-            return self.has_interest(subject);
+            return Some(ask(self, subject));
         };
         let requester = |expected: &Expected| (expected.account.clone(), expected.reply.clone());
         let requester = responses.waiting.lock().get(token).map(requester);
-        requester.is_some_and(|(account, reply)| {
+        requester.and_then(|(account, reply)| {
             let mapped = account.mapped(&reply);
-            account.has_recipient_within(mapped.as_deref().unwrap_or(&reply), hops - 1)
+            account.follow_reply(mapped.as_deref().unwrap_or(&reply), hops - 1, ask)
         })
     }
 

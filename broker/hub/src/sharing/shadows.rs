@@ -47,7 +47,7 @@ impl StreamLink {
 
 /// What a subscription in the exporting account stands for.
 pub(crate) struct Shadow {
-    of: Sub,
+    pub(crate) of: Sub,
     link: Arc<StreamLink>,
 }
 
