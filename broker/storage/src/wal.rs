@@ -219,6 +219,40 @@ impl Wal {
         }
     }
 
+    /// The groups with entries in any segment but the one being written.
+    pub fn groups_in_sealed_segments(&self) -> Vec<GroupId> {
+        self.core.shared.lock().groups_in_sealed_segments()
+    }
+
+    /// Says that the checkpoints that were due have been written, or tried. See [`Wal::is_ahead_of_checkpoints`].
+    pub fn reviewed(&self) {
+        let free_bytes = self.core.store.free_bytes();
+        let mut shared = self.core.shared.lock();
+        (shared.free_bytes, shared.reviewed_bytes) = (free_bytes, shared.segments.size());
+    }
+
+    /// Whether the log has grown by its size limit since it was last [reviewed](Wal::reviewed). Whoever can wait should.
+    pub fn is_ahead_of_checkpoints(&self) -> bool {
+        let shared = self.core.shared.lock();
+        shared.segments.size() > shared.reviewed_bytes + self.core.options.size_limit_bytes
+    }
+
+    /// Under [`SyncPolicy::Interval`]: syncs early if that lets segments go. Blocks meanwhile.
+    pub fn sync_purges(&self) {
+        let shared = self.core.shared.lock();
+        let is_worth_it = shared.unsynced
+            && !shared.closed
+            && shared.segments.0.len() > 1
+            && shared.groups_in_oldest_segment().is_empty();
+        drop(shared);
+        if is_worth_it {
+            let mut writer = self.core.writer.lock();
+            if !self.core.shared.lock().closed && self.core.flush(&mut writer) {
+                self.core.commit(&mut writer);
+            }
+        }
+    }
+
     /// The groups whose entries take more than this many bytes. A restart has to read all of them.
     pub fn groups_above(&self, bytes: u64) -> Vec<GroupId> {
         self.core.shared.lock().groups_above(bytes)

@@ -23,7 +23,7 @@ impl Core {
         is_due && writer.synced_to < writer.head && self.flush(writer)
     }
 
-    fn flush(&self, writer: &mut Writer) -> bool {
+    pub(super) fn flush(&self, writer: &mut Writer) -> bool {
         if self.shared.lock().failed.is_some() {
             return false;
         }

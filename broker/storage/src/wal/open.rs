@@ -168,6 +168,7 @@ fn assemble(
 ) -> Core {
     let shared = Shared {
         options: options.clone(),
+        reviewed_bytes: recovered.segments.size(),
         is_encrypted: store.fs.keys().is_some(),
         groups: recovered.groups,
         segments: recovered.segments,
@@ -183,6 +184,7 @@ fn assemble(
         releases_at_sync: Vec::new(),
         room: writer.room(),
         full: false,
+        free_bytes: store.free_bytes(),
         wants_room: false,
         closed: false,
         failed: None,

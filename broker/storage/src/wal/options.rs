@@ -30,8 +30,10 @@ pub enum SyncPolicy {
 /// Settings of a log; [`Options::new`] fills in the defaults.
 #[derive(Clone)]
 pub struct Options {
-    /// Size of one segment file. Also bounds one entry, to half of it.
+    /// Size of one segment file.
     pub segment_size_bytes: u64,
+    /// Largest entry, if more than half a segment. One that fits no segment gets a larger one.
+    pub entry_limit_bytes: u64,
     /// Above this size of all segments together [`super::Wal::groups_to_checkpoint`] names groups.
     pub size_limit_bytes: u64,
     /// Memory for recent entries, over all groups.
@@ -52,10 +54,11 @@ pub struct Options {
 }
 
 impl Options {
-    /// The defaults: 64 MiB segments, 1 GiB in all, 16 MiB of cache, sync before every answer.
+    /// The defaults: 16 MiB segments, 1 GiB in all, 16 MiB of cache, sync before every answer.
     pub fn new(now: Now) -> Self {
         Options {
-            segment_size_bytes: 64 << 20,
+            segment_size_bytes: 16 << 20,
+            entry_limit_bytes: 0,
             size_limit_bytes: 1 << 30,
             cache_limit_bytes: 16 << 20,
             queue_limit_bytes: 256 << 20,

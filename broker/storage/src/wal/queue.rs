@@ -94,6 +94,11 @@ impl Queue {
         self.records.is_empty()
     }
 
+    /// The size of the next record.
+    pub(super) fn front_bytes(&self) -> u64 {
+        self.records.front().map_or(0, Pending::encoded_len)
+    }
+
     pub(super) fn is_urgent(&self) -> bool {
         self.urgent
     }

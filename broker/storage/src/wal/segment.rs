@@ -18,6 +18,8 @@ use crate::fs::{File, FileSystem, OpenMode};
 
 /// Records start here: the header has the first block for itself, so no later write touches it.
 pub(super) const FIRST_RECORD: u32 = 4096;
+/// What a segment needs besides its records: its header and the mark at its end.
+pub(super) const OVERHEAD_BYTES: u32 = FIRST_RECORD + super::record::HEADER_LEN as u32;
 
 const MAGIC: &[u8; 8] = b"weir wal";
 const VERSION: u32 = 2;
@@ -136,6 +138,14 @@ fn checksum_at(version: u32) -> usize {
 }
 
 impl Store {
+    pub(super) fn free_bytes(&self) -> u64 {
+        let space = self.fs.space(&self.dir).ok();
+        // Some FUSE file systems report no sizes at all.
+        space
+            .filter(|space| space.total > 0)
+            .map_or(u64::MAX, |space| space.free)
+    }
+
     pub(super) fn seed(&self, number: u32) -> Seed {
         Seed::new(self.store_id, u64::from(number))
     }
@@ -156,6 +166,10 @@ impl Store {
             let file = self.fs.open(&path, OpenMode::Write)?;
             if file.len()? != u64::from(size) {
                 file.set_len(0)?;
+                // ZFS reserves nothing and reports success.
+                if self.free_bytes() < u64::from(size) {
+                    return Err(std::io::ErrorKind::StorageFull.into());
+                }
                 file.allocate(u64::from(size))?;
                 file.sync_data()?;
             }

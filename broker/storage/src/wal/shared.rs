@@ -16,6 +16,7 @@ use super::{Damage, Error, GroupId, Loss, Options, Stats};
 /// Kept free for values, truncations and purges when the disk is full: they make room.
 const RESERVE_BYTES: u64 = 1 << 20;
 
+const QUEUE_SHARE_OF_FREE: u64 = 8;
 /// Key of the value that tells what a group lost to damage in segments that are gone.
 const LOSS: u8 = u8::MAX;
 const POSSIBLE: &[u8] = b"possible";
@@ -49,6 +50,10 @@ pub(super) struct Shared {
     pub room: u64,
     /// Whether there is no spare segment behind it.
     pub full: bool,
+    /// Free space of the volume when a segment was last begun or the log was last reviewed.
+    pub free_bytes: u64,
+    /// Size of the log when its owner last finished the checkpoints that were due.
+    pub reviewed_bytes: u64,
     /// Whether an append was refused since the writer last looked for room.
     pub wants_room: bool,
     pub closed: bool,
@@ -93,12 +98,21 @@ impl Shared {
 
     /// Refuses what can never be written; the encoded size of the rest.
     pub(super) fn check_sizes(&self, lens: impl Iterator<Item = usize>) -> Result<u64, Error> {
-        let limit_bytes = self.options.segment_size_bytes / 2;
+        let limit_bytes = self
+            .options
+            .entry_limit_bytes
+            .max(self.options.segment_size_bytes / 2);
         let mut need = 0;
         for len in lens {
             let bytes = record_len(stored_len(self.is_encrypted, len)) as u64;
             if bytes > limit_bytes {
                 return Err(Error::TooLarge { bytes, limit_bytes });
+            }
+            if bytes + u64::from(super::segment::OVERHEAD_BYTES)
+                > self.options.segment_size_bytes.max(self.free_bytes / 2)
+                && bytes > self.options.segment_size_bytes / 2
+            {
+                return Err(Error::Full);
             }
             need += bytes;
         }
@@ -113,7 +127,12 @@ impl Shared {
             self.wants_room = true;
             return Err(Error::Full);
         }
-        if queued_bytes > 0 && queued_bytes + need > self.options.queue_limit_bytes {
+        // Purges wait behind what is queued, so all of it must fit the volume, and its copy in the streams too.
+        let fitting = self
+            .options
+            .segment_size_bytes
+            .max(self.free_bytes / QUEUE_SHARE_OF_FREE);
+        if queued_bytes > 0 && queued_bytes + need > self.options.queue_limit_bytes.min(fitting) {
             self.stats.appends_refused_busy += 1;
             return Err(Error::Busy { queued_bytes });
         }
@@ -414,6 +433,20 @@ impl Shared {
             return Vec::new();
         }
         self.groups_in_oldest_segment()
+    }
+
+    pub(super) fn groups_in_sealed_segments(&self) -> Vec<GroupId> {
+        let active = self.segments.0.keys().next_back().copied();
+        let holds = |group: &Group| {
+            group
+                .oldest_segment()
+                .is_some_and(|oldest| Some(oldest) < active)
+        };
+        self.groups
+            .iter()
+            .filter(|(_, group)| holds(group))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     pub(super) fn groups_in_oldest_segment(&self) -> Vec<GroupId> {

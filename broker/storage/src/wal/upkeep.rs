@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::group::MAX_SEGMENT;
 use super::record::Ending;
-use super::segment::{FIRST_RECORD, Segment};
+use super::segment::{FIRST_RECORD, OVERHEAD_BYTES, Segment};
 use super::writer::{Core, RETRY_INTERVAL, Writer};
 use super::{Damage, Error};
 
@@ -26,6 +26,14 @@ impl Core {
             self.note_synced(&mut self.shared.lock(), true);
         }
         self.find_spare(writer)?;
+        let needed = self.shared.lock().queue.front_bytes() as u32 + OVERHEAD_BYTES;
+        let size = self.store.segment_size.max(needed.next_multiple_of(4096));
+        if size > self.store.segment_size && writer.spare.is_some() {
+            writer.spare = self.store.make_spare(size)?;
+            if writer.spare.is_none() {
+                writer.next_try = (self.options.now)() + RETRY_INTERVAL;
+            }
+        }
         let Some(spare) = writer.spare.take() else {
             return Ok(false);
         };
@@ -37,7 +45,6 @@ impl Core {
                 reason,
             });
         }
-        let size = self.store.segment_size;
         self.store
             .start_segment(&*spare, number, size, writer.head)?;
         // Before anything is in the next segment this one says that there is one.
@@ -46,10 +53,12 @@ impl Core {
             .end_segment(&*writer.file, writer.number, end, Ending::Continued)?;
         writer.file = spare.clone();
         writer.number = number;
-        writer.size = self.store.segment_size;
+        writer.size = size;
         writer.head = FIRST_RECORD;
         writer.synced_to = FIRST_RECORD;
+        let free_bytes = self.store.free_bytes();
         let mut shared = self.shared.lock();
+        shared.free_bytes = free_bytes;
         let size = u64::from(writer.size);
         let segment = Segment {
             file: spare,
