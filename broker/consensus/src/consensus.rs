@@ -8,6 +8,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::wal::Loss;
+use tokio::sync::Semaphore;
 
 use crate::group::Driver;
 use crate::kind::Kind;
@@ -29,6 +30,7 @@ pub(crate) struct Shared {
     options: Options,
     groups: Mutex<BTreeMap<GroupId, Slot>>,
     reachable: Reachable,
+    snapshot_window: Arc<Semaphore>,
 }
 
 enum Slot {
@@ -67,6 +69,7 @@ impl Consensus {
         let groups = Mutex::new(BTreeMap::new());
         Self {
             shared: Arc::new(Shared {
+                snapshot_window: Arc::new(Semaphore::new(options.limits.snapshot_window)),
                 options,
                 groups,
                 reachable: Reachable::default(),
@@ -165,8 +168,15 @@ impl Consensus {
         let shared = &self.shared;
         Box::pin(async move {
             let opening = shared.begin(group)?;
-            let replica =
-                Replica::open(&shared.options, &shared.reachable, group, start, machine).await?;
+            let replica = Replica::open(
+                &shared.options,
+                &shared.reachable,
+                shared.snapshot_window.clone(),
+                group,
+                start,
+                machine,
+            )
+            .await?;
             Ok(opening.finish(Driver::Replicated(replica)))
         })
     }

@@ -56,10 +56,18 @@ pub trait Machine: Send + Sync + 'static {
     /// Starts to receive a snapshot. The current state stays in force until
     /// [`SnapshotWriter::finish`]; a writer dropped before that leaves no trace.
     fn receive(&self) -> Result<Box<dyn SnapshotWriter>, MachineError>;
+
+    /// Describes what a snapshot can leave out for this replica, for [`SnapshotReader::resume`]. May come from any task.
+    fn resume_point(&self) -> Bytes {
+        Bytes::new()
+    }
 }
 
 /// A picture of a machine, read once from front to back.
 pub trait SnapshotReader: Send + 'static {
+    /// Takes the receiver's [`Machine::resume_point`] before the first chunk. Not called for older receivers.
+    fn resume(&mut self, _point: Bytes) {}
+
     /// The next chunk, at most [`SNAPSHOT_CHUNK_MAX_BYTES`] long; `None` at the end. Called again for
     /// the same chunk after an error that [may pass](MachineError::may_pass).
     fn next_chunk(&mut self) -> Result<Option<Bytes>, MachineError>;

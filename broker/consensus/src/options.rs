@@ -83,6 +83,25 @@ impl Default for Timing {
 }
 
 impl Timing {
+    /// The round-trip time that the defaults allow for.
+    pub const DEFAULT_RTT: Duration = Duration::from_millis(375);
+
+    /// The defaults, stretched for servers that are up to `rtt` apart.
+    pub fn for_rtt(rtt: Duration) -> Timing {
+        let (usual, factor) = (
+            Timing::default(),
+            rtt.div_duration_f64(Self::DEFAULT_RTT).max(1.0),
+        );
+        let stretch = |ms: u64| (ms as f64 * factor) as u64;
+        Timing {
+            heartbeat_ms: stretch(usual.heartbeat_ms),
+            election_min_ms: stretch(usual.election_min_ms),
+            election_max_ms: stretch(usual.election_max_ms),
+            lease_ms: stretch(usual.lease_ms),
+            ..usual
+        }
+    }
+
     pub(crate) fn lease(&self) -> Duration {
         Duration::from_millis(self.lease_ms)
     }
@@ -101,13 +120,14 @@ pub struct Limits {
     pub in_flight_count_max: usize,
     /// The same in bytes. One command alone is always let in.
     pub in_flight_bytes_max: usize,
-    /// Longest command, in bytes. A little less than half a segment of the write-ahead log, which
-    /// takes nothing longer.
+    /// Longest command, in bytes. A little less than the longest entry of the write-ahead log.
     pub command_bytes_max: usize,
     /// Size at which a message of log entries to a follower is closed, in bytes.
     pub append_bytes_max: usize,
     /// Messages of log entries on the way to one follower at a time.
     pub append_window: usize,
+    /// Snapshot chunks on the way beyond one for each transfer, over all groups.
+    pub snapshot_window: usize,
 }
 
 impl Default for Limits {
@@ -118,6 +138,7 @@ impl Default for Limits {
             command_bytes_max: 30 * 1024 * 1024,
             append_bytes_max: 1024 * 1024,
             append_window: 8,
+            snapshot_window: 24,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::NodeId;
+use crate::{GroupId, NodeId};
 
 /// A boxed future that can cross threads.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -17,7 +17,8 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// one write: with thousands of idle groups most traffic is heartbeats of about 40 bytes.
 pub trait Transport: Send + Sync + 'static {
     /// Sends `request` and returns the peer's answer, i.e. the result of
-    /// [`Consensus::handle`](crate::Consensus::handle) there. Gives up after `timeout`.
+    /// [`Consensus::handle`](crate::Consensus::handle) there. Gives up after `timeout`. On the bulk lanes a
+    /// transport that loses nothing should wait longer, because sending again would only add to the queue.
     ///
     /// Put the request into the lane's queue in the call itself, not when the future is first
     /// polled: appends are pipelined, and those that arrive out of order are sent again. A future
@@ -34,14 +35,13 @@ pub trait Transport: Send + Sync + 'static {
 /// Which connection a request belongs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Lane {
-    /// Small and urgent: keeps a leader a leader. Shares a connection with `Vote` and `Append`,
-    /// but goes first.
+    /// Small and urgent: keeps a leader a leader. Must not wait behind `Append` or `Snapshot`.
     Heartbeat,
-    /// Small and urgent: elections and leadership transfer.
+    /// Small and urgent: elections.
     Vote,
     /// Log entries; up to [`Limits::append_bytes_max`](crate::Limits::append_bytes_max) and one
-    /// command each.
-    Append,
+    /// command each. Groups should share the bandwidth fairly.
+    Append(GroupId),
     /// Snapshot chunks; a connection of its own, so that bulk never delays the others.
     Snapshot,
 }

@@ -25,6 +25,9 @@ pub(crate) enum Request {
     PreVote(VoteRequest<Types>),
     Transfer(TransferLeaderRequest<Types>),
     Snapshot(SnapshotPart),
+    /// What a snapshot can leave out. Whoever answers it also takes parts before earlier ones are answered; the first
+    /// release refuses it as malformed.
+    ResumePoint,
 }
 
 /// One chunk of a snapshot on its way.
@@ -73,6 +76,7 @@ const VOTE: u8 = 2;
 const PRE_VOTE: u8 = 3;
 const TRANSFER: u8 = 4;
 const SNAPSHOT: u8 = 5;
+const RESUME_POINT: u8 = 6;
 
 /// Room for the fixed parts of a request.
 const HEADER_BYTES: usize = 64;
@@ -85,6 +89,7 @@ impl Request {
     pub(crate) fn encode(&self, group: GroupId) -> Bytes {
         match self {
             Request::Append(append) => encode_append(group, append),
+            Request::ResumePoint => start(RESUME_POINT, group, 0).freeze(),
             Request::Vote(vote) => encode_vote(VOTE, group, vote),
             Request::PreVote(vote) => encode_vote(PRE_VOTE, group, vote),
             Request::Transfer(transfer) => {
@@ -124,6 +129,7 @@ impl Request {
                 Request::Transfer(TransferLeaderRequest::new(vote, to, last))
             }
             SNAPSHOT => Request::Snapshot(take_snapshot_part(from)?),
+            RESUME_POINT => Request::ResumePoint,
             _ => return Err(Malformed("request kind")),
         };
         expect_end(from)?;
@@ -336,6 +342,18 @@ pub(crate) fn read_snapshot_answer(from: Bytes) -> Answer<SnapshotProgress> {
         0 => Ok(SnapshotProgress::Next),
         1 => Ok(SnapshotProgress::Done(take_vote(from)?)),
         _ => Err(Malformed("snapshot answer")),
+    })
+}
+
+pub(crate) fn resume_answer(point: &Bytes) -> Bytes {
+    answer(|to| put_bytes(to, point))
+}
+
+/// `None` from a peer that does not know the request.
+pub(crate) fn read_resume_answer(from: Bytes) -> Answer<Option<Bytes>> {
+    Ok(match read(from, take_bytes)? {
+        Err(Refused::Malformed) => Ok(None),
+        answer => answer.map(Some),
     })
 }
 

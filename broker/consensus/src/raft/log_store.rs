@@ -34,9 +34,12 @@ pub(super) mod key {
 /// How much of the log is held in memory at a time while committed entries are read to be applied.
 const APPLY_READ_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// How long to wait before another try when the disk is full or the writer is behind. The group
+/// How long to wait before another try when the disk is full . The group
 /// stands still meanwhile: other replicas take over, and it goes on by itself.
 const ROOM_RETRY: Duration = Duration::from_millis(50);
+
+/// The same when the writer is behind.
+const BUSY_RETRY: Duration = Duration::from_millis(2);
 
 /// The log of one group.
 #[derive(Clone)]
@@ -128,14 +131,15 @@ impl LogStore {
                 Err(error @ (wal::Error::Full | wal::Error::Busy { .. })) => error,
                 Err(error) => return Err(to_io(error)),
             };
-            if !said {
+            let is_full = matches!(error, wal::Error::Full);
+            if is_full && !said {
                 tracing::warn!(group = %self.log.group(), %error, "group waits for room in the log");
                 said = true;
             }
             tokio::select! {
                 biased;
                 () = self.stop.stopped() => return Err(to_io(error)),
-                () = tokio::time::sleep(ROOM_RETRY) => {}
+                () = tokio::time::sleep(if is_full { ROOM_RETRY } else { BUSY_RETRY }) => {}
             }
         }
     }

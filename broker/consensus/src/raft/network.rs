@@ -1,7 +1,9 @@
 //! The asking side: openraft's clients, on top of the server's transport.
 
+mod snapshot;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,17 +20,14 @@ use openraft::raft::{
 };
 
 use super::frame::{
-    Answer, Refused, Request, SnapshotPart, SnapshotProgress, read_append_answer,
-    read_snapshot_answer, read_transfer_answer, read_vote_answer,
+    Answer, Refused, Request, read_append_answer, read_transfer_answer, read_vote_answer,
 };
-use super::record::Seal;
+
 use super::state::{SnapshotData, SnapshotOf};
 use super::types::{LogId, Types, Vote};
-use crate::blocking;
-use crate::machine::SNAPSHOT_CHUNK_MAX_BYTES;
+
 use crate::{
-    Blocking, BoxFuture, GroupId, Lane, Limits, MachineError, NodeId, SnapshotReader, Timing,
-    Transport, TransportError,
+    Blocking, BoxFuture, GroupId, Lane, Limits, NodeId, Timing, Transport, TransportError,
 };
 
 /// Makes clients for the peers of one group.
@@ -42,6 +41,8 @@ pub(crate) struct Network {
     pub blocking: Blocking,
     /// Numbers the snapshot transfers of this replica.
     pub transfers: Arc<AtomicU64>,
+    /// See [`Limits::snapshot_window`].
+    pub snapshot_window: Arc<tokio::sync::Semaphore>,
 }
 
 /// A client for one peer.
@@ -65,7 +66,7 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, to: NodeId, _: &()) -> Peer {
-        self.peer(to, Lane::Append)
+        self.peer(to, Lane::Append(self.group))
     }
 
     async fn new_heartbeat_client(&mut self, to: NodeId, _: &()) -> Peer {
@@ -79,11 +80,6 @@ impl RaftNetworkFactory<Types> for Network {
 
 /// How long a peer may take to store entries before they are sent again.
 const APPEND_TIMEOUT: Duration = Duration::from_millis(2400);
-/// How often, and after which pause, a chunk of a snapshot is asked for that the machine does not have
-/// yet: half a minute in all.
-const SNAPSHOT_CHUNK_TRIES: u32 = 300;
-const SNAPSHOT_CHUNK_PAUSE: Duration = Duration::from_millis(100);
-
 impl Peer {
     /// Sends a request. It is on its way when this returns, not when the future is first polled, so
     /// requests keep the order of the calls.
@@ -128,95 +124,6 @@ impl Peer {
         match self.lane {
             Lane::Heartbeat => Duration::from_millis(self.network.timing.heartbeat_ms),
             _ => APPEND_TIMEOUT,
-        }
-    }
-
-    async fn send_snapshot(
-        &self,
-        vote: Vote,
-        snapshot: SnapshotOf,
-    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let mut reader = match snapshot.snapshot {
-            SnapshotData::Out(Ok(reader)) => reader,
-            SnapshotData::Out(Err(error)) => return Err(machine_error(&error)),
-            SnapshotData::Stored | SnapshotData::In(_) => {
-                return Err(NetworkError::from_string("snapshot has no reader").into());
-            }
-        };
-        let transfer = self.network.transfers.fetch_add(1, Ordering::Relaxed);
-        let mut part = 0;
-        loop {
-            let (back, chunk) = self
-                .next_chunk(reader)
-                .await
-                .map_err(|error| machine_error(&error))?;
-            reader = back;
-            let seal = chunk.is_none().then(|| {
-                let meta = &snapshot.meta;
-                Seal {
-                    applied: meta.last_log_id,
-                    membership: meta.last_membership.clone(),
-                }
-                .encode()
-            });
-            let chunk = chunk.unwrap_or_default();
-            let sent = SnapshotPart {
-                vote,
-                transfer,
-                part,
-                chunk,
-                seal,
-            };
-            match self.send_part(sent).await? {
-                SnapshotProgress::Next => part += 1,
-                SnapshotProgress::Done(vote) => return Ok(SnapshotResponse { vote }),
-            }
-        }
-    }
-
-    /// Sends a part. The last one is answered only when the snapshot has been installed: while that
-    /// takes long, or if request or answer got lost, it is sent again.
-    async fn send_part(&self, part: SnapshotPart) -> Result<SnapshotProgress, RPCError<Types>> {
-        let timing = &self.network.timing;
-        let timeout_ms = timing.snapshot_chunk_timeout_ms.max(1);
-        let mut tries = match part.seal {
-            Some(_) => timing.snapshot_install_timeout_ms.div_ceil(timeout_ms),
-            None => 1,
-        };
-        let (request, timeout) = (Request::Snapshot(part), Duration::from_millis(timeout_ms));
-        loop {
-            let answer = self.call(Lane::Snapshot, &request, timeout, read_snapshot_answer);
-            tries = tries.saturating_sub(1);
-            match answer.await {
-                Err(RPCError::Timeout(_)) if tries > 0 => {}
-                answer => return answer,
-            }
-        }
-    }
-
-    /// The next chunk, also if the machine has to get it from somewhere first.
-    async fn next_chunk(
-        &self,
-        mut reader: Box<dyn SnapshotReader>,
-    ) -> Result<(Box<dyn SnapshotReader>, Option<Bytes>), MachineError> {
-        let mut tries = SNAPSHOT_CHUNK_TRIES;
-        loop {
-            let (back, chunk) = blocking::run(self.network.blocking, move || {
-                let chunk = reader.next_chunk();
-                Ok((reader, chunk))
-            })
-            .await?;
-            reader = back;
-            tries -= 1;
-            match chunk {
-                Err(error) if error.may_pass() && tries > 0 => {
-                    tokio::time::sleep(SNAPSHOT_CHUNK_PAUSE).await;
-                }
-                Ok(Some(chunk)) if chunk.len() > SNAPSHOT_CHUNK_MAX_BYTES => {
-                    return Err(MachineError::new("snapshot chunk is too long"));
-                }
-                chunk => return Ok((reader, chunk?)),
-            }
         }
     }
 }
@@ -331,8 +238,9 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let request = Request::Transfer(req);
+        // Behind the entries that the next leader needs.
         self.call(
-            Lane::Vote,
+            Lane::Append(self.network.group),
             &request,
             option.hard_ttl(),
             read_transfer_answer,
@@ -355,11 +263,6 @@ fn action(request: &Request) -> RPCTypes {
         Request::Append(_) => RPCTypes::AppendEntries,
         Request::Vote(_) | Request::PreVote(_) => RPCTypes::Vote,
         Request::Transfer(_) => RPCTypes::TransferLeader,
-        Request::Snapshot(_) => RPCTypes::InstallSnapshot,
+        Request::Snapshot(_) | Request::ResumePoint => RPCTypes::InstallSnapshot,
     }
-}
-
-/// Worth another try later, and no reason to stop the group.
-fn machine_error(error: &MachineError) -> StreamingError<Types> {
-    StreamingError::Unreachable(Unreachable::new(error))
 }

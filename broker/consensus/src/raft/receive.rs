@@ -1,29 +1,40 @@
 //! The receiving side of a snapshot transfer.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Shared;
 use openraft::storage::Snapshot;
 use openraft::vote::RaftVote;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
-use super::frame::{Refused, SnapshotPart, SnapshotProgress, refuse, snapshot_answer};
+use super::frame::{
+    Refused, SnapshotPart, SnapshotProgress, refuse, resume_answer, snapshot_answer,
+};
 use super::record::Seal;
 use super::replica::Replica;
 use super::state::SnapshotData;
 use super::types::{SnapshotMeta, Vote};
 use crate::{BoxFuture, SnapshotWriter, blocking};
 
+/// How long a part waits for those before it.
+const REORDER_MAX: Duration = Duration::from_secs(30);
+
 /// The transfer under way, at most one: a new one takes the place of an old one.
 #[derive(Default)]
 pub(crate) struct Receiver {
     current: Mutex<Option<Transfer>>,
+    /// The leader, the transfer and the part that is being stored or comes next.
+    expected: watch::Sender<Option<(Vote, u64, u64)>>,
     latest_install: Mutex<Option<Install>>,
 }
 
 impl Receiver {
     /// Lets go of what was received, and of the machine with it.
     pub(super) fn forget(&self) {
+        self.expected.send_replace(None);
         *self.current.lock() = None;
         *self.latest_install.lock() = None;
     }
@@ -45,6 +56,19 @@ struct Install {
 }
 
 impl Replica {
+    pub(super) async fn resume_point(&self) -> Bytes {
+        let Some(machine) = self.machine() else {
+            return refuse(Refused::Stopped);
+        };
+        if self.is_installing() {
+            return refuse(Refused::Busy);
+        }
+        match blocking::run(self.blocking(), move || Ok(machine.resume_point())).await {
+            Ok(point) => resume_answer(&point),
+            Err(_) => refuse(Refused::Failed),
+        }
+    }
+
     /// Stores one part; with the last one the snapshot takes the place of the machine's state.
     pub(super) async fn receive(&self, part: SnapshotPart) -> Bytes {
         let vote = self.vote();
@@ -70,6 +94,7 @@ impl Replica {
                 Ok(writer) => writer,
                 Err(error) => {
                     tracing::warn!(group = %self.group(), %error, "snapshot chunk not stored");
+                    self.receiver.expected.send_replace(None);
                     return refuse(Refused::Failed);
                 }
             };
@@ -77,7 +102,9 @@ impl Replica {
         match part.seal {
             None => {
                 transfer.next += 1;
+                let expected = (transfer.vote, transfer.id, transfer.next);
                 *self.receiver.current.lock() = Some(transfer);
+                self.receiver.expected.send_replace(Some(expected));
                 snapshot_answer(&SnapshotProgress::Next)
             }
             Some(seal) => self.finish(transfer, seal).await,
@@ -106,6 +133,16 @@ impl Replica {
                 writer,
             });
         }
+        let is_early =
+            |(vote, id, next)| (vote, id) == (part.vote, part.transfer) && next < part.part;
+        let mut expected = self.receiver.expected.subscribe();
+        drop(
+            tokio::time::timeout(
+                REORDER_MAX,
+                expected.wait_for(|expected| !expected.is_some_and(is_early)),
+            )
+            .await,
+        );
         let mut current = self.receiver.current.lock();
         let fits = current.as_ref().is_some_and(|transfer| {
             (transfer.vote, transfer.id, transfer.next) == (part.vote, part.transfer, part.part)

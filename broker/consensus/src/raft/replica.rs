@@ -189,6 +189,7 @@ impl Replica {
                     Err(_) => stopped(),
                 }
             }
+            Request::ResumePoint => self.resume_point().await,
             Request::Snapshot(part) if !self.allegiance.admits(part.vote.leader_id.term) => {
                 refuse(Refused::Busy)
             }

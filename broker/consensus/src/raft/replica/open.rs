@@ -1,5 +1,7 @@
 //! Puts a replica together out of what is stored, and has it take part.
 
+use tokio::sync::Semaphore;
+
 use super::super::log_store::LogStore;
 use super::super::network::Network;
 use super::super::rejoin;
@@ -13,6 +15,7 @@ impl Replica {
     pub(crate) async fn open(
         options: &Options,
         reachable: &Reachable,
+        snapshot_window: Arc<Semaphore>,
         group: GroupId,
         start: Start,
         machine: Arc<dyn Machine>,
@@ -28,7 +31,7 @@ impl Replica {
         let log = options.wal.log(group);
         Kind::Replicated.claim(group, &log)?;
         let store = open_log(options, &log, &stop, &applied)?;
-        let raft = run_raft(options, group, store, state).await?;
+        let raft = run_raft(options, snapshot_window, group, store, state).await?;
         let (allegiance, votes_from) = bonds(&raft, options);
         let limits = &options.limits;
         let replica = Arc::new(Self {
@@ -106,6 +109,7 @@ fn is_continuous(group: GroupId, store: &LogStore, applied: &Applied) -> std::io
 /// Starts openraft, and waits until it knows what is stored.
 async fn run_raft(
     options: &Options,
+    snapshot_window: Arc<Semaphore>,
     group: GroupId,
     store: LogStore,
     state: State,
@@ -118,6 +122,7 @@ async fn run_raft(
         timing: options.timing.clone(),
         limits: options.limits.clone(),
         blocking: options.blocking,
+        snapshot_window,
         transfers: Arc::new(AtomicU64::new(0)),
     };
     let applied = state.applied();

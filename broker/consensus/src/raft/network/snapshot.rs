@@ -1,0 +1,167 @@
+//! The sending side of a snapshot transfer.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::errors::{NetworkError, RPCError, StreamingError, Unreachable};
+use openraft::raft::SnapshotResponse;
+
+use super::Peer;
+use crate::machine::SNAPSHOT_CHUNK_MAX_BYTES;
+use crate::raft::frame::{
+    Request, SnapshotPart, SnapshotProgress, read_resume_answer, read_snapshot_answer,
+};
+use crate::raft::record::Seal;
+use crate::raft::state::{SnapshotData, SnapshotOf};
+use crate::raft::types::{Types, Vote};
+use crate::{Lane, MachineError, SnapshotReader, blocking};
+
+/// How often, and after which pause, a chunk of a snapshot is asked for that the machine does not have
+/// yet: half a minute in all.
+const SNAPSHOT_CHUNK_TRIES: u32 = 300;
+const SNAPSHOT_CHUNK_PAUSE: Duration = Duration::from_millis(100);
+
+impl Peer {
+    pub(super) async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: SnapshotOf,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let mut reader = match snapshot.snapshot {
+            SnapshotData::Out(Ok(reader)) => reader,
+            SnapshotData::Out(Err(error)) => return Err(machine_error(&error)),
+            SnapshotData::Stored | SnapshotData::In(_) => {
+                return Err(NetworkError::from_string("snapshot has no reader").into());
+            }
+        };
+        let timing = &self.network.timing;
+        let point = self
+            .call(
+                Lane::Heartbeat,
+                &Request::ResumePoint,
+                Duration::from_millis(timing.heartbeat_ms),
+                read_resume_answer,
+            )
+            .await?;
+        let is_pipelined = point.is_some();
+        if let Some(point) = point {
+            reader.resume(point);
+        }
+        let transfer = self.network.transfers.fetch_add(1, Ordering::Relaxed);
+        let timeout = Duration::from_millis(timing.snapshot_chunk_timeout_ms.max(1));
+        let mut next = SnapshotPart {
+            vote,
+            transfer,
+            part: 0,
+            chunk: Bytes::new(),
+            seal: None,
+        };
+        let (mut unanswered, mut permits) = (VecDeque::new(), Vec::new());
+        loop {
+            let (back, chunk) = self
+                .next_chunk(reader)
+                .await
+                .map_err(|error| machine_error(&error))?;
+            reader = back;
+            let is_over = chunk.is_none();
+            if let Some(chunk) = chunk {
+                let request = Request::Snapshot(SnapshotPart {
+                    chunk,
+                    ..next.clone()
+                });
+                unanswered.push_back(self.call(
+                    Lane::Snapshot,
+                    &request,
+                    timeout,
+                    read_snapshot_answer,
+                ));
+                next.part += 1;
+            }
+            // The first part opens the transfer, so nothing may overtake it.
+            if is_pipelined && next.part > 1 {
+                permits.extend(self.network.snapshot_window.try_acquire());
+            }
+            let window = if is_over { 0 } else { permits.len() };
+            while unanswered.len() > window
+                && let Some(answer) = unanswered.pop_front()
+            {
+                if let SnapshotProgress::Done(vote) = answer.await? {
+                    return Ok(SnapshotResponse { vote });
+                }
+            }
+            if is_over {
+                break;
+            }
+        }
+        drop(permits);
+        let seal = Seal {
+            applied: snapshot.meta.last_log_id,
+            membership: snapshot.meta.last_membership,
+        };
+        match self
+            .send_last_part(SnapshotPart {
+                seal: Some(seal.encode()),
+                ..next
+            })
+            .await?
+        {
+            SnapshotProgress::Done(vote) => Ok(SnapshotResponse { vote }),
+            SnapshotProgress::Next => {
+                Err(NetworkError::from_string("peer wants more than the whole snapshot").into())
+            }
+        }
+    }
+
+    /// The last part is answered only when the snapshot has been installed: while that
+    /// takes long, or if request or answer got lost, it is sent again.
+    async fn send_last_part(
+        &self,
+        part: SnapshotPart,
+    ) -> Result<SnapshotProgress, RPCError<Types>> {
+        let timing = &self.network.timing;
+        let timeout_ms = timing.snapshot_chunk_timeout_ms.max(1);
+        let mut tries = timing.snapshot_install_timeout_ms.div_ceil(timeout_ms);
+        let (request, timeout) = (Request::Snapshot(part), Duration::from_millis(timeout_ms));
+        loop {
+            let answer = self.call(Lane::Snapshot, &request, timeout, read_snapshot_answer);
+            tries = tries.saturating_sub(1);
+            match answer.await {
+                Err(RPCError::Timeout(_)) if tries > 0 => {}
+                answer => return answer,
+            }
+        }
+    }
+
+    /// The next chunk, also if the machine has to get it from somewhere first.
+    async fn next_chunk(
+        &self,
+        mut reader: Box<dyn SnapshotReader>,
+    ) -> Result<(Box<dyn SnapshotReader>, Option<Bytes>), MachineError> {
+        let mut tries = SNAPSHOT_CHUNK_TRIES;
+        loop {
+            let (back, chunk) = blocking::run(self.network.blocking, move || {
+                let chunk = reader.next_chunk();
+                Ok((reader, chunk))
+            })
+            .await?;
+            reader = back;
+            tries -= 1;
+            match chunk {
+                Err(error) if error.may_pass() && tries > 0 => {
+                    tokio::time::sleep(SNAPSHOT_CHUNK_PAUSE).await;
+                }
+                Ok(Some(chunk)) if chunk.len() > SNAPSHOT_CHUNK_MAX_BYTES => {
+                    return Err(MachineError::new("snapshot chunk is too long"));
+                }
+                chunk => return Ok((reader, chunk?)),
+            }
+        }
+    }
+}
+
+/// Worth another try later, and no reason to stop the group.
+fn machine_error(error: &MachineError) -> StreamingError<Types> {
+    StreamingError::Unreachable(Unreachable::new(error))
+}
