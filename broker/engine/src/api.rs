@@ -407,7 +407,11 @@ async fn dispatch_to_stream(
         }
     }
     match request.verb {
-        StreamInfo => streams::info(engine, asset, job),
+        StreamInfo => {
+            crate::blocking::run(job.payload.len() > "{}".len() && asset.is_large(), || {
+                streams::info(engine, asset, job)
+            })
+        }
         StreamSnapshot => backups::snapshot(engine, asset, job),
         StreamPurge => streams::purge(asset, job).await,
         StreamMsgGet => messages::get(asset, job).await,

@@ -7,6 +7,7 @@ mod archive;
 mod directory;
 mod error;
 mod machine;
+mod pages;
 mod repack;
 mod snapshot;
 
@@ -28,6 +29,8 @@ use tokio::time::Instant;
 
 use crate::allowance::{TierUsage, replicas_of};
 use crate::batches::OpenBatches;
+use crate::blocking;
+use crate::budget::Holding;
 use crate::clock::StreamClock;
 use crate::env::Env;
 use crate::forward::Strays;
@@ -46,6 +49,13 @@ use directory::Directory;
 /// How long a request waits for its outcome when the leadership that took it has ended.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
+/// Messages from which a stream counts as large; a consumer counts as sixteen.
+const LARGE_MESSAGES: u64 = 20_000;
+
+fn is_large(machine: &StreamMachine) -> bool {
+    machine.store().state().messages + 16 * machine.consumers().len() as u64 >= LARGE_MESSAGES
+}
+
 /// A stream replica. Shared by its group, its leader task and the API.
 pub struct Asset {
     pub env: Arc<Env>,
@@ -60,6 +70,12 @@ pub struct Asset {
     clock: RwLock<StreamClock>,
     log: OnceLock<Log>,
     directory: Directory,
+    /// What has been received of a snapshot.
+    staging: Mutex<snapshot::Staging>,
+    /// Its part of the server's memory for state.
+    memory: Holding,
+    /// Size of the machine's state in the last checkpoint.
+    checkpoint_bytes: AtomicU64,
     /// The damaged message without which a rule could not be applied here, so that this replica stopped.
     missing: Mutex<Option<u64>>,
     /// Answers due when this replica first leads: the requests that created the stream.
@@ -98,6 +114,21 @@ pub struct State {
     pub machine: StreamMachine,
     /// Why this replica stopped applying; it then serves nothing.
     failed: Option<String>,
+    /// The store is taking the messages of a snapshot and is ahead of the machine.
+    is_merging: bool,
+    /// No command after this index has erased a message.
+    erased_until: u64,
+}
+
+impl State {
+    fn new(machine: StreamMachine) -> State {
+        State {
+            erased_until: machine.applied_index(),
+            machine,
+            failed: None,
+            is_merging: false,
+        }
+    }
 }
 
 /// [`Group::propose`] or [`Group::propose_and_rest`].
@@ -141,6 +172,9 @@ impl Asset {
             clock: RwLock::default(),
             log: OnceLock::new(),
             directory,
+            staging: Mutex::default(),
+            memory: Holding::new(&env.memory.state),
+            checkpoint_bytes: AtomicU64::new(0),
             missing: Mutex::default(),
             announcements: Mutex::default(),
             live: Mutex::default(),
@@ -247,7 +281,40 @@ impl Asset {
 
     /// Reads the replicated state.
     pub fn read<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> T {
-        read(&self.state.read().machine)
+        read(&blocking::read(&self.state).machine)
+    }
+
+    /// Whether work that visits much of the stream would hold up other tasks.
+    pub fn is_large(&self) -> bool {
+        self.read(is_large)
+    }
+
+    pub fn is_merging(&self) -> bool {
+        blocking::read(&self.state).is_merging
+    }
+
+    /// Reports its memory to the server's budget.
+    pub fn update_memory(&self) {
+        self.memory.set(self.read(StreamMachine::memory_bytes));
+    }
+
+    /// Disk space that the next checkpoints would free, besides the log.
+    pub fn reclaimable_bytes(&self) -> u64 {
+        let pages = self.directory.pages.count();
+        self.read(|machine| {
+            machine.store().reclaimable_bytes()
+                + pages.saturating_sub(machine.page_count()) as u64 * pages::FILE_BYTES
+        })
+    }
+
+    /// What a checkpoint writes whatever has changed.
+    pub fn checkpoint_bytes(&self) -> u64 {
+        self.checkpoint_bytes.load(Ordering::Relaxed)
+    }
+
+    /// At least as many as the publishes that are proposed and not applied, atomic batches aside.
+    pub fn publishes_in_flight(&self) -> usize {
+        self.proposals.lock().len() * jetstream::command::MAX_BATCH_MESSAGES
     }
 
     /// Whether the stream is to be made of a backup that has not come completely.
@@ -261,7 +328,7 @@ impl Asset {
 
     /// Why the replica is out of service, if it is.
     pub fn failure(&self) -> Option<String> {
-        self.state.read().failed.clone()
+        blocking::read(&self.state).failed.clone()
     }
 
     pub fn weak(&self) -> Weak<Asset> {
@@ -303,7 +370,8 @@ impl Asset {
                 return Err(Undecided::Refused);
             }
             Err(ProposeError::Full) => return Ok(Err(ApiError::STORAGE_RESOURCES_EXCEEDED)),
-            Err(_) => return Ok(Err(ApiError::CLUSTER_NOT_AVAIL)),
+            Err(ProposeError::TooLarge { .. }) => return Ok(Err(ApiError::BAD_REQUEST)),
+            Err(ProposeError::Busy) => return Ok(Err(ApiError::CLUSTER_NOT_AVAIL)),
         }
         let is_over = async {
             let leads = |role: &Role| matches!(role, Role::Leader { .. });
@@ -383,7 +451,7 @@ impl Asset {
 
     fn apply_here(&self, index: &Mutex<u64>, command: Command) {
         // The lock also orders concurrent proposals.
-        let mut index = index.lock();
+        let mut index = blocking::lock(index);
         *index += 1;
         self.apply_commands([(*index, Ok(command))].into_iter());
     }
@@ -405,9 +473,8 @@ impl Asset {
                 consumers: 0,
             };
             let mut usage = TierUsage::from([(replicas_of(config), stream)]);
-            for consumer in machine.consumers().values() {
-                let replicas = consumer.config.replicas(config);
-                usage.entry(replicas).or_default().consumers += 1;
+            for (replicas, count) in machine.consumers().replica_counts(config) {
+                usage.entry(replicas).or_default().consumers += count as u64;
             }
             usage
         })
@@ -424,7 +491,10 @@ impl Asset {
 
     /// Puts back a damaged message with a replica's copy.
     pub fn repair(&self, message: StoredMessage) -> Result<(), messages::Error> {
-        self.state.write().machine.store_mut().repair(message)
+        blocking::write(&self.state)
+            .machine
+            .store_mut()
+            .repair(message)
     }
 
     /// The damaged message that stopped this replica, if one did.
@@ -533,15 +603,5 @@ impl Asset {
             directory.delete(&*files.fs).map_err(MachineError::new)
         };
         env.consensus.blocking(delete).await
-    }
-
-    /// The size of the seal's machine part and other facts are the machine's own business; this is
-    /// the blob stored with a checkpoint.
-    fn seal_blob(state: &State, seal: &[u8]) -> Bytes {
-        directory::Sealed {
-            consensus: Bytes::copy_from_slice(seal),
-            machine: state.machine.encode_state(),
-        }
-        .encode()
     }
 }

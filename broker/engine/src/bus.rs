@@ -69,6 +69,11 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
+    /// Bytes of headers and payload.
+    pub fn size(&self) -> usize {
+        self.headers.len() + self.payload.len()
+    }
+
     /// A message without reply subject and headers.
     pub fn new(subject: impl Into<Bytes>, payload: impl Into<Bytes>) -> Self {
         Outgoing {
@@ -93,6 +98,15 @@ pub trait Handler: Send + Sync {
     fn reads_consumers(&self) -> bool {
         false
     }
+}
+
+/// The state of the connections that a message would go to.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// They have so much unsent that whoever can wait should.
+    pub is_congested: bool,
+    /// One of them leads to another server, which knows about its own clients.
+    pub is_remote: bool,
 }
 
 /// What JetStream needs from the connected world.
@@ -121,6 +135,11 @@ pub trait Bus: Send + Sync {
     }
     /// Whether any client of the cluster subscribes to `subject`.
     fn has_interest(&self, account: &str, subject: &str) -> bool;
+    /// A bus without queues has no backlog.
+    fn backlog(&self, _account: &str, _subject: &str) -> Backlog {
+        Backlog::default()
+    }
+
     /// Whether any client subscribes to exactly `subject`, not to a wildcard. A bus that cannot tell
     /// counts wildcards.
     fn has_literal_interest(&self, account: &str, subject: &str) -> bool {

@@ -6,6 +6,7 @@ mod archiving;
 mod balance;
 mod catching_up;
 mod changes;
+mod checkpoints;
 mod clocks;
 mod company;
 mod copied;
@@ -318,6 +319,9 @@ impl Engine {
                 self.shared.usage_elsewhere.lock().insert(from, accounts);
                 return Bytes::new();
             }
+            Question::Congested { account, subject } => {
+                serde_json::to_vec(&self.env().bus.backlog(&account, &subject).is_congested)
+            }
             Question::Level => serde_json::to_vec(&upgrade::accepted(self.env())),
             Question::Time => serde_json::to_vec(&self.env().clock.credible_ns()),
             Question::MetaIndex => serde_json::to_vec(&catching_up::read_index(self)),
@@ -474,6 +478,7 @@ impl Engine {
         self.spawn(async move { archiving::run(engine).await });
         let engine = self.clone();
         self.spawn(async move { copied::run(engine).await });
+        self.spawn(checkpoints::run(self.clone()));
         self.spawn(upgrade::run(self.clone()));
     }
 }

@@ -12,6 +12,7 @@ use storage::wal::Wal;
 
 use crate::archive::Archive;
 use crate::batches::Batches;
+use crate::budget::Memory;
 use crate::bus::Bus;
 use crate::clock::SteadyClock;
 use crate::level::{ActiveLevel, Level};
@@ -103,6 +104,9 @@ pub trait PeerCalls: Send + Sync {
     ) -> BoxFuture<'static, Option<Bytes>>;
     /// Whether the server is connected now. This server always is.
     fn is_online(&self, node: NodeId) -> bool;
+
+    /// The other servers that are connected now.
+    fn online(&self) -> Vec<NodeId>;
 }
 
 /// The outside world.
@@ -116,6 +120,7 @@ pub struct Env {
     pub consensus: Consensus,
     pub peers: Arc<dyn PeerCalls>,
     pub batches: Batches,
+    pub memory: Memory,
     /// Where old segments go, if anywhere.
     pub archive: Option<Arc<Archive>>,
     /// For names and ids.

@@ -3,6 +3,7 @@
 //! Filled on the tasks that read connections, emptied by the stream's own task. Publishes are
 //! copied once, into one buffer for the whole batch, so that a message costs no allocation.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use jetstream::fast::subject_of_place;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::budget::{Budget, Holding};
 use crate::bus::{Follower, Incoming};
 use crate::env::Ceilings;
 use crate::traces::Traces;
@@ -22,6 +24,8 @@ use crate::traces::Traces;
 const MAX_WAITING_REQUESTS: usize = 200_000;
 /// Most bytes of them, and of the messages that are only followed.
 const MAX_REQUEST_BYTES: usize = 64 * 1024 * 1024;
+/// Memory that a waiting publish takes besides its text.
+const PUBLISH_OVERHEAD_BYTES: usize = 64;
 /// Longest time that [`Inbox::settle`] waits.
 pub const SETTLE_MAX: Duration = Duration::from_secs(2);
 
@@ -131,19 +135,26 @@ pub struct Unanswered {
 #[derive(Debug)]
 struct Unsettled {
     count: u64,
+    /// What all of the batch holds of the memory for queues.
+    bytes: u64,
     settled: Arc<Settled>,
     wake: Arc<Notify>,
 }
 
 /// How many publishes without a reply subject were stored, or lost.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Settled {
+    memory: Holding,
     count: AtomicU64,
     grown: Notify,
 }
 
 impl Drop for Unsettled {
     fn drop(&mut self) {
+        self.settled.memory.release(self.bytes);
+        if self.count == 0 {
+            return;
+        }
         self.settled.count.fetch_add(self.count, Ordering::Release);
         self.settled.grown.notify_waiters();
         self.wake.notify_one();
@@ -166,9 +177,13 @@ pub struct Inbox {
 
 #[derive(Default)]
 struct Queues {
-    /// Subject, reply, headers and payload of each waiting publish, one after the other.
+    /// The batches that are complete: how many publishes each has, and their text.
+    full: VecDeque<(usize, Bytes)>,
+    /// Subject, reply, headers and payload of each publish after those, and how many they are.
     arena: BytesMut,
-    publishes: Vec<Lengths>,
+    in_arena: usize,
+    publishes: VecDeque<Lengths>,
+    bytes: usize,
     traces: Traces,
     requests: Vec<Request>,
     /// Reads that wait until what arrived before them is stored.
@@ -188,13 +203,17 @@ struct Lengths {
 }
 
 impl Inbox {
-    pub fn new(ceilings: &Ceilings) -> Self {
+    pub fn new(ceilings: &Ceilings, memory: &Arc<Budget>) -> Self {
         Inbox {
             max_messages: ceilings.max_buffered_messages,
             max_bytes: ceilings.max_buffered_bytes,
             queues: Mutex::default(),
             wake: Arc::default(),
-            settled: Arc::default(),
+            settled: Arc::new(Settled {
+                memory: Holding::new(memory),
+                count: AtomicU64::new(0),
+                grown: Notify::new(),
+            }),
         }
     }
 
@@ -219,7 +238,10 @@ impl Inbox {
         let mut queues = self.queues.lock();
         let size = size(message);
         if queues.publishes.len() >= self.max_messages
-            || queues.arena.len() + size > self.max_bytes && !queues.publishes.is_empty()
+            || queues.bytes + size > self.max_bytes && !queues.publishes.is_empty()
+            || !self.settled.memory.try_add(
+                (size + message.reply.map_or(0, <[u8]>::len) + PUBLISH_OVERHEAD_BYTES) as u64,
+            )
         {
             return Err(Overflow);
         }
@@ -228,6 +250,7 @@ impl Inbox {
             let position = queues.publishes.len();
             queues.traces.add(position, follower);
         }
+        queues.make_space(size + message.reply.map_or(0, <[u8]>::len));
         queues.unanswered += u64::from(message.reply.is_none());
         queues.arena.extend_from_slice(message.subject);
         queues
@@ -235,7 +258,7 @@ impl Inbox {
             .extend_from_slice(message.reply.unwrap_or_default());
         queues.arena.extend_from_slice(message.headers);
         queues.arena.extend_from_slice(message.payload);
-        queues.publishes.push(Lengths {
+        queues.publishes.push_back(Lengths {
             subject: message.subject.len(),
             reply: message.reply.map(<[u8]>::len),
             headers: message.headers.len(),
@@ -306,9 +329,19 @@ impl Inbox {
     /// Takes the publishes that make one command; empty if none wait.
     pub fn take_batch(&self) -> PublishBatch {
         let mut queues = self.queues.lock();
-        let (count, bytes) = queues.next_batch();
+        if queues.publishes.is_empty() {
+            return PublishBatch::default();
+        }
+        let (count, mut data) = queues
+            .full
+            .pop_front()
+            .unwrap_or_else(|| queues.close_batch());
+        let bytes = data.len();
+        queues.bytes -= bytes;
         let lengths: Vec<Lengths> = queues.publishes.drain(..count).collect();
-        let mut data = queues.arena.split_to(bytes).freeze();
+        if queues.publishes.is_empty() {
+            queues.publishes.shrink_to(MAX_BATCH_MESSAGES);
+        }
         let traces = queues.traces.split_to(count);
         drop(queues);
         let mut batch = PublishBatch {
@@ -331,9 +364,10 @@ impl Inbox {
             });
         }
         let count = batch.replies.iter().filter(|reply| reply.is_none()).count() as u64;
-        if count > 0 {
+        if !batch.publishes.is_empty() {
             let unsettled = Unsettled {
                 count,
+                bytes: (bytes + batch.publishes.len() * PUBLISH_OVERHEAD_BYTES) as u64,
                 settled: self.settled.clone(),
                 wake: self.wake.clone(),
             };
@@ -410,17 +444,25 @@ impl Queues {
         self.request_bytes = requests.chain(rehearsals).sum();
     }
 
-    fn next_batch(&self) -> (usize, usize) {
-        let (mut count, mut bytes) = (0, 0);
-        for length in self.publishes.iter().take(MAX_BATCH_MESSAGES) {
-            let size = length.subject + length.reply.unwrap_or(0) + length.headers + length.payload;
-            if count > 0 && bytes + size > MAX_BATCH_BYTES {
-                break;
-            }
-            count += 1;
-            bytes += size;
+    /// Counts a publish into the open batch, or into a new one. A backlog thus grows without being copied.
+    fn make_space(&mut self, size: usize) {
+        if self.in_arena >= MAX_BATCH_MESSAGES
+            || self.in_arena > 0 && self.arena.len() + size > MAX_BATCH_BYTES
+        {
+            let batch = self.close_batch();
+            self.arena.reserve(batch.1.len().min(MAX_BATCH_BYTES));
+            self.full.push_back(batch);
         }
-        (count, bytes)
+        self.arena.reserve(size);
+        self.in_arena += 1;
+        self.bytes += size;
+    }
+
+    fn close_batch(&mut self) -> (usize, Bytes) {
+        (
+            std::mem::take(&mut self.in_arena),
+            std::mem::take(&mut self.arena).freeze(),
+        )
     }
 }
 
@@ -446,7 +488,10 @@ mod tests {
 
     #[test]
     fn a_batch_keeps_order_and_contents() {
-        let inbox = Inbox::new(&Ceilings::default());
+        let inbox = Inbox::new(
+            &Ceilings::default(),
+            &crate::budget::Memory::default().queues,
+        );
         inbox.publish(&incoming(b"a", b"one")).unwrap();
         inbox.publish(&incoming(b"b", b"two")).unwrap();
         let batch = inbox.take_batch();
@@ -459,7 +504,10 @@ mod tests {
 
     #[test]
     fn a_read_waits_for_publishes_that_nobody_is_told_about() {
-        let inbox = Inbox::new(&Ceilings::default());
+        let inbox = Inbox::new(
+            &Ceilings::default(),
+            &crate::budget::Memory::default().queues,
+        );
         let silent = Incoming {
             reply: None,
             ..incoming(b"a", b"one")
@@ -489,7 +537,10 @@ mod tests {
 
     #[test]
     fn a_read_does_not_wait_for_publishes_that_are_acknowledged() {
-        let inbox = Inbox::new(&Ceilings::default());
+        let inbox = Inbox::new(
+            &Ceilings::default(),
+            &crate::budget::Memory::default().queues,
+        );
         inbox.publish(&incoming(b"a", b"one")).unwrap();
         inbox
             .request(RequestKind::DirectGet, &incoming(b"get", b""))
@@ -499,7 +550,10 @@ mod tests {
 
     #[tokio::test]
     async fn who_asks_the_api_waits_for_publishes_that_nobody_is_told_about() {
-        let inbox = Inbox::new(&Ceilings::default());
+        let inbox = Inbox::new(
+            &Ceilings::default(),
+            &crate::budget::Memory::default().queues,
+        );
         inbox.publish(&incoming(b"a", b"zero")).unwrap();
         inbox.settle().await;
         let silent = Incoming {
@@ -524,7 +578,10 @@ mod tests {
 
     #[test]
     fn batches_are_bounded() {
-        let inbox = Inbox::new(&Ceilings::default());
+        let inbox = Inbox::new(
+            &Ceilings::default(),
+            &crate::budget::Memory::default().queues,
+        );
         for _ in 0..MAX_BATCH_MESSAGES + 1 {
             inbox.publish(&incoming(b"a", b"x")).unwrap();
         }
@@ -538,11 +595,14 @@ mod tests {
 
     #[test]
     fn a_flood_is_refused() {
-        let inbox = Inbox::new(&Ceilings {
-            max_buffered_messages: 2,
-            max_buffered_bytes: 100,
-            ..Ceilings::default()
-        });
+        let inbox = Inbox::new(
+            &Ceilings {
+                max_buffered_messages: 2,
+                max_buffered_bytes: 100,
+                ..Ceilings::default()
+            },
+            &crate::budget::Memory::default().queues,
+        );
         let publish = |size: usize| inbox.publish(&incoming(b"a", &vec![0; size]));
         assert_eq!(
             [publish(1), publish(1), publish(1)],

@@ -69,6 +69,7 @@ pub struct Live {
     pub since_ns: i64,
     pub inbox: Inbox,
     consumers: Mutex<Consumers>,
+    pub(crate) purges: consumers::Purges,
     consumer_locks: consumer_lock::ConsumerLocks,
     /// What the stream's mirror or sources bring.
     pub copying: Mutex<Copying>,
@@ -118,7 +119,7 @@ impl Live {
 
     /// Works with the consumers' deliveries, brought up to date with the log first.
     pub fn with_consumers<T>(&self, asset: &Asset, work: impl FnOnce(&mut Consumers) -> T) -> T {
-        let mut consumers = self.consumers.lock();
+        let mut consumers = crate::blocking::lock(&self.consumers);
         let events = std::mem::take(&mut *self.events.lock());
         if !events.is_empty() {
             consumers.follow(asset, events);
@@ -151,10 +152,10 @@ impl Live {
     /// that are not kept after their acknowledgement are gone; after [`SETTLE_MAX`] each in any case.
     pub async fn settle(&self, asset: &Asset) {
         self.inbox.settle().await;
-        if asset.config().retention == Retention::Limits {
+        if asset.read(|machine| machine.config().retention) == Retention::Limits {
             return;
         }
-        let finished = self.with_settled_consumers(asset, |consumers| consumers.finished());
+        let finished = self.with_settled_consumers(asset, |consumers| consumers.finished(asset));
         let removed = async {
             loop {
                 let applied = asset.applied.notified();
@@ -272,10 +273,12 @@ async fn forward_strays(engine: &Engine, asset: &Arc<Asset>) {
 pub(crate) fn begin(asset: &Arc<Asset>, term: u64) -> Arc<Live> {
     let (account, stream) = asset.key();
     tracing::debug!(account, stream, term, "leading stream");
+    let purges = consumers::Purges::default();
     let live = Arc::new(Live {
         since_ns: asset.env.now_ns(),
-        inbox: Inbox::new(&asset.env.offer().ceilings),
-        consumers: Mutex::default(),
+        inbox: Inbox::new(&asset.env.offer().ceilings, &asset.env.memory.queues),
+        consumers: Mutex::new(Consumers::new(account, purges.clone())),
+        purges,
         consumer_locks: consumer_lock::ConsumerLocks::default(),
         copying: Mutex::default(),
         events: Mutex::default(),
@@ -287,7 +290,9 @@ pub(crate) fn begin(asset: &Arc<Asset>, term: u64) -> Arc<Live> {
     });
     // From here on the log's changes are noted; consumers that exist are taken from the state.
     asset.set_live(Some(live.clone()));
-    live.consumers.lock().load(asset);
+    crate::blocking::run(asset.is_large(), || {
+        crate::blocking::lock(&live.consumers).load(asset)
+    });
     live.copying.lock().follow_config(asset);
     if !asset.env.is_clustered() {
         forget_memory_consumers(asset);
@@ -327,7 +332,7 @@ fn end(asset: &Asset, live: &Live, why: End) {
     asset.set_live(None);
     live.is_over.send_replace(true);
     let mut out = Vec::new();
-    live.consumers.lock().end(why, &mut out);
+    crate::blocking::lock(&live.consumers).end(asset, why, &mut out);
     *live.copying.lock() = Copying::default();
     asset.env.bus.publish(&asset.account(), &out);
 }
@@ -370,14 +375,14 @@ async fn lead(
             followed = changes;
             live.configs_followed.send_replace(followed);
         }
-        if outbox.is_blocked() {
+        if outbox.is_blocked() && !more {
             // The log is busy or full: wait for it, but look at time-driven work now and then.
             let room = asset.applied.notified();
             let _ = tokio::time::timeout(Duration::from_millis(10), room).await;
         } else if more {
             tokio::task::yield_now().await;
         } else {
-            sleep(asset, live, outbox.next_deadline(), woken).await;
+            sleep(asset, live, outbox.next_deadline(asset), woken).await;
         }
     }
 }
@@ -430,13 +435,11 @@ fn round(asset: &Arc<Asset>, live: &Arc<Live>, outbox: &mut Outbox) -> bool {
     deliver(asset, live, &messages);
     outbox.flush(asset);
     copy(asset, live);
-    if tick_is_due(asset) {
-        asset.propose(Action::Tick, None).ok();
-    }
+    outbox.tick_if_due(asset);
     if rest == Rest::Unconfirmed {
         renew_lease(asset, live);
     }
-    rest == Rest::More || !live.inbox.is_empty()
+    rest == Rest::More || !outbox.is_blocked() && !live.inbox.is_empty()
 }
 
 /// Sends what consumers deliver. What reaches nobody is delivered to the next reader at once.
@@ -484,11 +487,6 @@ fn copy(asset: &Asset, live: &Arc<Live>) {
     copying.run(asset, live);
 }
 
-fn tick_is_due(asset: &Asset) -> bool {
-    let now_ns = asset.now_ns();
-    asset.read(|machine| machine.next_expiry_ns().is_some_and(|due| due <= now_ns))
-}
-
 async fn sleep(
     asset: &Asset,
     live: &Live,
@@ -497,8 +495,8 @@ async fn sleep(
 ) {
     let consumers_ns = live.with_consumers(asset, |consumers| consumers.next_deadline());
     let copying_ns = live.copying.lock().next_deadline();
-    let expiry_ns = asset.read(|machine| machine.next_expiry_ns());
-    let deadlines = [consumers_ns, copying_ns, outbox_ns, expiry_ns];
+
+    let deadlines = [consumers_ns, copying_ns, outbox_ns];
     match deadlines.into_iter().flatten().min() {
         Some(due_ns) => {
             let wait = u64::try_from(due_ns.saturating_sub(asset.now_ns())).unwrap_or(0);

@@ -77,6 +77,10 @@ impl Proposals {
         self.waiting.clear();
     }
 
+    pub fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }

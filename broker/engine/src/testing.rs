@@ -95,6 +95,7 @@ fn server(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>) -> (Eng
         peers: Arc::new(Nobody),
         batches: Batches::default(),
         archive,
+        memory: Default::default(),
         random: Random::new(1),
         level: Default::default(),
         system: Default::default(),
@@ -203,6 +204,10 @@ impl PeerCalls for Nobody {
 
     fn is_online(&self, node: NodeId) -> bool {
         node == NODE
+    }
+
+    fn online(&self) -> Vec<NodeId> {
+        Vec::new()
     }
 }
 

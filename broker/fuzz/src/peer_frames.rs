@@ -18,7 +18,7 @@ fn reencode(input: &[u8], step: usize) -> (BytesMut, bool) {
         buffer.extend_from_slice(piece);
         loop {
             match frame::split(&mut buffer) {
-                Ok(Some((kind, id, body))) => frame::put(&mut out, kind, id, [&[], &body]),
+                Ok(Some((kind, id, body))) => frame::put_head(&mut out, kind, id, &body, 0),
                 Ok(None) => break,
                 Err(_) => return (out, true),
             }

@@ -13,6 +13,7 @@ pub mod ack;
 pub mod action;
 pub mod config;
 pub mod delivery;
+pub mod feed;
 pub mod info;
 pub mod progress;
 pub mod request;

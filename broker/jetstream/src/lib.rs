@@ -20,6 +20,7 @@ pub mod fast;
 pub mod json;
 pub mod level;
 pub mod read;
+pub mod registry;
 pub mod schedule;
 pub mod snapshot;
 pub mod staging;

@@ -39,7 +39,7 @@ impl StreamMachine {
         let store = self.store();
         let mut state = summary(store);
         state.first_seq = state.first_seq.max(self.lowest_first_seq());
-        state.consumer_count = self.public_consumers().count();
+        state.consumer_count = self.consumers().public_len();
         if request.deleted_details {
             let deleted = store.deleted().flatten().take(MAX_DELETED_DETAILS);
             state.deleted = deleted.collect();

@@ -46,7 +46,7 @@ impl Contents {
         let mut files: VecDeque<Entry> = consumers.collect();
         state.consumer_count = files.len();
         files.push_front(text_entry(STATE_FILE.to_owned(), now_ns, &state));
-        state.consumer_count = stream.public_consumers().count();
+        state.consumer_count = stream.consumers().public_len();
         Contents { state, files }
     }
 

@@ -11,6 +11,7 @@
 
 mod ahead;
 mod batch;
+mod consumer_set;
 mod consumers;
 mod copy;
 mod counter;
@@ -38,9 +39,9 @@ use subject::Transform;
 use crate::command::{Action, Command};
 use crate::config::StreamConfig;
 
-pub use consumers::Consumer;
+pub use consumer_set::{Consumer, ConsumerSet};
 pub use copy::Position;
-pub use dedupe::message_id;
+pub use dedupe::{PageStore, message_id};
 pub use effect::{Answer, BatchReply, Effect, PubAck, StoredBatch};
 pub use publish::MAX_HEADER_BYTES;
 pub use restore::Restoration;
@@ -51,12 +52,16 @@ use expiry::Ttls;
 use fast::Batches;
 use schedules::Schedules;
 
+/// Estimated memory of a consumer with its live delivery, and of a message's own time to live.
+const CONSUMER_BYTES: u64 = 3072;
+const TTL_BYTES: u64 = 64;
+
 /// A stream: configuration, messages, consumers, and the rules that change them.
 pub struct StreamMachine {
     config: StreamConfig,
     created_ns: i64,
     store: Box<dyn MessageStore>,
-    consumers: BTreeMap<String, Consumer>,
+    consumers: ConsumerSet,
     dedupe: Dedupe,
     ttls: Ttls,
     /// The age limit has been applied to all messages below this sequence.
@@ -92,7 +97,7 @@ impl StreamMachine {
             config,
             created_ns,
             store,
-            consumers: BTreeMap::new(),
+            consumers: ConsumerSet::default(),
             dedupe: Dedupe::default(),
             ttls: Ttls::default(),
             aged_below: 0,
@@ -177,8 +182,13 @@ impl StreamMachine {
         &mut *self.store
     }
 
+    /// Exchanges the store, to put a received state over the messages that belong to it.
+    pub fn swap_store(&mut self, other: &mut Box<dyn MessageStore>) {
+        std::mem::swap(&mut self.store, other);
+    }
+
     /// The replicated state of the consumers, by name.
-    pub fn consumers(&self) -> &BTreeMap<String, Consumer> {
+    pub fn consumers(&self) -> &ConsumerSet {
         &self.consumers
     }
 
@@ -189,10 +199,37 @@ impl StreamMachine {
         all.filter(|(_, consumer)| !consumer.config.direct)
     }
 
-    /// The consumers without any with which other streams copy this one.
-    pub fn own_consumers(&self) -> impl Iterator<Item = (&String, &Consumer)> {
-        let all = self.consumers.iter();
-        all.filter(|(_, consumer)| !consumer.config.is_copying())
+    /// How many pages a checkpoint would refer to at most.
+    pub fn page_count(&self) -> usize {
+        self.dedupe.page_count()
+    }
+
+    /// How many more ids the duplicate window can hold.
+    pub fn free_message_ids(&self) -> usize {
+        dedupe::MAX_MESSAGE_IDS - self.dedupe.len()
+    }
+
+    /// Whether storing a message with these headers would add an id to the duplicate window.
+    pub fn has_new_id(&self, headers: &[u8]) -> bool {
+        message_id(headers).is_some_and(|id| self.dedupe.seen(id).is_none())
+    }
+
+    /// Whether storing a message takes more memory than a few bytes of index.
+    pub fn needs_memory(&self, message: &crate::Publish) -> bool {
+        self.config.storage == crate::config::Storage::Memory
+            || self.has_new_id(&message.headers)
+            || self
+                .store
+                .subject_count(&self.stored_subject(&message.subject))
+                == 0
+    }
+
+    /// An estimate of the memory that grows with what the stream holds.
+    pub fn memory_bytes(&self) -> u64 {
+        self.store.memory_bytes()
+            + self.dedupe.memory_bytes()
+            + self.ttls.len() as u64 * TTL_BYTES
+            + self.consumers.len() as u64 * CONSUMER_BYTES
     }
 
     /// Index of the last command applied, 0 if there was none.

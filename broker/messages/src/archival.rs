@@ -111,7 +111,7 @@ impl<R: Records> Archival for Store<R> {
     }
 
     fn awaits_checkpoint(&self) -> bool {
-        self.records.awaits_checkpoint()
+        self.records.awaits_checkpoint(&self.index)
     }
 
     fn take_unused_objects(&mut self) -> Vec<String> {

@@ -130,6 +130,8 @@ pub struct FileRecords {
     sidecar_times: Mutex<Option<(u64, Option<Times>)>>,
     /// Files were created since the directory was last synced.
     names_changed: bool,
+    /// Bytes of the files that the next checkpoint deletes, and the one after it.
+    doomed_bytes: [u64; 2],
 }
 
 /// A record to be overwritten with zeros.
@@ -167,6 +169,7 @@ impl FileRecords {
             times: Mutex::default(),
             sidecar_times: Mutex::default(),
             names_changed: false,
+            doomed_bytes: [0; 2],
         }
     }
 
@@ -413,6 +416,7 @@ impl Records for FileRecords {
         }
         if block.data.is_created {
             self.emptied.push(SegmentName::of(&block));
+            self.doomed_bytes[0] += u64::from(block.data.written);
         }
     }
 
@@ -431,6 +435,10 @@ impl Records for FileRecords {
         done: Checkpointed,
     ) -> Result<(), Error> {
         self.note_checkpoint(index, done)
+    }
+
+    fn reclaimable_bytes(&self, index: &Index<Segment>) -> u64 {
+        self.doomed_bytes.iter().sum::<u64>() + rewrite::sparse_bytes(index)
     }
 
     fn relax(&mut self) {
@@ -540,8 +548,14 @@ impl Records for FileRecords {
         self.objects_in_use(index)
     }
 
-    fn awaits_checkpoint(&self) -> bool {
-        !self.archived_files.is_empty() || !self.left_objects.is_empty()
+    fn awaits_checkpoint(&self, index: &Index<Segment>) -> bool {
+        // Only synced segments are uploaded.
+        index
+            .blocks
+            .iter()
+            .any(|block| block.data.is_finished && block.data.is_created && !block.data.is_synced)
+            || !self.archived_files.is_empty()
+            || !self.left_objects.is_empty()
     }
 
     fn take_unused_objects(&mut self) -> Vec<String> {

@@ -1,23 +1,29 @@
-//! Subject filters, with the memory of which subjects of a store they match.
+//! Sets of subject filters.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use subject::FilterIndex;
 
-use crate::index::Selection;
+use crate::index::Cursor;
+
+/// More patterns than this are indexed rather than tried one by one.
+const UNINDEXED_MAX: usize = 4;
 
 /// A set of subject filters; a message matches if any of them does. Without filters, everything
 /// matches.
 ///
-/// Keep one value per consumer and reuse it: it remembers the subjects it matched in the store it
-/// was last used with, so that later questions do not match subjects again. Clones start without
+/// Keep one value per reader and reuse it: it remembers the matches ahead of its last position. Clones start without
 /// that memory.
 #[derive(Default)]
 pub struct Filters {
-    patterns: Vec<Bytes>,
+    patterns: Arc<[Bytes]>,
+    index: Option<Arc<FilterIndex>>,
+    is_literal: bool,
     /// Locked only within one question to one store.
-    pub(crate) selection: Mutex<Selection>,
+    pub(crate) cursor: Mutex<Cursor>,
 }
 
 impl Filters {
@@ -32,9 +38,17 @@ impl Filters {
         if patterns.iter().any(|pattern| &pattern[..] == b">") {
             patterns.clear();
         }
+        let index = (patterns.len() > UNINDEXED_MAX).then(|| {
+            let mut index = FilterIndex::default();
+            patterns.iter().for_each(|pattern| index.insert(pattern, 0));
+            Arc::new(index)
+        });
+        let is_literal = matches!(&patterns[..], [pattern] if subject::is_literal(pattern));
         Filters {
-            patterns,
-            selection: Mutex::default(),
+            patterns: patterns.into(),
+            index,
+            is_literal,
+            cursor: Mutex::default(),
         }
     }
 
@@ -50,10 +64,16 @@ impl Filters {
 
     /// The pattern, if it is only one and without wildcards.
     pub(crate) fn literal(&self) -> Option<&[u8]> {
-        match &self.patterns[..] {
-            [pattern] if subject::is_literal(pattern) => Some(pattern),
-            _ => None,
-        }
+        self.is_literal.then(|| &self.patterns[0][..])
+    }
+
+    /// The patterns, or `>` if there are none.
+    pub fn each(&self) -> impl Iterator<Item = &[u8]> {
+        let everything = self.is_everything().then_some(&b">"[..]);
+        self.patterns
+            .iter()
+            .map(|pattern| &pattern[..])
+            .chain(everything)
     }
 
     pub fn is_everything(&self) -> bool {
@@ -62,16 +82,12 @@ impl Filters {
 
     /// Whether a literal subject matches.
     pub fn matches(&self, subject: &[u8]) -> bool {
-        self.is_everything() || self.patterns.iter().any(|p| subject::matches(p, subject))
-    }
-
-    /// Whether a subject may match both.
-    pub fn overlaps(&self, other: &Filters) -> bool {
-        let is_shared = |ours: &Bytes| {
-            let mut theirs = other.patterns.iter();
-            theirs.any(|theirs| subject::overlaps(ours, theirs))
-        };
-        self.is_everything() || other.is_everything() || self.patterns.iter().any(is_shared)
+        match &self.index {
+            Some(index) => index.matching(subject).next().is_some(),
+            None => {
+                self.is_everything() || self.patterns.iter().any(|p| subject::matches(p, subject))
+            }
+        }
     }
 
     /// Whether each of the patterns matches only what one of `other` does.
@@ -88,7 +104,9 @@ impl Clone for Filters {
     fn clone(&self) -> Self {
         Filters {
             patterns: self.patterns.clone(),
-            selection: Mutex::default(),
+            index: self.index.clone(),
+            is_literal: self.is_literal,
+            cursor: Mutex::default(),
         }
     }
 }
@@ -103,6 +121,6 @@ impl Eq for Filters {}
 
 impl fmt::Debug for Filters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(&self.patterns).finish()
+        f.debug_list().entries(self.patterns()).finish()
     }
 }

@@ -1,26 +1,27 @@
-//! Where the messages are, and how their subjects connect.
+//! Where the messages are, by sequence and by subject.
 //!
 //! Messages live in blocks (a segment file, or a part of memory), each with one [`Entry`] per
-//! message in sequence order. Entries of the same subject form a chain through `next`,
-//! which makes a consumer with a literal filter as fast as one without. A removed message leaves
-//! its entry behind as dead until its block is dropped or rewritten, so that removing costs no
-//! memory moves.
+//! message in sequence order. A removed message leaves its entry behind as dead until its block is
+//! dropped or rewritten, so that removing costs no memory moves. Searches use ordered sets of the
+//! live sequences instead: one for the store, and one for each subject in a trie.
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 mod block;
+mod cursor;
 mod entries;
 mod query;
-mod search;
-mod selection;
+mod seq_set;
 mod subjects;
-
 #[cfg(test)]
 mod tests;
+mod walk;
 
 pub(crate) use block::{Block, Entry};
-pub(crate) use selection::Selection;
+pub(crate) use cursor::Cursor;
+use seq_set::SeqSet;
 pub(crate) use subjects::{Subjects, UNKNOWN_SUBJECT};
 
 /// The messages of a store by sequence and by subject. `D` is what the store keeps per block.
@@ -28,10 +29,17 @@ pub struct Index<D> {
     pub(crate) blocks: VecDeque<Block<D>>,
     pub(crate) subjects: Subjects,
     /// Messages present.
-    pub(crate) live: u64,
+    pub(crate) live: SeqSet,
     /// Highest sequence ever used.
     pub(crate) last_seq: u64,
     pub(crate) next_block_id: u64,
+    /// Unique in the process; changes whenever a [`Cursor`] could miss a message.
+    epoch: u64,
+}
+
+fn new_epoch() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 /// Which block and which entry in it.
@@ -56,7 +64,8 @@ impl<D> Index<D> {
         Index {
             blocks,
             subjects,
-            live: 0,
+            live: SeqSet::default(),
+            epoch: new_epoch(),
             last_seq: 0,
             next_block_id: 1,
         }
@@ -92,43 +101,28 @@ impl<D> Index<D> {
             self.last_seq
         );
         if id != UNKNOWN_SUBJECT {
-            let previous = self.subjects.record_append(id, seq);
-            if let Some(previous) = previous {
-                self.link(previous, seq);
-            }
+            self.subjects.record_append(id, seq..seq + 1);
         }
         let block = self
             .blocks
             .back_mut()
             .expect("a block was opened before appending");
         block.push(seq, id, size_bytes);
-        self.live += 1;
+        self.live.push(seq);
         self.last_seq = seq;
     }
 
     /// Adds messages of one subject and one size that follow each other, in the last block.
     pub(crate) fn append_run(&mut self, seqs: Range<u64>, id: u32, size_bytes: u32) {
         assert!(seqs.start > self.last_seq && seqs.start < seqs.end);
-        let previous = self.subjects.record_run(id, &seqs);
-        if let Some(previous) = previous {
-            self.link(previous, seqs.start);
-        }
+        self.subjects.record_append(id, seqs.clone());
         let block = self
             .blocks
             .back_mut()
             .expect("a block was opened before appending");
         block.push_run(&seqs, id, size_bytes);
-        self.live += seqs.end - seqs.start;
+        self.live.push_run(seqs.clone());
         self.last_seq = seqs.end - 1;
-    }
-
-    /// Notes that `seq` follows `previous` in the chain of their subject.
-    fn link(&mut self, previous: u64, seq: u64) {
-        if let Some(at) = self.position(previous) {
-            // A distance too long for the field reads as "unknown", and searching finds the way.
-            let distance = u32::try_from(seq - previous).unwrap_or(0);
-            self.blocks[at.block].entries.set_next(at.entry, distance);
-        }
     }
 
     /// Adds a message that was dead when its block was written; it only keeps its room.
@@ -180,35 +174,11 @@ impl<D> Index<D> {
     pub(crate) fn remove(&mut self, seq: u64) -> Option<Located> {
         let found = self.locate(seq)?;
         let id = self.blocks[found.at.block].kill(found.at.entry);
-        self.live -= 1;
+        self.live.remove(seq);
         if id != UNKNOWN_SUBJECT {
-            self.leave_subject(id, seq);
+            self.subjects.record_removal(id, seq);
         }
         Some(found)
-    }
-
-    /// Takes a dead message out of its subject's count, first and last.
-    fn leave_subject(&mut self, id: u32, seq: u64) {
-        let subject = self.subjects.get(id);
-        let (count, first, last) = (subject.count - 1, subject.first, subject.last);
-        if count == 0 {
-            self.subjects.release(id);
-            return;
-        }
-        let first = if seq == first {
-            self.forward(id, seq, seq + 1)
-        } else {
-            Some(first)
-        };
-        let last = if seq == last {
-            self.backward(id, first, seq - 1)
-        } else {
-            Some(last)
-        };
-        let subject = self.subjects.get_mut(id);
-        subject.count = count;
-        subject.first = first.expect("a subject with messages has a first one");
-        subject.last = last.expect("a subject with messages has a last one");
     }
 
     /// Whether the subject of a message is not known.
@@ -222,53 +192,8 @@ impl<D> Index<D> {
         let entry = self.entry(at);
         assert!(entry.is_live() && entry.subject_id() == UNKNOWN_SUBJECT);
         self.blocks[at.block].entries.set_subject(at.entry, id);
-        let (before, after) = (
-            self.backward_or_none(id, seq),
-            self.forward_or_none(id, seq),
-        );
-        self.subjects.record_insert(id, seq);
-        self.unchain_dead(id, before.map_or(0, |before| before + 1), seq);
-        if let Some(before) = before {
-            self.link(before, seq);
-        }
-        if let Some(after) = after {
-            self.link(seq, after);
-        }
-    }
-
-    /// Makes the dead entries of a subject in a range lead nowhere, so that no chain leads past a
-    /// message put between them.
-    fn unchain_dead(&mut self, id: u32, from_seq: u64, end_seq: u64) {
-        let first = self
-            .blocks
-            .partition_point(|block| block.last_seq() < from_seq);
-        for block in self.blocks.range_mut(first..) {
-            let range = block.lower_bound(from_seq)..block.lower_bound(end_seq);
-            if range.is_empty() && block.base_seq >= end_seq {
-                return;
-            }
-            for at in range {
-                if block.entries.at(at).subject_id() == id {
-                    block.entries.set_next(at, 0);
-                }
-            }
-        }
-    }
-
-    fn backward_or_none(&self, id: u32, seq: u64) -> Option<u64> {
-        let subject = self.subjects.get(id);
-        if subject.count == 0 || subject.first > seq {
-            return None;
-        }
-        self.backward(id, Some(subject.first), seq - 1)
-    }
-
-    fn forward_or_none(&self, id: u32, seq: u64) -> Option<u64> {
-        let subject = self.subjects.get(id);
-        if subject.count == 0 || subject.last < seq {
-            return None;
-        }
-        self.scan_forward(id, seq + 1)
+        self.subjects.record_insert(id, seq, self.last_seq);
+        self.epoch = new_epoch();
     }
 
     /// Takes a block without messages out.
@@ -280,8 +205,7 @@ impl<D> Index<D> {
 
     /// Takes everything out; `last_seq` stays.
     pub(crate) fn take_all(&mut self) -> VecDeque<Block<D>> {
-        self.live = 0;
-        self.subjects.clear();
+        (self.live, self.subjects, self.epoch) = (SeqSet::default(), Subjects::new(), new_epoch());
         std::mem::take(&mut self.blocks)
     }
 
@@ -297,18 +221,22 @@ impl<D> Index<D> {
         self.blocks.insert(start, block);
     }
 
-    /// The first message at or after `from_seq`.
-    pub(crate) fn next_live(&self, from_seq: u64) -> Option<u64> {
-        self.live_from(from_seq).next().map(|found| found.seq)
+    /// The subject of a message, if it is there and its subject is known.
+    pub(crate) fn subject_of(&self, seq: u64) -> Option<&[u8]> {
+        let entry = self.entry(self.position(seq)?);
+        let is_known = entry.is_live() && entry.subject_id() != UNKNOWN_SUBJECT;
+        is_known.then(|| &*self.subjects.get(entry.subject_id()).name)
     }
 
-    /// The last message at or before `up_to_seq`.
-    pub(crate) fn prev_live(&self, up_to_seq: u64) -> Option<u64> {
-        self.scan_back(up_to_seq, |_| true)
+    /// An estimate of the memory in use. The sequence sets are about as irregular as the entries, and as large.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let entries = self.blocks.iter().map(|block| block.entries.memory_bytes());
+        self.subjects.memory_bytes() + entries.sum::<u64>() * 3 / 2
     }
 
     /// Messages from `from_seq` on, ascending.
     pub(crate) fn live_from(&self, from_seq: u64) -> impl Iterator<Item = Located> + '_ {
+        let from_seq = self.live.next(from_seq).unwrap_or(u64::MAX);
         let first_block = self
             .blocks
             .partition_point(|block| block.last_seq() < from_seq);

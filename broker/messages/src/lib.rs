@@ -16,6 +16,7 @@ mod error;
 mod file;
 mod filters;
 mod index;
+mod journal;
 mod memory;
 mod message;
 mod message_store;
@@ -31,6 +32,7 @@ pub use file::{
     Repacked, SegmentCopy, Upload, Uploaded, Uploading, is_repacked,
 };
 pub use filters::Filters;
+pub use journal::{Change, Journal};
 pub use memory::MemoryStore;
 pub use message::{
     Compression, DamagedMessage, Erase, MESSAGE_SIZE_BYTES_MAX, Purge, ReadLimits, State,

@@ -83,6 +83,11 @@ impl Records for MemoryRecords {
         (subject_len + headers_len + payload_len + 16) as u64
     }
 
+    fn memory_bytes(&self, messages: u64, bytes: u64) -> u64 {
+        // The allocator rounds sizes up by an eighth on average.
+        bytes + bytes / 8 + messages * size_of::<Option<Record>>() as u64
+    }
+
     fn new_data(&mut self) -> Self::Data {
         Vec::new()
     }

@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 use crate::{
-    Archival, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, Filters, Purge,
-    ReadLimits, Repack, Repacked, State, StoredMessage,
+    Archival, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, Filters,
+    Journal, Purge, ReadLimits, Repack, Repacked, State, StoredMessage,
 };
 
 /// The messages of one stream.
@@ -31,6 +31,21 @@ pub trait MessageStore: Archival + Send + Sync {
     /// Takes over what another store knows of a damaged message, which is then damaged here as well. Stores in
     /// memory refuse it.
     fn append_damaged(&mut self, message: &DamagedMessage) -> Result<(), Error>;
+
+    /// The subject of a message, without reading it. `None` if there is none, or its subject was lost to corruption.
+    fn subject_of(&self, seq: u64) -> Option<&[u8]>;
+
+    /// Starts an empty [`Journal`], or ends it. A store has one at most.
+    fn set_journaling(&self, is_on: bool);
+
+    /// The changes since the last call, or since journaling began.
+    fn take_journal(&self) -> Journal;
+
+    /// An estimate of the memory that grows with the messages held.
+    fn memory_bytes(&self) -> u64;
+
+    /// Disk space that the next checkpoints would free.
+    fn reclaimable_bytes(&self) -> u64;
 
     /// Whether there is a message with this sequence, readable or not.
     fn contains(&self, seq: u64) -> bool;

@@ -9,9 +9,12 @@ use parking_lot::Mutex;
 use crate::index::{Block, Index, Located};
 use crate::{
     Checkpoint, Checkpointed, Compression, DamagedMessage, Download, Downloaded, Erase, Error,
-    Filters, MESSAGE_SIZE_BYTES_MAX, MessageStore, Purge, ReadLimits, Repack, Repacked,
+    Filters, Journal, MESSAGE_SIZE_BYTES_MAX, MessageStore, Purge, ReadLimits, Repack, Repacked,
     SegmentCopy, State, StoredMessage, Upload, Uploaded,
 };
+
+/// Clearing a store with more messages than this overflows its journal rather than listing them.
+const CLEAR_JOURNALED_MAX: u64 = 4096;
 
 /// A message store over some way to keep records.
 pub struct Store<R: Records> {
@@ -20,6 +23,8 @@ pub struct Store<R: Records> {
     pub(crate) totals: Totals,
     /// Sequence and time of the first message, as it was last asked for.
     first_time: Mutex<(u64, i64)>,
+    /// Present while somebody collects it.
+    journal: Mutex<Option<Journal>>,
 }
 
 /// What a store knows apart from its index.
@@ -103,6 +108,15 @@ pub trait Records: Send + Sync {
 
     fn relax(&mut self) {}
 
+    /// Memory that the records of so many messages and bytes take.
+    fn memory_bytes(&self, _messages: u64, _bytes: u64) -> u64 {
+        0
+    }
+
+    fn reclaimable_bytes(&self, _index: &Index<Self::Data>) -> u64 {
+        0
+    }
+
     fn repack(&self, _index: &Index<Self::Data>, _compression: Compression) -> Option<Repack> {
         None
     }
@@ -181,7 +195,7 @@ pub trait Records: Send + Sync {
         BTreeSet::new()
     }
 
-    fn awaits_checkpoint(&self) -> bool {
+    fn awaits_checkpoint(&self, _index: &Index<Self::Data>) -> bool {
         false
     }
 
@@ -201,6 +215,7 @@ impl<R: Records> Store<R> {
             records,
             totals,
             first_time: Mutex::new((0, 0)),
+            journal: Mutex::default(),
         }
     }
 
@@ -232,6 +247,11 @@ impl<R: Records> Store<R> {
     }
 
     fn remove_known(&mut self, seq: u64, erase: Erase) -> bool {
+        if let Some(journal) = self.journal.get_mut()
+            && self.index.locate(seq).is_some()
+        {
+            journal.record(seq, self.index.subject_of(seq), true);
+        }
         let Some(found) = self.index.remove(seq) else {
             return false;
         };
@@ -246,7 +266,16 @@ impl<R: Records> Store<R> {
     }
 
     fn clear(&mut self) -> u64 {
-        let removed = self.index.live;
+        let removed = self.index.live.len();
+        match self.journal.get_mut() {
+            Some(journal) if removed > CLEAR_JOURNALED_MAX => journal.overflow(),
+            Some(journal) => {
+                for Located { seq, .. } in self.index.live_from(0) {
+                    journal.record(seq, self.index.subject_of(seq), true);
+                }
+            }
+            None => {}
+        }
         for block in self.index.take_all() {
             self.records.drop_block(block);
         }
@@ -294,6 +323,9 @@ impl<R: Records> MessageStore for Store<R> {
         }
         self.make_room(seq, size_bytes as u32)?;
         self.index.append(seq, subject, size_bytes as u32);
+        if let Some(journal) = self.journal.get_mut() {
+            journal.record(seq, Some(subject), false);
+        }
         self.totals.bytes += size_bytes;
         self.totals.last_time_ns = time_ns;
         let block = self
@@ -329,12 +361,42 @@ impl<R: Records> MessageStore for Store<R> {
             Some(subject) => self.index.append(seq, subject, size_bytes),
             None => self.index.append_unknown(seq, size_bytes),
         }
+        if let Some(journal) = self.journal.get_mut() {
+            journal.record(seq, message.subject.as_deref(), false);
+        }
         self.totals.bytes += u64::from(size_bytes);
         self.totals.last_time_ns = time_ns;
         if let Some(block) = self.index.blocks.back_mut() {
             self.records.write_damaged(block, message, size_bytes);
         }
         Ok(())
+    }
+
+    fn subject_of(&self, seq: u64) -> Option<&[u8]> {
+        self.index.subject_of(seq)
+    }
+
+    fn set_journaling(&self, is_on: bool) {
+        *self.journal.lock() = is_on.then(Journal::default);
+    }
+
+    fn take_journal(&self) -> Journal {
+        self.journal
+            .lock()
+            .as_mut()
+            .map(std::mem::take)
+            .unwrap_or_default()
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        self.index.memory_bytes()
+            + self
+                .records
+                .memory_bytes(self.index.live.len(), self.totals.bytes)
+    }
+
+    fn reclaimable_bytes(&self) -> u64 {
+        self.records.reclaimable_bytes(&self.index)
     }
 
     fn contains(&self, seq: u64) -> bool {
@@ -380,8 +442,10 @@ impl<R: Records> MessageStore for Store<R> {
         if filters.is_everything() && purge.keep == 0 && below > self.index.last_seq {
             return Ok(self.clear());
         }
-        let matching = self.index.count_matching(filters, 0);
-        let mut room = matching.saturating_sub(purge.keep);
+        let mut room = match purge.keep {
+            0 => u64::MAX,
+            keep => self.index.count_matching(filters, 0).saturating_sub(keep),
+        };
         let mut removed = 0;
         let mut from_seq = 0;
         while room > 0 {
@@ -423,15 +487,15 @@ impl<R: Records> MessageStore for Store<R> {
 
     fn state(&self) -> State {
         let last_seq = self.index.last_seq;
-        let first_live = self.index.next_live(0);
+        let first_live = self.index.live.first();
         let no_message = if last_seq == 0 { 0 } else { last_seq + 1 };
         State {
-            messages: self.index.live,
+            messages: self.index.live.len(),
             bytes: self.totals.bytes,
             first_seq: first_live.unwrap_or(no_message),
             last_seq,
             last_time_ns: self.totals.last_time_ns,
-            num_deleted: first_live.map_or(0, |first| last_seq - first + 1 - self.index.live),
+            num_deleted: first_live.map_or(0, |first| last_seq - first + 1 - self.index.live.len()),
             num_subjects: self.index.subjects.len() as u64,
         }
     }
@@ -445,7 +509,7 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn first_time_ns(&self) -> i64 {
-        let Some(first_seq) = self.index.next_live(0) else {
+        let Some(first_seq) = self.index.live.first() else {
             return 0;
         };
         let mut known = self.first_time.lock();
@@ -473,7 +537,12 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn deleted(&self) -> Box<dyn Iterator<Item = RangeInclusive<u64>> + '_> {
-        let Some(first) = self.index.next_live(0) else {
+        let Some(first) = self
+            .index
+            .live
+            .first()
+            .filter(|_| self.state().num_deleted > 0)
+        else {
             return Box::new(std::iter::empty());
         };
         let end = self.index.last_seq + 1;
@@ -499,24 +568,18 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn first_for(&self, subject: &[u8]) -> Option<u64> {
-        self.index
-            .subjects
-            .find(subject)
-            .map(|id| self.index.subjects.get(id).first)
+        self.index.subjects.seqs_of(subject)?.first()
     }
 
     fn last_for(&self, subject: &[u8]) -> Option<u64> {
-        self.index
-            .subjects
-            .find(subject)
-            .map(|id| self.index.subjects.get(id).last)
+        self.index.subjects.seqs_of(subject)?.last()
     }
 
     fn subject_count(&self, subject: &[u8]) -> u64 {
         self.index
             .subjects
-            .find(subject)
-            .map_or(0, |id| self.index.subjects.get(id).count)
+            .seqs_of(subject)
+            .map_or(0, |seqs| seqs.len())
     }
 
     fn subjects(&self, filters: &Filters) -> Vec<(Bytes, u64)> {
@@ -609,18 +672,10 @@ impl<R: Records> MessageStore for Store<R> {
 
     fn damaged_message(&self, seq: u64) -> Option<DamagedMessage> {
         let found = self.index.locate(seq)?;
-        let is_known = !self.index.is_unknown(found.at);
-        let subject = || {
-            &*self
-                .index
-                .subjects
-                .get(self.index.entry(found.at).subject_id())
-                .name
-        };
         Some(DamagedMessage {
             seq,
             time_ns: self.time(found).unwrap_or(self.totals.last_time_ns),
-            subject: is_known.then(|| Bytes::copy_from_slice(subject())),
+            subject: self.subject_of(seq).map(Bytes::copy_from_slice),
             size_bytes: self.records.accounted_size(found),
             is_lost: self.records.is_given_up(seq),
         })
@@ -646,6 +701,9 @@ impl<R: Records> MessageStore for Store<R> {
         self.totals.bytes = (self.totals.bytes + after_bytes).saturating_sub(before_bytes);
         if self.index.is_unknown(found.at) {
             self.index.identify(found.at, seq, &message.subject);
+            if let Some(journal) = self.journal.get_mut() {
+                journal.overflow();
+            }
         }
         *self.first_time.lock() = (0, 0);
         Ok(())

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use engine::bus::{
-    Bus, Follower, Handler, Incoming, InterestWatcher, Kept, Outgoing, SubscriptionId, Trace,
-    WatchId,
+    Backlog, Bus, Follower, Handler, Incoming, InterestWatcher, Kept, Outgoing, SubscriptionId,
+    Trace, WatchId,
 };
 use hub::{Account, Delivery, Hub, OriginKind, Publish, Publisher, StreamEntry};
 use parking_lot::{Mutex, RwLock};
@@ -109,6 +109,17 @@ impl Bus for HubBus {
 
     fn has_interest(&self, account: &str, subject: &str) -> bool {
         self.hub.has_interest(&self.account(account), subject)
+    }
+
+    fn backlog(&self, account: &str, subject: &str) -> Backlog {
+        let hub::Backlog {
+            is_congested,
+            is_remote,
+        } = self.account(account).backlog(subject.as_bytes());
+        Backlog {
+            is_congested,
+            is_remote,
+        }
     }
 
     fn has_literal_interest(&self, account: &str, subject: &str) -> bool {

@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use consensus::{Blocking, Consensus, Limits, Timing};
+use consensus::{Blocking, Consensus, Timing};
 use engine::batches::{BatchLimits, Batches};
 use engine::clock::SteadyClock;
 use engine::env::{Ceilings, Env, OFFERED_PERCENT, Offer, Options as EngineOptions};
@@ -25,7 +25,8 @@ use crate::archive;
 use crate::bus::HubBus;
 use crate::links::{Calls, Links, Presence};
 use crate::peers::Peers;
-use crate::routes;
+use crate::sizing::Sizing;
+use crate::{memory, routes};
 
 mod default_store;
 mod foreign;
@@ -68,17 +69,24 @@ impl JetStream {
         let fs = disk(&options.jetstream, &store_dir)?;
         engine::check_store(&*fs, &store_dir)?;
         let identity = engine::load_identity(&*fs, &store_dir, rand::random())?;
-        let log = OpenLog::open(options, &fs, &store_dir)?;
+        let volume = fs.space(&store_dir).ok().filter(|space| space.total > 0);
+        let sizing = Sizing {
+            memory_bytes: memory::limit_bytes(),
+            volume_bytes: volume.map_or(u64::MAX, |space| space.total),
+            max_file_store: options.jetstream.max_store_bytes,
+        };
+        let max_rtt = options.jetstream.max_rtt.unwrap_or(Timing::DEFAULT_RTT);
+        let log = OpenLog::open(options, sizing, &fs, &store_dir)?;
         engine::encrypt_files(&*fs, &store_dir).context("encrypting what is stored")?;
         let level = ActiveLevel::default();
-        let links = Links::new(hub.clone(), identity.node, level.clone());
-        let peers = Peers::new(Arc::new(links.clone()));
+        let links = Links::new(hub.clone(), identity.node, level.clone(), max_rtt);
+        let peers = Peers::new(Arc::new(links.clone()), sizing.peer_queue_bytes());
         let consensus = Consensus::new(consensus::Options {
             node: identity.node,
             wal: log.wal.clone(),
             transport: Arc::new(peers.clone()),
-            timing: Timing::default(),
-            limits: Limits::default(),
+            timing: Timing::for_rtt(max_rtt),
+            limits: sizing.consensus(),
             blocking: Blocking::Threads,
             seed: rand::random(),
         });
@@ -97,6 +105,7 @@ impl JetStream {
                 peers: peers.clone(),
             }),
             batches: Batches::new(batch_limits(&options.jetstream.limits.batch)),
+            memory: sizing.engine(),
             random: Random::new(rand::random()),
             level,
             system: Default::default(),
@@ -140,10 +149,11 @@ struct OpenLog {
 impl OpenLog {
     fn open(
         options: &Options,
+        sizing: Sizing,
         fs: &Arc<dyn FileSystem>,
         store_dir: &Path,
     ) -> anyhow::Result<OpenLog> {
-        let wal = open_wal(options, fs, store_dir)?;
+        let wal = open_wal(options, sizing, fs, store_dir)?;
         let writing = wal.clone();
         let writer = std::thread::Builder::new()
             .name("wal".to_owned())
@@ -191,9 +201,15 @@ fn disk(options: &options::JetStream, store_dir: &Path) -> anyhow::Result<Arc<dy
     })
 }
 
-fn open_wal(options: &Options, fs: &Arc<dyn FileSystem>, store_dir: &Path) -> anyhow::Result<Wal> {
+fn open_wal(
+    options: &Options,
+    sizing: Sizing,
+    fs: &Arc<dyn FileSystem>,
+    store_dir: &Path,
+) -> anyhow::Result<Wal> {
     let dir = store_dir.join(LOG_DIR);
     let mut settings = wal::Options::new(wal::monotonic_clock());
+    sizing.size_wal(&mut settings);
     settings.sync = match options.jetstream.sync_interval {
         // Unlike nats-server, nothing is acknowledged before it is on the disk unless asked for.
         SyncInterval::Unset | SyncInterval::Always => SyncPolicy::Always,
@@ -248,7 +264,7 @@ fn first_offer(options: &options::JetStream, fs: &dyn FileSystem, store_dir: &Pa
     let free = space.map(|space| space.free).unwrap_or(1 << 40);
     let dynamic = Offer {
         max_file_bytes: free / 100 * OFFERED_PERCENT,
-        max_memory_bytes: memory_bytes() / 100 * OFFERED_PERCENT,
+        max_memory_bytes: memory::limit_bytes() / 100 * OFFERED_PERCENT,
         ceilings: Ceilings::default(),
     };
     offer(options, dynamic)
@@ -296,10 +312,4 @@ pub fn batch_limits(limits: &settings::options::BatchLimits) -> BatchLimits {
         messages: limits.max_messages,
         idle: limits.timeout,
     }
-}
-
-/// The machine's memory in bytes.
-pub fn memory_bytes() -> u64 {
-    let info = rustix::system::sysinfo();
-    info.totalram as u64 * u64::from(info.mem_unit)
 }

@@ -73,13 +73,13 @@ impl Places {
 }
 
 impl Links {
-    pub fn new(hub: Arc<Hub>, here: NodeId, level: ActiveLevel) -> Self {
+    pub fn new(hub: Arc<Hub>, here: NodeId, level: ActiveLevel, max_rtt: Duration) -> Self {
         Links {
             hub,
             here,
             level,
             places: Arc::default(),
-            pulses: Arc::default(),
+            pulses: Arc::new(Pulses::new(max_rtt)),
         }
     }
 
@@ -191,13 +191,16 @@ impl Links {
 
     /// JetStream is also told when a server falls silent behind a route that stands.
     fn listen_to(&self, node: NodeId, engine: &Engine, peers: &Peers) {
-        let peers = peers.clone();
+        let (peers, others) = (peers.clone(), peers.clone());
         let ask = Arc::new(move |limit| {
-            let answer = peers.call_on(node, Channel::Pulse, false, Bytes::new(), limit);
+            let answer = peers.ping(node, limit);
             Box::pin(async move { answer.await.is_ok() }) as BoxFuture<'static, bool>
         });
         let engine = engine.clone();
-        let tell = Box::new(move |is_up| engine.peer_changed(node, is_up));
+        let tell = Box::new(move |is_up| {
+            others.reconnect(node);
+            engine.peer_changed(node, is_up);
+        });
         self.pulses.begin(node, ask, tell);
     }
 
@@ -300,14 +303,18 @@ impl PeerCalls for Calls {
         request: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Option<Bytes>> {
-        let call = self
-            .peers
-            .call_on(to, Channel::JetStream, false, request, timeout);
+        let call = self.peers.rpc(to, request, timeout);
         Box::pin(async move { call.await.ok() })
     }
 
     fn is_online(&self, node: NodeId) -> bool {
         self.links.is_online(node)
+    }
+
+    fn online(&self) -> Vec<NodeId> {
+        let mut nodes: Vec<NodeId> = self.links.places.read().0.keys().copied().collect();
+        nodes.retain(|node| self.is_online(*node));
+        nodes
     }
 }
 

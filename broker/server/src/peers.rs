@@ -1,6 +1,7 @@
-//! Requests between the servers of a cluster, beside the routes: consensus and JetStream's own
-//! questions, multiplexed over two connections per pair (urgent and bulk). Frames waiting for one
-//! connection leave in one write, so that the heartbeats of many groups cost one system call.
+//! Requests between the servers of a cluster, beside the routes. Each kind of [`Traffic`] has a connection of its own, so
+//! that heartbeats and votes never wait behind data.
+
+mod link;
 
 use std::collections::HashMap;
 use std::io;
@@ -11,19 +12,23 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use consensus::{BoxFuture, Lane, NodeId, Transport, TransportError};
 use engine::level::Level;
-use engine::peer::frame::{self, Kind};
+use engine::peer::frame::Kind;
 use engine::peer::{Hello, UnsupportedRpc};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{Notify, oneshot};
+use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Room made for one read, and the least that is read into, in bytes.
-const READ_BYTES: usize = 64 * 1024;
-const READ_ROOM_BYTES_MIN: usize = 16 * 1024;
-/// Bytes that may wait for one connection; requests beyond fail at once and are tried again later.
-const OUTBOX_BYTES_MAX: usize = 256 * 1024 * 1024;
+use link::{Failure, Link, read_frame};
+
+/// How long log entries and snapshots may wait and travel at least. A connection loses nothing, and is dropped when
+/// its server falls silent.
+const BULK_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 /// Requests of one peer that are handled at the same time.
 const HANDLED_AT_ONCE_MAX: usize = 4096;
+/// Bytes of answers that may wait for one connection.
+const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+type Response = BoxFuture<'static, Result<Bytes, TransportError>>;
+
 /// A byte stream to a peer, TLS or not.
 pub trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for T {}
@@ -70,70 +75,76 @@ pub struct Peers {
 
 struct Shared {
     dialer: Arc<dyn Dialer>,
-    links: Mutex<HashMap<(NodeId, bool), Arc<Link>>>,
+    queue_bytes_max: usize,
+    links: Mutex<HashMap<(NodeId, Traffic), Arc<Link>>>,
     next_id: AtomicU64,
 }
 
-/// The calling side of one connection; dialled when first used and again after it broke.
-struct Link {
-    outbox: Mutex<Outbox>,
-    wake: Notify,
-    waiting: Mutex<HashMap<u64, oneshot::Sender<Result<Bytes, Failure>>>>,
-}
-
-/// Why a request that was sent has no answer.
-enum Failure {
-    Closed(String),
-    Rejected(String),
-}
-
-#[derive(Default)]
-struct Outbox {
-    buffer: BytesMut,
-    closed: bool,
+/// What a connection carries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Traffic {
+    Control,
+    Rpc,
+    Entries,
+    Snapshots,
 }
 
 impl Peers {
-    pub fn new(dialer: Arc<dyn Dialer>) -> Self {
-        let links = Mutex::default();
+    /// Requests fail at once while more than `queue_bytes_max` wait for their connection.
+    pub fn new(dialer: Arc<dyn Dialer>, queue_bytes_max: usize) -> Self {
         Peers {
             shared: Arc::new(Shared {
                 dialer,
-                links,
+                queue_bytes_max,
+                links: Mutex::default(),
                 next_id: AtomicU64::new(1),
             }),
         }
     }
 
-    /// Sends a request over the urgent or the bulk connection and waits for the answer.
-    pub fn call_on(
+    /// Sends one of JetStream's own requests.
+    pub fn rpc(&self, to: NodeId, request: Bytes, timeout: Duration) -> Response {
+        self.send(to, (Traffic::Rpc, 0), Channel::JetStream, request, timeout)
+    }
+
+    /// Asks for a sign of life. Also dials the connections that a failover needs at once.
+    pub fn ping(&self, to: NodeId, timeout: Duration) -> Response {
+        for traffic in [Traffic::Rpc, Traffic::Entries] {
+            self.link(to, traffic);
+        }
+        self.send(
+            to,
+            (Traffic::Control, 0),
+            Channel::Pulse,
+            Bytes::new(),
+            timeout,
+        )
+    }
+
+    fn send(
         &self,
         to: NodeId,
+        (traffic, flow): (Traffic, u64),
         channel: Channel,
-        bulk: bool,
         request: Bytes,
         timeout: Duration,
-    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let link = self.link(to, bulk);
+    ) -> Response {
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
+        let call = self
+            .link(to, traffic)
+            .request(flow, id, channel as u8, request);
         Box::pin(async move {
-            let (sender, answer) = oneshot::channel();
-            link.send(id, channel, &request, sender)
-                .map_err(|reason| TransportError::Lost { to, reason })?;
-            let outcome = tokio::time::timeout(timeout, answer).await;
-            match outcome {
-                Ok(Ok(Ok(answer))) => Ok(answer),
-                Ok(Ok(Err(Failure::Rejected(reason)))) => {
+            match tokio::time::timeout(timeout, call).await {
+                Ok(Ok(answer)) => Ok(answer),
+                Ok(Err(Failure::Rejected(reason))) => {
                     tracing::warn!(peer = %to, ?reason, "peer rejected a request");
                     Err(TransportError::Rejected { to, reason })
                 }
-                Ok(Ok(Err(Failure::Closed(reason)))) => Err(TransportError::Lost { to, reason }),
-                Ok(Err(_)) => Err(TransportError::Unreachable { to }),
-                Err(_) => {
-                    link.waiting.lock().remove(&id);
-                    let timeout_ms = timeout.as_millis() as u64;
-                    Err(TransportError::Timeout { to, timeout_ms })
-                }
+                Ok(Err(Failure::Closed(reason))) => Err(TransportError::Lost { to, reason }),
+                Err(_) => Err(TransportError::Timeout {
+                    to,
+                    timeout_ms: timeout.as_millis() as u64,
+                }),
             }
         })
     }
@@ -141,8 +152,8 @@ impl Peers {
     /// Serves the requests that arrive on an accepted connection until it ends.
     pub async fn serve(from: Hello, stream: Box<dyn PeerStream>, service: Arc<dyn Service>) {
         let (mut reader, writer) = tokio::io::split(stream);
-        let link = Arc::new(Link::new());
-        let sender = tokio::spawn(write_frames(writer, link.clone()));
+        let link = Arc::new(Link::new(ANSWER_BYTES_MAX));
+        let sender = tokio::spawn(link.clone().write_frames(writer));
         let slots = Arc::new(tokio::sync::Semaphore::new(HANDLED_AT_ONCE_MAX));
         let mut input = BytesMut::new();
         while let Ok(Some((kind, id, body))) = read_frame(&mut reader, &mut input).await {
@@ -161,7 +172,7 @@ impl Peers {
                     Err(_) if from.levels.max < Level::V2 => (Kind::Answer, Bytes::new()),
                     Err(error) => (Kind::Error, error.to_string().into()),
                 };
-                link.push(kind, id, &[], &body).ok();
+                link.answer(kind, id, body);
                 drop(slot);
             });
         }
@@ -171,11 +182,22 @@ impl Peers {
 
     /// Drops the connections to a peer that left or changed its address.
     pub fn forget(&self, peer: NodeId) {
+        self.close(peer, &[Traffic::Control]);
+        self.reconnect(peer);
+    }
+
+    /// Drops all but the control connection, when that has gone silent or come back. TCP would take long to notice either.
+    pub fn reconnect(&self, peer: NodeId) {
+        self.close(peer, &[Traffic::Rpc, Traffic::Entries, Traffic::Snapshots]);
+    }
+
+    fn close(&self, peer: NodeId, kinds: &[Traffic]) {
         let mut links = self.shared.links.lock();
-        for bulk in [false, true] {
-            if let Some(link) = links.remove(&(peer, bulk)) {
-                link.close("peer is gone");
-            }
+        for link in kinds
+            .iter()
+            .filter_map(|traffic| links.remove(&(peer, *traffic)))
+        {
+            link.close("peer is gone");
         }
     }
 
@@ -186,16 +208,16 @@ impl Peers {
         }
     }
 
-    fn link(&self, to: NodeId, bulk: bool) -> Arc<Link> {
+    fn link(&self, to: NodeId, traffic: Traffic) -> Arc<Link> {
         let mut links = self.shared.links.lock();
-        if let Some(link) = links.get(&(to, bulk))
-            && !link.outbox.lock().closed
+        if let Some(link) = links.get(&(to, traffic))
+            && !link.is_closed()
         {
             return link.clone();
         }
-        let link = Arc::new(Link::new());
-        links.insert((to, bulk), link.clone());
-        tokio::spawn(run_link(self.shared.dialer.dial(to), link.clone()));
+        let link = Arc::new(Link::new(self.shared.queue_bytes_max));
+        links.insert((to, traffic), link.clone());
+        tokio::spawn(link.clone().run(self.shared.dialer.dial(to)));
         link
     }
 }
@@ -208,139 +230,12 @@ impl Transport for Peers {
         request: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        self.call_on(
-            to,
-            Channel::Consensus,
-            lane == Lane::Snapshot,
-            request,
-            timeout,
-        )
-    }
-}
-
-impl Link {
-    fn new() -> Self {
-        Link {
-            outbox: Mutex::default(),
-            wake: Notify::new(),
-            waiting: Mutex::default(),
-        }
-    }
-
-    fn send(
-        &self,
-        id: u64,
-        channel: Channel,
-        request: &[u8],
-        answer: oneshot::Sender<Result<Bytes, Failure>>,
-    ) -> Result<(), String> {
-        self.waiting.lock().insert(id, answer);
-        let pushed = self.push(Kind::Request, id, &[channel as u8], request);
-        if pushed.is_err() {
-            self.waiting.lock().remove(&id);
-        }
-        pushed
-    }
-
-    fn push(&self, kind: Kind, id: u64, prefix: &[u8], body: &[u8]) -> Result<(), String> {
-        let mut outbox = self.outbox.lock();
-        if outbox.closed {
-            return Err("connection is closed".into());
-        }
-        if outbox.buffer.len() + body.len() > OUTBOX_BYTES_MAX {
-            return Err("too many bytes are waiting".into());
-        }
-        let first = outbox.buffer.is_empty();
-        frame::put(&mut outbox.buffer, kind, id, [prefix, body]);
-        drop(outbox);
-        if first {
-            self.wake.notify_one();
-        }
-        Ok(())
-    }
-
-    fn close(&self, reason: &str) {
-        {
-            let mut outbox = self.outbox.lock();
-            outbox.closed = true;
-            outbox.buffer = BytesMut::new();
-        }
-        self.wake.notify_one();
-        for (_, waiting) in self.waiting.lock().drain() {
-            waiting.send(Err(Failure::Closed(reason.to_owned()))).ok();
-        }
-    }
-}
-
-async fn run_link(dial: BoxFuture<'static, io::Result<Box<dyn PeerStream>>>, link: Arc<Link>) {
-    let reason = match dial.await {
-        Ok(stream) => {
-            let (reader, writer) = tokio::io::split(stream);
-            tokio::select! {
-                ended = read_answers(reader, &link) => ended,
-                ended = write_frames(writer, link.clone()) => ended,
-            }
-            .err()
-            .map_or_else(|| "connection ended".to_owned(), |error| error.to_string())
-        }
-        Err(error) => error.to_string(),
-    };
-    link.close(&reason);
-}
-
-/// The next frame of a connection, or nothing if it has ended.
-async fn read_frame<R: AsyncRead + Unpin>(
-    reader: &mut R,
-    input: &mut BytesMut,
-) -> io::Result<Option<(Kind, u64, Bytes)>> {
-    loop {
-        if let Some(frame) = frame::split(input)? {
-            return Ok(Some(frame));
-        }
-        if input.capacity() - input.len() < READ_ROOM_BYTES_MIN {
-            input.reserve(READ_BYTES);
-        }
-        if reader.read_buf(input).await? == 0 {
-            return Ok(None);
-        }
-    }
-}
-
-async fn read_answers<R: AsyncRead + Unpin>(mut reader: R, link: &Link) -> io::Result<()> {
-    let mut input = BytesMut::new();
-    while let Some((kind, id, body)) = read_frame(&mut reader, &mut input).await? {
-        let answer = match kind {
-            Kind::Answer => Ok(body),
-            Kind::Error => Err(Failure::Rejected(String::from_utf8_lossy(&body).into())),
-            Kind::Request => {
-                return Err(io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    "unexpected request",
-                ));
-            }
+        let (flow, timeout) = match lane {
+            Lane::Heartbeat | Lane::Vote => ((Traffic::Control, 0), timeout),
+            Lane::Append(group) => ((Traffic::Entries, group.0), timeout.max(BULK_TIMEOUT_MIN)),
+            Lane::Snapshot => ((Traffic::Snapshots, 0), timeout.max(BULK_TIMEOUT_MIN)),
         };
-        if let Some(waiting) = link.waiting.lock().remove(&id) {
-            waiting.send(answer).ok();
-        }
-    }
-    Ok(())
-}
-
-async fn write_frames<W: AsyncWrite + Unpin>(mut writer: W, link: Arc<Link>) -> io::Result<()> {
-    loop {
-        let frames = {
-            let mut outbox = link.outbox.lock();
-            if outbox.closed {
-                return Ok(());
-            }
-            outbox.buffer.split()
-        };
-        if frames.is_empty() {
-            link.wake.notified().await;
-            continue;
-        }
-        writer.write_all(&frames).await?;
-        writer.flush().await?;
+        self.send(to, flow, Channel::Consensus, request, timeout)
     }
 }
 
@@ -349,7 +244,6 @@ mod tests {
     use bytes::Buf as _;
     use engine::level::LevelRange;
     use engine::peer::Question;
-    use futures::FutureExt as _;
 
     use super::*;
 
@@ -401,18 +295,12 @@ mod tests {
         body: &'static [u8],
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let timeout = Duration::from_secs(5);
-        peers.call_on(
-            NodeId(to),
-            Channel::JetStream,
-            false,
-            Bytes::from_static(body),
-            timeout,
-        )
+        peers.rpc(NodeId(to), Bytes::from_static(body), timeout)
     }
 
     #[tokio::test]
     async fn answers_find_their_requests() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)));
+        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX);
         let (one, two) = tokio::join!(call(&peers, 2, b"\x07"), call(&peers, 2, b"\x08"));
         assert_eq!(one.unwrap(), "1 [1, 7]");
         assert_eq!(two.unwrap(), "1 [1, 8]");
@@ -448,18 +336,13 @@ mod tests {
     async fn requests_are_handled_in_their_order() {
         let heard = Arc::<Mutex<Vec<u16>>>::default();
         let listener = Arc::new(Listener(heard.clone()));
-        let peers = Peers::new(Arc::new(ToListener(listener)));
+        let peers = Peers::new(Arc::new(ToListener(listener)), usize::MAX);
         let timeout = Duration::from_secs(20);
         let numbers: Vec<u16> = (0..2000).collect();
         let mut calls = Vec::new();
         for number in &numbers {
             let request = Bytes::copy_from_slice(&number.to_be_bytes());
-            let mut call = peers.call_on(NodeId(2), Channel::Consensus, false, request, timeout);
-            // The first poll sends the request; its answer may be there by then.
-            match (&mut call).now_or_never() {
-                Some(answer) => assert_eq!(answer.unwrap(), ""),
-                None => calls.push(call),
-            }
+            calls.push(peers.rpc(NodeId(2), request, timeout));
         }
         for answer in futures::future::join_all(calls).await {
             answer.unwrap();
@@ -469,7 +352,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_peer_that_cannot_be_reached_fails_the_call_and_is_dialled_again() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)));
+        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX);
         for _ in 0..2 {
             let failed = call(&peers, 9, b"x").await;
             assert!(
@@ -483,7 +366,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_unknown_rpc_gets_an_error_and_spares_other_requests() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)));
+        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX);
         let (unknown, known) = tokio::join!(call(&peers, 2, UNKNOWN_RPC), call(&peers, 2, b"x"));
         let Err(TransportError::Rejected { reason, .. }) = unknown else {
             panic!("{unknown:?}")
@@ -494,14 +377,53 @@ mod tests {
 
     #[tokio::test]
     async fn a_level_1_peer_gets_no_error_frame() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::BASE)));
+        let peers = Peers::new(Arc::new(ToEcho(Level::BASE)), usize::MAX);
         assert_eq!(call(&peers, 2, UNKNOWN_RPC).await.unwrap(), "");
     }
 
     #[tokio::test]
     async fn an_incompatible_peer_is_not_served() {
-        let peers = Peers::new(Arc::new(ToEcho(Level(99))));
+        let peers = Peers::new(Arc::new(ToEcho(Level(99))), usize::MAX);
         let refused = call(&peers, 2, b"x").await;
         assert!(matches!(refused, Err(TransportError::Lost { .. })));
+    }
+
+    #[tokio::test]
+    async fn heartbeats_and_other_groups_overtake_a_backlog() {
+        let heard = Arc::<Mutex<Vec<u16>>>::default();
+        let peers = Peers::new(
+            Arc::new(ToListener(Arc::new(Listener(heard.clone())))),
+            usize::MAX,
+        );
+        let call = |lane, number: u16, size| {
+            peers.call(
+                NodeId(2),
+                lane,
+                number.to_be_bytes().repeat(size).into(),
+                Duration::from_secs(60),
+            )
+        };
+        let [busy, other] = [1, 2].map(|group| Lane::Append(consensus::GroupId(group)));
+        let mut calls: Vec<_> = (0..20)
+            .map(|number| call(busy, number, [100_000, 1][usize::from(number % 2)]))
+            .collect();
+        drop(call(busy, 99, 100_000));
+        calls.extend([
+            call(busy, 20, 1),
+            call(other, 100, 100_000),
+            call(Lane::Heartbeat, 101, 1),
+        ]);
+        futures::future::try_join_all(calls).await.unwrap();
+        let mut heard = heard.lock();
+        assert!(
+            heard[..3].contains(&100) && heard[..3].contains(&101),
+            "{heard:?}"
+        );
+        heard.retain(|number| *number < 100);
+        assert_eq!(
+            *heard,
+            Vec::from_iter(0..=20),
+            "in order, and without what was cancelled"
+        );
     }
 }

@@ -17,6 +17,10 @@ const EVERY: Duration = Duration::from_millis(300);
 /// How long a server has to say nothing to pass for gone.
 const SILENCE: Duration = Duration::from_millis(1200);
 
+/// It may also take this many round trips, but never longer than the limit for those that were only measured.
+const ROUND_TRIPS: u32 = 3;
+const MEASURED_SILENCE_MAX: Duration = Duration::from_secs(5);
+
 /// Asks a server for a sign of life within a time; false if none came.
 pub type Ask = Arc<dyn Fn(Duration) -> BoxFuture<'static, bool> + Send + Sync>;
 /// Is told when a server falls silent, and when it speaks again.
@@ -24,7 +28,10 @@ pub type Tell = Box<dyn Fn(bool) + Send + Sync>;
 
 /// The servers there is a route to, and whether they answer.
 #[derive(Default)]
-pub struct Pulses(Mutex<BTreeMap<NodeId, Pulse>>);
+pub struct Pulses {
+    by_server: Mutex<BTreeMap<NodeId, Pulse>>,
+    max_rtt: Duration,
+}
 
 struct Pulse {
     is_silent: Arc<AtomicBool>,
@@ -38,38 +45,54 @@ impl Drop for Pulse {
 }
 
 impl Pulses {
+    /// Servers are given time for round trips of `max_rtt`, or of what is measured if that is more.
+    pub fn new(max_rtt: Duration) -> Self {
+        Pulses {
+            max_rtt,
+            ..Pulses::default()
+        }
+    }
+
     /// Listens to a server that has just been connected.
     pub fn begin(&self, node: NodeId, ask: Ask, tell: Tell) {
         let is_silent = Arc::new(AtomicBool::new(false));
-        let task = tokio::spawn(listen(ask, tell, is_silent.clone())).abort_handle();
-        self.0.lock().insert(node, Pulse { is_silent, task });
+        let task = tokio::spawn(listen(ask, tell, is_silent.clone(), self.max_rtt)).abort_handle();
+        self.by_server
+            .lock()
+            .insert(node, Pulse { is_silent, task });
     }
 
     /// The server has no route any more.
     pub fn end(&self, node: NodeId) {
-        self.0.lock().remove(&node);
+        self.by_server.lock().remove(&node);
     }
 
     /// Nobody has to be listened to any more.
     pub fn end_all(&self) {
-        self.0.lock().clear();
+        self.by_server.lock().clear();
     }
 
     pub fn is_silent(&self, node: NodeId) -> bool {
-        let pulses = self.0.lock();
+        let pulses = self.by_server.lock();
         let pulse = pulses.get(&node);
         pulse.is_some_and(|pulse| pulse.is_silent.load(Ordering::Acquire))
     }
 }
 
-async fn listen(ask: Ask, tell: Tell, is_silent: Arc<AtomicBool>) {
+async fn listen(ask: Ask, tell: Tell, is_silent: Arc<AtomicBool>, max_rtt: Duration) {
     let mut heard = Instant::now();
+    let mut rtt = Duration::ZERO;
     loop {
         tokio::time::sleep(EVERY).await;
-        if ask(SILENCE).await {
+        let limit = (rtt * ROUND_TRIPS)
+            .clamp(SILENCE, MEASURED_SILENCE_MAX)
+            .max(max_rtt * ROUND_TRIPS);
+        let asked = Instant::now();
+        if ask(limit).await {
             heard = Instant::now();
+            rtt = (heard - asked).max(rtt / 2);
         }
-        let silent = heard.elapsed() >= SILENCE;
+        let silent = heard.elapsed() >= limit;
         if is_silent.swap(silent, Ordering::AcqRel) != silent {
             tell(!silent);
         }

@@ -215,6 +215,7 @@ impl Broker {
             consensus: consensus.clone(),
             peers: port,
             batches: Batches::default(),
+            memory: Default::default(),
             random: Random::new(self.dice("names").draw()),
             level: Default::default(),
             system: Default::default(),

@@ -4,17 +4,20 @@
 //! pass to, at most once and in order on each link, as with routes between servers. Interest takes the same
 //! way: a broker that has not heard of a subscription yet sends nothing there.
 
+mod socket;
 mod subscriptions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use consensus::NodeId;
-use engine::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId};
+use engine::bus::{Handler, Incoming, InterestWatcher, Outgoing, SubscriptionId};
 use jetstream::consumer::ack::AckSubject;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+pub use self::socket::Socket;
 use self::subscriptions::{Subscription, Subscriptions};
 use crate::network::{Kind, Network, Way, digest_of};
 use crate::trace::Trace;
@@ -25,6 +28,17 @@ const EVENTS: &[u8] = b"$JS.EVENT.";
 
 /// How often a message is sent on for members that have left, as by servers.
 const PASSES_MAX: u8 = 4;
+
+const WATCH_INTERVAL: Duration = Duration::from_millis(50);
+
+struct Watch {
+    node: NodeId,
+    account: String,
+    subject: String,
+    watcher: InterestWatcher,
+    /// The subscriptions that it was last told of.
+    seen: Option<Vec<u64>>,
+}
 
 /// All subscriptions. A handle: clones mean the same bus.
 #[derive(Clone)]
@@ -39,6 +53,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     next_id: u64,
+    watches: BTreeMap<u64, Watch>,
     subscriptions: BTreeMap<NodeId, Subscriptions>,
     /// Brokers that run, by the life they are in.
     lives: BTreeMap<NodeId, u64>,
@@ -87,6 +102,7 @@ impl Switch {
             switch: self.clone(),
             node,
             life,
+            listening: Mutex::new(Some(BTreeSet::new())),
         })
     }
 
@@ -94,6 +110,7 @@ impl Switch {
     pub fn unplug(&self, node: NodeId) {
         let mut state = self.0.state.lock();
         state.lives.remove(&node);
+        state.watches.retain(|_, watch| watch.node != node);
         state.subscriptions.remove(&node);
     }
 
@@ -183,8 +200,9 @@ impl Switch {
         }
     }
 
-    /// Publishes at `node`, for a client that is connected there or for the broker itself.
-    pub fn publish(&self, node: NodeId, account: &str, message: &Outgoing) {
+    /// Publishes at `node`, for a client that is connected there or for the broker itself. False if nobody is
+    /// known to want it.
+    pub fn publish(&self, node: NodeId, account: &str, message: &Outgoing) -> bool {
         let state = &mut *self.0.state.lock();
         let digest = match message.subject.starts_with(EVENTS) {
             true => digest_of(&message.subject),
@@ -194,6 +212,7 @@ impl Switch {
         let chosen = self.choose(&wanting, node);
         let mut brokers: Vec<NodeId> = wanting.iter().map(|(there, ..)| *there).collect();
         brokers.dedup();
+        let is_wanted = !brokers.is_empty();
         for to in brokers {
             let way = Way {
                 from: node,
@@ -209,6 +228,7 @@ impl Switch {
             };
             self.send(state, parcel, digest);
         }
+        is_wanted
     }
 
     fn send(&self, state: &mut State, parcel: Parcel, digest: u64) {
@@ -216,6 +236,7 @@ impl Switch {
         let Some(mut stamp) = network.stamp(way, digest) else {
             return;
         };
+        stamp.at += network.transmit(way, parcel.message.size());
         if way.to == way.from {
             stamp.at = Instant::now();
         }
@@ -282,11 +303,47 @@ impl Switch {
             .collect()
     }
 
-    fn has_interest(&self, node: NodeId, account: &str, subject: &[u8]) -> bool {
+    /// Whether a subscription that `node` can reach wants the subject and `fits`.
+    fn any(
+        &self,
+        node: NodeId,
+        account: &str,
+        subject: &[u8],
+        mut fits: impl FnMut(NodeId, &Subscription) -> bool,
+    ) -> bool {
         let state = self.0.state.lock();
-        let wanting = state.wanting(node, account, subject);
-        let mut brokers = wanting.iter().map(|(there, ..)| *there);
-        brokers.any(|there| self.0.network.is_connected(node, there))
+        state
+            .wanting(node, account, subject)
+            .into_iter()
+            .any(|(there, _, one)| self.0.network.is_connected(node, there) && fits(there, one))
+    }
+
+    /// Calls the watchers whose subscribers have changed, for as long as the simulation lasts. That happens when interest
+    /// arrives and when links break or heal, none of which is an event here.
+    pub async fn run(self) {
+        loop {
+            tokio::time::sleep(WATCH_INTERVAL).await;
+            let mut changed = Vec::new();
+            {
+                let state = &mut *self.0.state.lock();
+                let mut watches = std::mem::take(&mut state.watches);
+                for watch in watches.values_mut() {
+                    let wanting = state
+                        .wanting(watch.node, &watch.account, watch.subject.as_bytes())
+                        .into_iter();
+                    let seen: Vec<u64> = wanting
+                        .filter(|(there, ..)| self.0.network.is_connected(watch.node, *there))
+                        .map(|(_, id, _)| id)
+                        .collect();
+                    if watch.seen.as_ref() != Some(&seen) {
+                        watch.seen = Some(seen);
+                        changed.push(watch.watcher.clone());
+                    }
+                }
+                state.watches = watches;
+            }
+            changed.iter().for_each(|watcher| watcher());
+        }
     }
 
     fn deliver(&self, parcel: Parcel) {
@@ -345,63 +402,5 @@ impl State {
             })
             .map(|(_, one)| one.handler.clone())
             .collect()
-    }
-}
-
-/// The bus as one life of one broker sees it; afterwards it does nothing.
-pub struct Socket {
-    switch: Switch,
-    node: NodeId,
-    life: u64,
-}
-
-impl Socket {
-    fn is_alive(&self) -> bool {
-        self.switch.0.state.lock().lives.get(&self.node) == Some(&self.life)
-    }
-}
-
-impl Bus for Socket {
-    fn subscribe(&self, account: &str, subject: &str, handler: Arc<dyn Handler>) -> SubscriptionId {
-        match self.is_alive() {
-            true => self.switch.subscribe(self.node, account, subject, handler),
-            false => SubscriptionId(0),
-        }
-    }
-
-    fn subscribe_in_group(
-        &self,
-        account: &str,
-        subject: &str,
-        group: &str,
-        handler: Arc<dyn Handler>,
-    ) -> SubscriptionId {
-        let group = Some(group.to_owned());
-        match self.is_alive() {
-            true => self
-                .switch
-                .subscribe_as(self.node, account, subject, group, handler),
-            false => SubscriptionId(0),
-        }
-    }
-
-    fn unsubscribe(&self, id: SubscriptionId) {
-        self.switch.unsubscribe(id);
-    }
-
-    fn publish(&self, account: &str, messages: &[Outgoing]) {
-        if self.is_alive() {
-            for message in messages {
-                self.switch.note_delivery(message);
-                self.switch.publish(self.node, account, message);
-            }
-        }
-    }
-
-    fn has_interest(&self, account: &str, subject: &str) -> bool {
-        self.is_alive()
-            && self
-                .switch
-                .has_interest(self.node, account, subject.as_bytes())
     }
 }

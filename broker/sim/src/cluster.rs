@@ -69,6 +69,7 @@ impl Cluster {
             world,
         };
         cluster.tasks.spawn(cluster.world.network.clone().run());
+        cluster.tasks.spawn(cluster.world.bus.clone().run());
         cluster.tasks.spawn(watch(
             cluster.world.clone(),
             cluster.running.clone(),

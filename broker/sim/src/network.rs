@@ -43,6 +43,12 @@ struct Wires {
     weather: Weather,
     /// Directions that are slower than the others, by their longest delay.
     slow: BTreeMap<(NodeId, NodeId), Duration>,
+    /// Bytes a second that each connection carries, if that is limited.
+    bandwidth: Option<u64>,
+    /// When each connection will have sent what it was given.
+    busy_until: BTreeMap<Way, Instant>,
+    /// Bytes sent between brokers so far.
+    sent_bytes: u64,
     /// How many equal messages were sent, so that each has a fate of its own.
     copies: HashMap<(Way, u64), u64>,
     on_the_way: BTreeMap<Stamp, Delivery>,
@@ -79,6 +85,8 @@ pub enum Kind {
     Engine,
     Answer,
     Bus,
+    Entries,
+    Snapshots,
 }
 
 /// From where to where, and on which kind of connection.
@@ -135,6 +143,31 @@ impl Network {
         self.0.wires.lock().slow.insert((from, to), delay_max);
     }
 
+    /// Limits each connection to so many bytes a second.
+    pub fn limit_bandwidth(&self, bytes_per_second: u64) {
+        self.0.wires.lock().bandwidth = Some(bytes_per_second);
+    }
+
+    /// Bytes of requests and messages that brokers have sent each other.
+    pub fn sent_bytes(&self) -> u64 {
+        self.0.wires.lock().sent_bytes
+    }
+
+    /// Queues bytes on a connection. Returns how long it takes until they have left.
+    pub fn transmit(&self, way: Way, bytes: usize) -> Duration {
+        if way.from == way.to {
+            return Duration::ZERO;
+        }
+        let (wires, now) = (&mut *self.0.wires.lock(), Instant::now());
+        wires.sent_bytes += bytes as u64;
+        let Some(bandwidth) = wires.bandwidth else {
+            return Duration::ZERO;
+        };
+        let until = wires.busy_until.entry(way).or_insert(now);
+        *until = now.max(*until) + Duration::from_secs_f64(bytes as f64 / bandwidth as f64);
+        *until - now
+    }
+
     /// Lets nothing pass from one to the other.
     pub fn cut(&self, from: NodeId, to: NodeId) {
         self.0.wires.lock().cut.insert((from, to));
@@ -153,6 +186,7 @@ impl Network {
         let mut wires = self.0.wires.lock();
         wires.cut.clear();
         wires.slow.clear();
+        wires.bandwidth = None;
         wires.weather = Weather::default();
     }
 
@@ -251,10 +285,13 @@ impl Network {
         request: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Option<Bytes>> {
-        let deadline = Instant::now() + timeout;
+        // As with servers, time in the queue does not count.
+        let queued = self.transmit(way, request.len());
+        let deadline = Instant::now() + queued + timeout;
         let (sender, answer) = oneshot::channel();
         let digest = digest_of(&request);
-        if let Some(stamp) = self.stamp(way, digest) {
+        if let Some(mut stamp) = self.stamp(way, digest) {
+            stamp.at += queued;
             let network = self.clone();
             let deliver = move || network.arrive(way, request, digest, sender);
             self.post(stamp, Box::new(deliver));
@@ -274,7 +311,9 @@ impl Network {
         };
         self.0.trace.event("request", &[&way.label(), &request]);
         let answer: BoxFuture<'static, Bytes> = match way.kind {
-            Kind::Consensus => station.consensus.handle(way.from, request),
+            Kind::Consensus | Kind::Entries | Kind::Snapshots => {
+                station.consensus.handle(way.from, request)
+            }
             _ => Box::pin(async move {
                 let answer = station.engine.handle_peer(way.from, request).await;
                 answer.expect("all simulated brokers run one release")
@@ -332,14 +371,21 @@ impl Transport for Port {
     fn call(
         &self,
         to: NodeId,
-        _: Lane,
+        lane: Lane,
         request: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         if self.network.sees_ended(self.node, to) {
             return Box::pin(async move { Err(TransportError::Unreachable { to }) });
         }
-        let way = self.way(to, Kind::Consensus);
+        let way = self.way(
+            to,
+            match lane {
+                Lane::Heartbeat | Lane::Vote => Kind::Consensus,
+                Lane::Append(_) => Kind::Entries,
+                Lane::Snapshot => Kind::Snapshots,
+            },
+        );
         let answer = self.network.call(way, request, timeout);
         let timeout_ms = timeout.as_millis() as u64;
         Box::pin(async move {
@@ -359,6 +405,13 @@ impl PeerCalls for Port {
     ) -> BoxFuture<'static, Option<Bytes>> {
         self.network
             .call(self.way(to, Kind::Engine), request, timeout)
+    }
+
+    fn online(&self) -> Vec<NodeId> {
+        let up = Vec::from_iter(self.network.0.wires.lock().up.keys().copied());
+        up.into_iter()
+            .filter(|node| *node != self.node && self.is_online(*node))
+            .collect()
     }
 
     fn is_online(&self, node: NodeId) -> bool {

@@ -12,7 +12,7 @@ use jetstream::api::{
 };
 use jetstream::command::Action;
 use jetstream::consumer::{
-    ConsumerConfig, ConsumerInfo, CreateLimits, LiveInfo, State, StreamFacts, config as rules,
+    ConsumerConfig, ConsumerInfo, CreateLimits, Delivery, StreamFacts, config as rules,
 };
 use jetstream::level;
 use jetstream::timestamp::Timestamp;
@@ -170,17 +170,12 @@ fn prepare(
     asset.read(|machine| {
         let name = config.name.clone();
         let existing = machine.consumers().get(&name);
-        let others: Vec<&ConsumerConfig> = machine
-            .consumers()
-            .iter()
-            .filter(|(other, _)| **other != name)
-            .map(|(_, consumer)| &consumer.config)
-            .collect();
+        let others = machine.competing_consumers(&name, &config);
         // Consumers that are proposed but not applied count towards the limits too.
         in_flight.retain(|other| !machine.consumers().contains_key(other));
         let facts = StreamFacts {
             config: machine.config(),
-            consumer_count: (machine.own_consumers().count() + in_flight.len()) as u64,
+            consumer_count: (machine.consumers().own_len() + in_flight.len()) as u64,
             others: &others,
         };
         let Some(existing) = existing else {
@@ -188,6 +183,9 @@ fn prepare(
                 return Err(ApiError::CONSUMER_DOES_NOT_EXIST);
             }
             let config = rules::validate_create(config, &facts, &limits)?;
+            if asset.env.memory.state.is_overdrawn() {
+                return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
+            }
             let action = Action::CreateConsumer {
                 name: name.clone(),
                 config: Box::new(config),
@@ -319,21 +317,15 @@ pub fn names(asset: &Arc<Asset>, job: &Job) -> Outcome {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = public_names(asset);
-    let (paged, consumers) = Paged::slice(&names, request.offset, NAMES_PAGE);
-    Outcome::respond(
-        Verb::ConsumerNames,
-        &NamesResponse {
-            paged,
-            consumers: consumers.to_vec(),
-        },
-    )
+    let (paged, consumers) = public_names(asset, &request, NAMES_PAGE);
+    Outcome::respond(Verb::ConsumerNames, &NamesResponse { paged, consumers })
 }
 
-fn public_names(asset: &Asset) -> Vec<String> {
+fn public_names(asset: &Asset, request: &ListRequest, limit: usize) -> (Paged, Vec<String>) {
     asset.read(|machine| {
-        let consumers = machine.public_consumers();
-        consumers.map(|(name, _)| name.clone()).collect()
+        let names: Vec<&String> = machine.public_consumers().map(|(name, _)| name).collect();
+        let (paged, page) = Paged::slice(&names, request.offset, limit);
+        (paged, page.iter().copied().cloned().collect())
     })
 }
 
@@ -342,8 +334,7 @@ pub fn list(engine: &Engine, asset: &Arc<Asset>, job: &Job) -> Outcome {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = public_names(asset);
-    let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
+    let (paged, page) = public_names(asset, &request, LIST_PAGE);
     let consumers = page
         .iter()
         .filter_map(|name| consumer_info(engine, asset, name))
@@ -514,35 +505,33 @@ pub fn consumer_info(
     asset: &Asset,
     name: &str,
 ) -> Option<ConsumerInfo<ClusterInfo>> {
-    let (live, working_copy) = live_consumer(asset, name).unzip();
     let cluster = leaders::cluster_info(engine, asset);
     let now_ns = engine.env().now_ns();
-    asset.read(|machine| {
-        let consumer = machine.consumers().get(name)?;
-        let names = (machine.config().name.as_str(), name);
-        let created = Timestamp(consumer.created_ns);
-        let mut info = ConsumerInfo::new(
-            names,
-            created,
-            &consumer.config,
-            // What was delivered shows at once, not when the log has it.
-            working_copy.as_ref().unwrap_or(&consumer.state),
-            live.unwrap_or_default(),
-            now_ns,
-        );
-        if let Some(config) = &mut info.config {
-            level::add_server(&mut config.metadata);
+    let describe = |delivery: Option<&Delivery>| {
+        asset.read(|machine| {
+            let consumer = machine.consumers().get(name)?;
+            let names = (machine.config().name.as_str(), name);
+            let created = Timestamp(consumer.created_ns);
+            let mut info = ConsumerInfo::new(
+                names,
+                created,
+                &consumer.config,
+                // What was delivered shows at once, not when the log has it.
+                delivery.map_or(&consumer.state, Delivery::state),
+                delivery.map(Delivery::live_info).unwrap_or_default(),
+                now_ns,
+            );
+            if let Some(config) = &mut info.config {
+                level::add_server(&mut config.metadata);
+            }
+            info.cluster = cluster;
+            Some(info)
+        })
+    };
+    match asset.live() {
+        Some(live) => {
+            live.with_settled_consumers(asset, |consumers| describe(consumers.inspect(asset, name)))
         }
-        info.cluster = cluster;
-        Some(info)
-    })
-}
-
-/// What delivery knows about a consumer, and its copy of the state.
-fn live_consumer(asset: &Asset, name: &str) -> Option<(LiveInfo, State)> {
-    let live = asset.live()?;
-    live.with_settled_consumers(asset, |consumers| {
-        let delivery = consumers.inspect(asset, name)?;
-        Some((delivery.live_info(), delivery.state().clone()))
-    })
+        None => describe(None),
+    }
 }

@@ -1,6 +1,7 @@
 //! Direct gets: any replica of a stream answers them with plain messages.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use jetstream::api::stream::MsgGetRequest;
@@ -12,12 +13,15 @@ use super::messages::repair_if_damaged;
 use crate::asset::Asset;
 use crate::bus::Outgoing;
 use crate::inbox::Request;
+use crate::pacing::Pacer;
 
 /// Most bytes sent for one request.
 const ANSWER_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Bytes read before they are sent. The client can begin with them while the next ones are read, and what else the
 /// stream has to do does not wait for a long answer.
 const PIECE_BYTES: usize = 32 * 1024;
+
+const CONGESTION_PAUSE: Duration = Duration::from_millis(2);
 
 /// Answers `DIRECT.GET.<stream>[.<subject>]`. What is short is added to `out`.
 pub fn direct_get(asset: &Asset, request: &Request, out: &mut Vec<Outgoing>) {
@@ -44,6 +48,7 @@ pub fn direct_get(asset: &Asset, request: &Request, out: &mut Vec<Outgoing>) {
         out.push(refuse("408 Malformed Request"));
         return;
     };
+    let is_long = (wanted.batch > 0 || !wanted.multi_last.is_empty()) && asset.is_large();
     let mut answer = Answer {
         reply: reply.clone(),
         stream,
@@ -51,7 +56,7 @@ pub fn direct_get(asset: &Asset, request: &Request, out: &mut Vec<Outgoing>) {
         get: None,
     };
     let begin = out.len();
-    let mut rest = answer.go_on(asset, out);
+    let mut rest = crate::blocking::run(is_long, || answer.go_on(asset, out));
     if rest == Rest::Nothing {
         return;
     }
@@ -136,9 +141,17 @@ async fn finish(
     mut rest: Rest,
     _place: OwnedSemaphorePermit,
 ) {
+    let (pacer, account, reply) = (
+        Pacer::default(),
+        asset.account(),
+        String::from_utf8_lossy(&answer.reply).into_owned(),
+    );
     loop {
-        asset.env.bus.publish(&asset.account(), &piece);
-        piece.clear();
+        while pacer.must_wait(&asset.env, &account, &reply) && !asset.has_ended() {
+            tokio::time::sleep(CONGESTION_PAUSE).await;
+        }
+        asset.env.bus.publish(&account, &piece);
+        pacer.sent(piece.drain(..).map(|message| message.size()).sum());
         match rest {
             Rest::Nothing => return,
             Rest::Readable => tokio::task::yield_now().await,

@@ -63,7 +63,10 @@ impl Asset {
                 self.checkpoint().await;
             }
         }
-        let unused = self.state.write().machine.store_mut().take_unused_objects();
+        let unused = crate::blocking::write(&self.state)
+            .machine
+            .store_mut()
+            .take_unused_objects();
         for object in unused {
             archive.delete(group, &object).await;
         }
@@ -134,7 +137,10 @@ impl Asset {
             archive.delete(group, &object).await;
             return Err(ArchiveError::Damaged(object));
         };
-        let is_taken = self.state.write().machine.store_mut().uploaded(done);
+        let is_taken = crate::blocking::write(&self.state)
+            .machine
+            .store_mut()
+            .uploaded(done);
         if !is_taken {
             archive.delete(group, &object).await;
         }
@@ -153,7 +159,10 @@ impl Asset {
             return Err(ArchiveError::Damaged(object));
         }
         let done = self.with_files(move || work.restore(&content)).await?;
-        self.state.write().machine.store_mut().returned(done)?;
+        crate::blocking::write(&self.state)
+            .machine
+            .store_mut()
+            .returned(done)?;
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Where a replica's files are, and what a checkpoint's seal contains.
 //!
 //! `<store>/streams/<group>/<generation>/` holds a message store. `current` names the generation in
-//! force; a received snapshot builds another one beside it and takes over by replacing `current`.
+//! force; a snapshot is received into another one, which is merged into it or takes over by replacing `current`.
 //!
 //! The directories of a new replica become durable with its first checkpoint. Until then the log has all
 //! that is in them, so creating a stream waits for the log alone.
@@ -19,6 +19,7 @@ use storage::format::Format;
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use storage::wal::GroupId;
 
+use super::pages::Pages;
 use super::{OpenError, State};
 use crate::env::Env;
 use crate::format::json_version;
@@ -34,6 +35,7 @@ const CURRENT_BYTES_MAX: u64 = 4096;
 /// The directory of one replica.
 pub struct Directory {
     dir: PathBuf,
+    pub(super) pages: Pages,
     generations: Mutex<Generations>,
     seal_at_open: Mutex<Option<Bytes>>,
 }
@@ -79,8 +81,10 @@ impl Sealed {
 
 impl Directory {
     pub fn new(store_dir: &Path, group: GroupId) -> Self {
+        let dir = store_dir.join("streams").join(format!("{:016x}", group.0));
         Directory {
-            dir: store_dir.join("streams").join(format!("{:016x}", group.0)),
+            pages: Pages::new(dir.clone()),
+            dir,
             generations: Mutex::default(),
             seal_at_open: Mutex::new(None),
         }
@@ -113,21 +117,21 @@ impl Directory {
                 true => machine.awaiting_restore(),
                 false => machine,
             };
-            return Ok(State {
-                machine,
-                failed: None,
-            });
+            return Ok(State::new(machine));
         };
         let sealed = Sealed::decode(seal)?;
         consensus::check_seal(&sealed.consensus)?;
         *self.seal_at_open.lock() = Some(sealed.consensus);
-        let machine = StreamMachine::decode_state(sealed.machine, store)?;
+        self.pages.list(fs)?;
+        let machine = StreamMachine::decode_paged_state(
+            sealed.machine,
+            store,
+            Some(&mut self.pages.open(fs)),
+        )?;
         // Only now is it certain that no newer release wrote this directory.
         orphans.remove(fs)?;
-        Ok(State {
-            machine,
-            failed: None,
-        })
+        self.clear(fs, &self.generations.lock())?;
+        Ok(State::new(machine))
     }
 
     /// An empty store in the directory of a generation of its own. It is to be [put in
@@ -142,7 +146,7 @@ impl Directory {
             // The directory is new, so it has no orphans.
             Ok((store, _)) => Ok((generation, store)),
             Err(error) => {
-                self.give_up(generation);
+                self.give_up(&*env.fs, generation);
                 Err(error)
             }
         }
@@ -198,9 +202,16 @@ impl Directory {
         Ok(())
     }
 
-    /// A generation will not be put in force, or is already. Its files go with the next change.
-    pub(super) fn give_up(&self, generation: u64) {
+    /// Leaves a generation to be deleted with the next change, unless it is in force.
+    pub(super) fn release(&self, generation: u64) {
         self.generations.lock().coming.remove(&generation);
+    }
+
+    /// Deletes a generation, unless it is in force. What is left goes with the next change.
+    pub(super) fn give_up(&self, fs: &dyn FileSystem, generation: u64) {
+        let mut generations = self.generations.lock();
+        generations.coming.remove(&generation);
+        self.clear(fs, &generations).ok();
     }
 
     pub(super) fn delete(&self, fs: &dyn FileSystem) -> io::Result<()> {
@@ -319,7 +330,7 @@ mod tests {
             directory.switch_to(&*env.fs, first).unwrap();
             assert!(!exists(0) && exists(first) && exists(second));
         }
-        directory.give_up(second);
+        directory.release(second);
         let (third, _) = next();
         assert!(exists(first) && third > first);
         let store =

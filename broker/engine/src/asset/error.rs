@@ -59,3 +59,11 @@ impl From<Damaged> for OpenError {
         }
     }
 }
+
+/// A full volume may have space again later.
+pub(super) fn store_error(error: impl Into<messages::Error>) -> consensus::MachineError {
+    match error.into() {
+        error @ messages::Error::Full => consensus::MachineError::passing(error),
+        error => consensus::MachineError::new(error),
+    }
+}

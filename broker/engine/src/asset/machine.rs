@@ -7,17 +7,22 @@ use consensus::{Machine, MachineError, Role, SnapshotReader, SnapshotWriter};
 use jetstream::api::publish::PubAckWriter;
 use jetstream::codec::Damaged;
 use jetstream::command::Action;
+use jetstream::config::Retention;
+use jetstream::consumer::config::DeliverPolicy;
 use jetstream::stream::Answer;
-use jetstream::{ApiError, Command, Effect};
+use jetstream::{ApiError, Command, Effect, StreamMachine};
 use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{Asset, State, snapshot};
+use super::directory::Sealed;
+use super::error::store_error;
+use super::{Asset, State, is_large, snapshot};
 use crate::bus::Outgoing;
 use crate::clock::StreamClock;
 use crate::inbox::{PublishBatch, Unanswered};
 use crate::lead::LiveEvent;
+use crate::level::Level;
 use crate::proposals::{Decision, Undecided, Waiter};
 
 impl Machine for Asset {
@@ -86,21 +91,38 @@ impl Machine for Asset {
     fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError> {
         // Nobody else changes the state until the end, but while the device is waited for it can be read.
         let state = self.state.upgradable_read();
+        if state.is_merging {
+            return Err(MachineError::passing("a snapshot is being installed"));
+        }
         if let Some(reason) = &state.failed {
             // What was not applied must not count as done.
             return Err(MachineError::new(reason.as_str()));
         }
         let placed = self.directory.make_durable(&*self.env.fs);
-        placed.map_err(MachineError::new)?;
-        let blob = Self::seal_blob(&state, &seal);
+        placed.map_err(store_error)?;
+        let is_paged = self.env.level.get() >= Level::V2 || self.directory.pages.count() > 0;
+        let mut pages = self.directory.pages.open(&*self.env.fs);
+        // Without space for pages the ids stay in the state, so that it is the store that reports a full volume.
+        let paged = is_paged.then(|| state.machine.encode_paged_state(&mut pages));
+        let machine = paged
+            .and_then(Result::ok)
+            .unwrap_or_else(|| state.machine.encode_state());
+        self.checkpoint_bytes
+            .store(machine.len() as u64, Ordering::Relaxed);
+        let blob = Sealed {
+            consensus: seal,
+            machine,
+        }
+        .encode();
         let mut state = RwLockUpgradableReadGuard::upgrade(state);
         let begun = state.machine.store_mut().begin_checkpoint(&blob);
-        let checkpoint = begun.map_err(MachineError::new)?;
+        let checkpoint = begun.map_err(store_error)?;
         let state = RwLockWriteGuard::downgrade_to_upgradable(state);
         let done = checkpoint.run();
         let mut state = RwLockUpgradableReadGuard::upgrade(state);
         let ended = state.machine.store_mut().end_checkpoint(done);
-        ended.map_err(MachineError::new)
+        drop(state);
+        ended.map(|()| pages.checkpointed()).map_err(store_error)
     }
 
     fn seal(&self) -> Option<Bytes> {
@@ -123,10 +145,37 @@ impl Machine for Asset {
             .this
             .upgrade()
             .ok_or_else(|| MachineError::new("replica is closing"))?;
-        snapshot::Writer::new(asset).map(|writer| Box::new(writer) as Box<dyn SnapshotWriter>)
+        Ok(Box::new(snapshot::Writer::new(asset)))
+    }
+
+    fn resume_point(&self) -> Bytes {
+        snapshot::resume_point(self)
     }
 }
 
+/// Whether applying an action may take long.
+fn may_visit_many(action: &Action, machine: &StreamMachine) -> bool {
+    let may = match action {
+        Action::Purge(purge) => {
+            purge.filter.is_empty()
+                || !subject::is_literal(&purge.filter)
+                || machine.store().subject_count(&purge.filter) >= super::LARGE_MESSAGES
+        }
+        Action::UpdateConfig(_) | Action::RememberIds(_) => true,
+        Action::CreateConsumer { config, .. } => {
+            config.deliver_policy == DeliverPolicy::LastPerSubject && config.has_wildcards()
+        }
+        Action::UpdateConsumer { .. } | Action::DeleteConsumer { .. } => {
+            machine.config().retention != Retention::Limits
+        }
+        _ => false,
+    };
+    may && is_large(machine)
+}
+
+/// Growth after which a stream reports its memory without waiting to be asked.
+const MEMORY_REPORT_MESSAGES: u64 = 4096;
+const MEMORY_REPORT_BYTES: u64 = 1 << 20;
 /// Room for a usual publish acknowledgement, so that writing one allocates once.
 const PUBLISH_ACK_BYTES: usize = 96;
 
@@ -140,6 +189,7 @@ struct Outcome {
     republished: Vec<Outgoing>,
     unanswered: Vec<Unanswered>,
     events: Vec<LiveEvent>,
+    purges: Vec<(String, u64)>,
     answers: Vec<(Requester, Result<Answer, ApiError>)>,
 }
 
@@ -151,7 +201,8 @@ impl Asset {
         let mut outcome = Outcome::default();
         let is_leader = self.is_leader();
         {
-            let mut state = self.state.write();
+            let mut state = crate::blocking::write(&self.state);
+            let seq_before = state.machine.store().last_seq();
             let bytes_before = state.machine.store().bytes();
             let mut effects = Vec::new();
             for (index, command) in commands {
@@ -171,7 +222,16 @@ impl Asset {
                         break;
                     }
                 };
-                if let Err(error) = state.machine.apply(index, &command, &mut effects) {
+                if let Action::DeleteMsg {
+                    no_erase: false, ..
+                } = command.action
+                {
+                    state.erased_until = index;
+                }
+                let is_long = may_visit_many(&command.action, &state.machine);
+                if let Err(error) = crate::blocking::run(is_long, || {
+                    state.machine.apply(index, &command, &mut effects)
+                }) {
                     if let (messages::Error::Archived { .. }, Some(archive)) =
                         (&error, &self.env.archive)
                     {
@@ -199,6 +259,18 @@ impl Asset {
                     traces.tell(&state.machine, &command.action, &effects);
                 }
                 outcome.take(&self.acks, waiter, is_leader, &mut effects);
+            }
+            if !outcome.purges.is_empty()
+                && let Some(live) = self.live()
+            {
+                live.purges.lock().append(&mut outcome.purges);
+            }
+            if state.machine.store().last_seq() / MEMORY_REPORT_MESSAGES
+                != seq_before / MEMORY_REPORT_MESSAGES
+                || state.machine.store().bytes() / MEMORY_REPORT_BYTES
+                    > bytes_before / MEMORY_REPORT_BYTES
+            {
+                self.memory.set(state.machine.memory_bytes());
             }
             self.batches.set(state.machine.open_batch_count());
             let bytes = state.machine.store().bytes();
@@ -296,6 +368,10 @@ impl Outcome {
                     });
                 }
                 Effect::Republish { .. } => {}
+                Effect::ConsumersPurged(purges) => {
+                    self.purges.extend(purges);
+                    self.events.push(LiveEvent::MessagesChanged);
+                }
                 other => self.events.extend(LiveEvent::from_effect(other)),
             }
         }
@@ -337,7 +413,7 @@ mod tests {
             let asset = asset.expect("the stream is there");
             let live = asset.live().expect("it is led here");
             let pending = live.with_consumers(&asset, |consumers| {
-                let delivery = consumers.delivery(CONSUMER).expect("it is there");
+                let delivery = consumers.inspect(&asset, CONSUMER).expect("it is there");
                 delivery.live_info().num_pending
             });
             self.pending.lock().push(pending);

@@ -32,7 +32,7 @@ impl Asset {
                 done.map_err(MachineError::new)
             });
             let done = done.await?;
-            let mut state = self.state.write();
+            let mut state = crate::blocking::write(&self.state);
             let taken_over = state.machine.store_mut().repacked(done);
             if !taken_over.map_err(MachineError::new)? {
                 return Ok(is_changed);

@@ -47,7 +47,7 @@ pub(super) async fn keep_for_copies(engine: &Engine, asset: &Asset) {
             consumer_count: 0,
             others: &[],
         };
-        let consumers = machine.consumers().values();
+        let consumers = machine.consumers().copying().map(|(_, consumer)| consumer);
         let successors = consumers.filter_map(|consumer| consumer.config.kept_successor());
         let successors = successors.filter(|kept| !machine.consumers().contains_key(&kept.name));
         let successors = successors.map(|kept| config::validate_create(kept, &facts, &limits));
@@ -67,7 +67,7 @@ async fn end_short_lived(engine: &Engine) {
             continue;
         }
         let short_lived: Vec<String> = asset.read(|machine| {
-            let consumers = machine.consumers().iter();
+            let consumers = machine.consumers().copying();
             let short_lived = consumers.filter(|(_, one)| one.config.kept_successor().is_some());
             short_lived.map(|(name, _)| name.clone()).collect()
         });
@@ -118,7 +118,8 @@ fn abandoned(engine: &Engine) -> Vec<Abandoned> {
         let kept: Vec<ConsumerConfig> = asset.read(|machine| {
             let configs = machine
                 .consumers()
-                .values()
+                .copying()
+                .map(|(_, consumer)| consumer)
                 .map(|consumer| &consumer.config);
             let kept = configs.filter(|config| config.is_kept_for_copying());
             kept.cloned().collect()

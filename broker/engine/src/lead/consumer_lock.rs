@@ -50,19 +50,19 @@ impl ConsumerLock {
 
     /// Suspends the consumer's deliveries until the lock is released.
     pub fn begin_change(&self) {
-        self.live.consumers.lock().hold(&self.name);
+        crate::blocking::lock(&self.live.consumers).hold(&self.name);
     }
 
     /// The stream's consumers whose change has begun and is not answered yet.
     pub fn changes_in_flight(&self) -> BTreeSet<String> {
-        self.live.consumers.lock().held().clone()
+        crate::blocking::lock(&self.live.consumers).held().clone()
     }
 }
 
 impl Drop for ConsumerLock {
     fn drop(&mut self) {
         let now_ns = self.asset.now_ns();
-        self.live.consumers.lock().release(&self.name, now_ns);
+        crate::blocking::lock(&self.live.consumers).release(&self.name, now_ns);
         self.live.inbox.wake.notify_one();
     }
 }

@@ -4,39 +4,55 @@ mod actions;
 mod inactivity;
 mod pauses;
 mod requests;
+mod source;
 mod upkeep;
 
 pub(super) use requests::nobody_listens;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use jetstream::ApiError;
 use jetstream::command::ConsumerProgress;
 use jetstream::consumer::delivery::Step;
-use jetstream::consumer::source::StoreSource;
-use jetstream::consumer::{Action, ConsumerConfig, Delivery, End, Setup, State, validate_reset};
+use jetstream::consumer::feed::{Feed, Subscription};
+use jetstream::consumer::{Action, ConsumerConfig, Delivery, End, State, validate_reset};
+use jetstream::registry::Registry;
 use jetstream::timestamp::Timestamp;
-use jetstream::{ApiError, StreamMachine};
 use messages::Filters;
+use parking_lot::Mutex;
 
 use super::LiveEvent;
 use super::interest::InterestWatch;
 use crate::asset::Asset;
 use crate::bus::Outgoing;
+use crate::pacing::Pacer;
 
 /// Pause before a message that could not be read is tried again, in nanoseconds.
 const READ_RETRY_NS: i64 = 100_000_000;
-/// Deliveries that run in one round.
+/// Deliveries that run in one round, and the bytes after which no other begins.
 const MAX_RUNS_PER_ROUND: usize = 256;
+const MAX_ROUND_BYTES: usize = 256 * 1024;
+/// Distant deadlines of push consumers are rounded up to this, so that their heartbeats share wake-ups.
+const TIMER_SLACK_NS: i64 = 20_000_000;
+const DISTANT_NS: i64 = 1_000_000_000;
+
+/// Consumers with the sequence at which a purge has the stream begin for them. Filled under the lock of the stream's state.
+pub type Purges = Arc<Mutex<Vec<(String, u64)>>>;
 
 /// All deliveries of the stream, and which of them have something to do.
 #[derive(Default)]
 pub struct Consumers {
-    by_name: BTreeMap<String, Consumer>,
-    ready: BTreeSet<String>,
+    account: String,
+    all: Registry<String, Consumer>,
+    feed: Feed,
+    purges: Purges,
+    ready: Queue,
     /// Consumers that may have progress to be collected.
-    touched: BTreeSet<String>,
-    deadlines: BTreeSet<(i64, String)>,
+    touched: Queue,
+    /// Consumers whose progress may not be applied yet.
+    unapplied: Queue,
+    deadlines: BTreeSet<(i64, u32)>,
     /// Consumers that clients have asked for messages, until the other replicas know who still waits.
     pub(super) asked: BTreeSet<String>,
     /// Those where somebody waited then.
@@ -46,15 +62,40 @@ pub struct Consumers {
     /// Consumers that do not deliver until a request that creates or updates them is answered.
     held: BTreeSet<String>,
     /// Push consumers whose interest is polled once at `next_interest_poll_ns`.
-    polled: BTreeSet<String>,
+    polled: BTreeSet<u32>,
     next_interest_poll_ns: i64,
     /// When to check whether a consumer has passed its inactivity threshold.
-    inactivity_checks: BTreeSet<(i64, String)>,
+    inactivity_checks: BTreeSet<(i64, u32)>,
     config_changes: u64,
     /// Outcomes of copying, for whoever copies.
     copied: Vec<(String, Option<ApiError>)>,
     /// The leadership is over: what clients still send here is for the next leader.
     has_ended: bool,
+}
+
+/// Ids in the order of their arrival, each at most once.
+#[derive(Default)]
+struct Queue {
+    order: VecDeque<u32>,
+    is_queued: Vec<bool>,
+}
+
+impl Queue {
+    fn push(&mut self, id: u32) {
+        let at = id as usize;
+        if self.is_queued.len() <= at {
+            self.is_queued.resize(at + 1, false);
+        }
+        if !std::mem::replace(&mut self.is_queued[at], true) {
+            self.order.push_back(id);
+        }
+    }
+
+    fn pop(&mut self) -> Option<u32> {
+        let id = self.order.pop_front()?;
+        self.is_queued[id as usize] = false;
+        Some(id)
+    }
 }
 
 /// What a round leaves to be done.
@@ -70,6 +111,8 @@ pub enum Rest {
 struct Consumer {
     delivery: Delivery,
     filters: Filters,
+    subscription: Subscription,
+    pacer: Pacer,
     deadline_ns: Option<i64>,
     /// Its entry in `inactivity_checks`.
     inactivity_check_ns: Option<i64>,
@@ -95,6 +138,14 @@ impl Collected {
 }
 
 impl Consumers {
+    pub fn new(account: String, purges: Purges) -> Consumers {
+        Consumers {
+            account,
+            purges,
+            ..Consumers::default()
+        }
+    }
+
     /// Begins with the consumers the stream has.
     pub fn load(&mut self, asset: &Asset) {
         let names: Vec<String> =
@@ -104,19 +155,33 @@ impl Consumers {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.by_name.is_empty()
+    fn get(&self, name: &str) -> Option<&Consumer> {
+        Some(self.all.get(self.all.id(name)?)?.1)
     }
 
+    /// Its count of pending messages may be out of date; see [`Consumers::inspect`].
     pub fn delivery(&self, name: &str) -> Option<&Delivery> {
-        self.by_name.get(name).map(|consumer| &consumer.delivery)
+        self.get(name).map(|consumer| &consumer.delivery)
     }
 
-    /// How many deliveries are over, by consumer.
-    pub fn finished(&self) -> Vec<(String, u64)> {
-        let consumers = self.by_name.iter();
-        let finished = consumers.map(|(name, one)| (name.clone(), one.delivery.state().finished()));
-        finished.collect()
+    /// How many deliveries are over, for each consumer whose replicated state has fewer.
+    pub fn finished(&mut self, asset: &Asset) -> Vec<(String, u64)> {
+        self.touched
+            .order
+            .iter()
+            .for_each(|id| self.unapplied.push(*id));
+        let ids: Vec<u32> = std::iter::from_fn(|| self.unapplied.pop()).collect();
+        asset.read(|machine| {
+            let behind = ids.into_iter().filter_map(|id| {
+                let (name, consumer) = self.all.get(id)?;
+                let count = consumer.delivery.state().finished();
+                (machine.consumers().get(name)?.state.finished() < count).then(|| {
+                    self.unapplied.push(id);
+                    (name.clone(), count)
+                })
+            });
+            behind.collect()
+        })
     }
 
     /// How often the stream's configuration has changed under this leader.
@@ -131,200 +196,109 @@ impl Consumers {
 
     /// Brings the deliveries up to date with what the log changed.
     pub fn follow(&mut self, asset: &Asset, events: Vec<LiveEvent>) {
+        if self.has_ended {
+            return;
+        }
         let mut out = Vec::new();
-        let mut grown: Option<(u64, u64)> = None;
+        self.with_machine(asset, |_, _| ());
         for event in events {
             match event {
-                LiveEvent::NewMessages {
-                    first_seq,
-                    last_seq,
-                } => {
-                    let first = grown.map_or(first_seq, |(first, _)| first);
-                    grown = Some((first, last_seq));
-                }
-                LiveEvent::Removed(range) => {
-                    self.grow(asset, grown.take());
-                    self.removed(asset, range, &mut out);
-                }
-                LiveEvent::ConsumersPurged(told) => {
-                    self.grow(asset, grown.take());
-                    self.purged(asset, &told);
-                }
+                LiveEvent::MessagesChanged => {}
                 LiveEvent::ConsumerChanged(name) => {
                     let before = self.pause_of(&name);
-                    self.open(asset, &name);
+                    let is_wide = asset.read(|machine| {
+                        machine
+                            .consumers()
+                            .get(&name)
+                            .is_some_and(|one| one.config.has_wildcards())
+                    });
+                    crate::blocking::run(is_wide && asset.is_large(), || self.open(asset, &name));
                     self.tell_pause(asset, &name, before, &mut out);
                 }
                 LiveEvent::ConsumerDeleted(name) => self.close(asset, &name, &mut out),
                 LiveEvent::ConfigUpdated => self.config_changes += 1,
                 LiveEvent::Copied { source, stalled } => self.copied.push((source, stalled)),
                 LiveEvent::InterestChanged(name) => {
-                    self.check_push_interest(asset, &name, asset.now_ns());
+                    if let Some(id) = self.all.id(&name) {
+                        self.check_push_interest(asset, id, asset.now_ns());
+                    }
                 }
             }
         }
-        self.grow(asset, grown);
         if !out.is_empty() {
-            asset.env.bus.publish(&asset.account(), &out);
+            asset.env.bus.publish(&self.account, &out);
         }
     }
 
     fn open(&mut self, asset: &Asset, name: &str) {
         let now_ns = asset.now_ns();
-        asset.read(|machine| {
-            let Some(replicated) = machine.consumers().get(name) else {
-                return;
-            };
-            let config = Arc::new(replicated.config.clone());
-            let filters = replicated.filters.clone();
-            let max_message_bytes = max_message_bytes(asset, machine);
-            let interest = |subject: &[u8]| has_interest(asset, subject);
-            let source = StoreSource {
-                store: machine.store(),
-                filters: &filters,
-                interest: &interest,
-            };
-            if let Some(existing) = self.by_name.get_mut(name) {
-                existing
-                    .delivery
-                    .update_config(config, max_message_bytes, &source);
-                existing.filters = filters;
-            } else {
-                let setup = Setup {
-                    stream: &machine.config().name,
-                    consumer: name,
-                    config,
-                    state: replicated.state.clone(),
-                    max_message_bytes,
-                };
-                let delivery = Delivery::new(setup, &source, now_ns);
-                let consumer = Consumer {
-                    delivery,
-                    filters,
-                    deadline_ns: None,
-                    inactivity_check_ns: None,
-                    is_expiring: false,
-                    paused_until: None,
-                    interest: None,
-                };
-                self.by_name.insert(name.to_owned(), consumer);
-            }
-            if let Some(consumer) = self.by_name.get_mut(name) {
-                let until = consumer.delivery.config().pause_until;
-                consumer.paused_until = until.filter(|until| until.0 > now_ns);
-            }
-        });
-        self.watch_push_interest(asset, name);
-        self.check_push_interest(asset, name, now_ns);
-        self.ready.insert(name.to_owned());
+        let Some(id) = self.with_machine(asset, |this, machine| {
+            this.attach(asset, machine, name, now_ns)
+        }) else {
+            return;
+        };
+        self.watch_push_interest(asset, id);
+        self.check_push_interest(asset, id, now_ns);
+        self.ready.push(id);
     }
 
     fn close(&mut self, asset: &Asset, name: &str, out: &mut Vec<Outgoing>) {
-        self.ready.remove(name);
-        if let Some(mut consumer) = self.by_name.remove(name) {
-            if let Some(due_ns) = consumer.deadline_ns {
-                self.deadlines.remove(&(due_ns, name.to_owned()));
-            }
-            if let Some(due_ns) = consumer.inactivity_check_ns {
-                self.inactivity_checks.remove(&(due_ns, name.to_owned()));
-            }
-            let mut actions = Vec::new();
-            consumer.delivery.end(End::ConsumerDeleted, &mut actions);
-            actions::perform(
-                asset,
-                &consumer.delivery,
-                name,
-                actions,
-                out,
-                &mut self.confirmations,
-            );
-            out.push(crate::advisory::consumer_deleted(asset, name));
-        }
-    }
-
-    fn grow(&mut self, asset: &Asset, grown: Option<(u64, u64)>) {
-        let Some((first_seq, last_seq)) = grown else {
+        let Some(id) = self.all.id(name) else { return };
+        let Some((_, mut consumer)) = self.all.remove(id) else {
             return;
         };
-        asset.read(|machine| {
-            // The stream may have grown further since: counting goes to its end, once.
-            let end_seq = machine.store().last_seq().max(last_seq);
-            for (name, consumer) in &mut self.by_name {
-                let delivery = &consumer.delivery;
-                let news = delivery.counted_to() + 1;
-                let first_seq = first_seq.max(news).max(delivery.state().next_seq());
-                // Some may have been too large to stay, or were replaced at once.
-                let matching = machine.store().count_matching(&consumer.filters, first_seq);
-                consumer.delivery.new_messages(end_seq, matching);
-                if matching > 0 {
-                    self.ready.insert(name.clone());
-                }
-            }
-        });
+        if let Some(due_ns) = consumer.deadline_ns {
+            self.deadlines.remove(&(due_ns, id));
+        }
+        if let Some(due_ns) = consumer.inactivity_check_ns {
+            self.inactivity_checks.remove(&(due_ns, id));
+        }
+        self.feed
+            .unsubscribe(consumer.subscription, &consumer.filters);
+        if self.all.is_empty() {
+            asset.read(|machine| machine.store().set_journaling(false));
+        }
+        self.asked.remove(name);
+        self.asked.extend(self.with_readers.get(name).cloned());
+        let mut actions = Vec::new();
+        consumer.delivery.end(End::ConsumerDeleted, &mut actions);
+        actions::perform(
+            asset,
+            &consumer.delivery,
+            name,
+            actions,
+            out,
+            &mut self.confirmations,
+        );
+        out.push(crate::advisory::consumer_deleted(asset, name));
     }
 
-    fn removed(
-        &mut self,
-        asset: &Asset,
-        range: std::ops::RangeInclusive<u64>,
-        out: &mut Vec<Outgoing>,
-    ) {
-        let names: Vec<String> = self.by_name.keys().cloned().collect();
-        for name in names {
-            let mut actions = Vec::new();
-            let is_affected = self.with_source(asset, &name, |consumer, source| {
-                let seen = consumer.delivery.state();
-                let is_behind = *range.end() >= seen.next_seq();
-                let is_pending = seen.pending().range(range.clone()).next().is_some();
-                let is_exhausted = seen.exhausted().range(range.clone()).next().is_some();
-                if !is_behind && !is_pending && !is_exhausted {
-                    return false;
-                }
-                let delivery = &mut consumer.delivery;
-                delivery.messages_removed(range.clone(), source, &mut actions);
-                true
-            });
-            self.perform(asset, &name, actions, out);
-            if is_affected == Some(true) {
-                // It may have counted messages whose arrival it has not heard of yet and will not take for news.
-                self.ready.insert(name);
-            }
-        }
-    }
-
-    fn purged(&mut self, asset: &Asset, told: &[(String, u64)]) {
-        for (name, first_seq) in told {
-            self.with_source(asset, name, |consumer, source| {
-                consumer.delivery.purged(*first_seq, source);
-            });
-            self.ready.insert(name.clone());
-        }
+    /// The id of a consumer, which runs in the next round.
+    fn wake(&mut self, name: &str) -> Option<u32> {
+        self.all.id(name).inspect(|id| self.ready.push(*id))
     }
 
     /// Starts a consumer again at `seq`, or after its ack floor if that is 0. Returns where it
     /// starts; `None` if there is no such consumer. Say so to the client with
     /// [`Consumers::confirm`].
     pub fn reset(&mut self, asset: &Asset, name: &str, seq: u64) -> Option<Result<u64, ApiError>> {
-        let start = self.with_source(asset, name, |consumer, source| {
-            let delivery = &mut consumer.delivery;
+        let id = self.wake(name)?;
+        self.with_source(asset, id, |delivery, source| {
             let start = validate_reset(delivery.config(), delivery.state(), seq, source)?;
             delivery.reset(start, source);
             Ok(start)
-        });
-        self.ready.insert(name.to_owned());
-        start
+        })
     }
 
     /// Has a consumer that was kept for a mirror or source go on with the first message that is not known to
     /// be stored there, or with an earlier one where the consumer that is asked for now would start.
     pub fn resume(&mut self, asset: &Asset, name: &str, asked: &ConsumerConfig) {
-        self.with_source(asset, name, |consumer, source| {
-            let delivery = &mut consumer.delivery;
+        let Some(id) = self.wake(name) else { return };
+        self.with_source(asset, id, |delivery, source| {
             let next_seq = delivery.state().ack_floor().stream_seq + 1;
             let asked_seq = State::start(asked, source).map_or(next_seq, |state| state.next_seq());
             delivery.reset(next_seq.min(asked_seq), source);
         });
-        self.ready.insert(name.to_owned());
     }
 
     /// Lets another client of a priority group be served. `None` if there is no such consumer,
@@ -336,11 +310,9 @@ impl Consumers {
         group: &str,
         out: &mut Vec<Outgoing>,
     ) -> Option<bool> {
-        let consumer = self.by_name.get_mut(name)?;
-        let mut actions = Vec::new();
-        let is_known = consumer.delivery.unpin(group, &mut actions);
-        self.perform(asset, name, actions, out);
-        self.ready.insert(name.to_owned());
+        let (id, mut actions) = (self.wake(name)?, Vec::new());
+        let is_known = self.all.get_mut(id)?.1.delivery.unpin(group, &mut actions);
+        self.perform(asset, id, actions, out);
         Some(is_known)
     }
 
@@ -352,10 +324,9 @@ impl Consumers {
     /// Ends a hold, if there is one. The consumer's inactivity period starts now.
     pub(super) fn release(&mut self, name: &str, now_ns: i64) {
         if self.held.remove(name)
-            && let Some(consumer) = self.by_name.get_mut(name)
+            && let Some((_, consumer)) = self.wake(name).and_then(|id| self.all.get_mut(id))
         {
             consumer.delivery.mark_used(now_ns);
-            self.ready.insert(name.to_owned());
         }
     }
 
@@ -363,17 +334,15 @@ impl Consumers {
         &self.held
     }
 
-    /// A consumer's delivery for reporting, without the pull requests whose client has gone.
+    /// A consumer's delivery for reporting: up to date, and without the pull requests whose client has gone.
     pub fn inspect(&mut self, asset: &Asset, name: &str) -> Option<&Delivery> {
-        let has_pulls = self.delivery(name)?.waiting().next().is_some();
-        if has_pulls
-            && self.with_source(asset, name, |consumer, source| {
-                consumer.delivery.drop_abandoned_pulls(source)
-            })?
-        {
-            self.ready.insert(name.to_owned());
+        let id = self.all.id(name)?;
+        if self.with_source(asset, id, |delivery, source| {
+            delivery.drop_abandoned_pulls(source)
+        })? {
+            self.ready.push(id);
         }
-        self.delivery(name)
+        Some(&self.all.get(id)?.1.delivery)
     }
 
     /// Sends a message once all that happened so far is committed.
@@ -385,33 +354,38 @@ impl Consumers {
     pub fn run(&mut self, asset: &Asset, out: &mut Vec<Outgoing>) -> Rest {
         let now_ns = asset.now_ns();
         self.check_time(asset, now_ns);
-        if self.ready.is_empty() {
+        if self.ready.order.is_empty() {
             return Rest::Nothing;
         }
-        let lease = asset.lease();
+        let (lease, mut bytes) = (asset.lease(), 0);
         for _ in 0..MAX_RUNS_PER_ROUND {
             if !lease.holds() {
                 return Rest::Unconfirmed;
             }
-            let Some(name) = self.ready.pop_first() else {
+            let Some(id) = self.ready.pop() else {
                 return Rest::Nothing;
             };
-            if !self.held.contains(&name) {
-                self.run_one(asset, &name, now_ns, out);
+            if self
+                .all
+                .get(id)
+                .is_some_and(|(name, _)| !self.held.contains(name))
+            {
+                bytes += self.run_one(asset, id, now_ns, out);
+            }
+            if bytes >= MAX_ROUND_BYTES {
+                break;
             }
         }
         Rest::More
     }
 
-    fn run_one(&mut self, asset: &Asset, name: &str, now_ns: i64, out: &mut Vec<Outgoing>) {
-        let mut actions = Vec::new();
-        let mut again = false;
-        let outcome = self.with_source(asset, name, |consumer, source| {
-            consumer.delivery.run(now_ns, source, &mut actions)
-        });
-        let mut retry_ns = None;
-        match outcome {
-            Some(Ok(Step::More)) => again = true,
+    /// Returns the bytes that it added to `out`.
+    fn run_one(&mut self, asset: &Asset, id: u32, now_ns: i64, out: &mut Vec<Outgoing>) -> usize {
+        let (mut actions, mut retry_ns, first) = (Vec::new(), None, out.len());
+        match self.with_source(asset, id, |delivery, source| {
+            delivery.run(now_ns, source, &mut actions)
+        }) {
+            Some(Ok(Step::More)) => self.ready.push(id),
             Some(Err(error)) => {
                 match error {
                     messages::Error::Damaged { seq } => crate::repair::request(asset, seq),
@@ -422,36 +396,34 @@ impl Consumers {
             }
             Some(Ok(Step::Idle)) | None => {}
         }
-        self.perform(asset, name, actions, out);
-        self.tell_end_of_pause(asset, name, now_ns, out);
-        let Some(consumer) = self.by_name.get_mut(name) else {
-            return;
+        self.perform(asset, id, actions, out);
+        self.tell_end_of_pause(asset, id, now_ns, out);
+        let Some((_, consumer)) = self.all.get_mut(id) else {
+            return 0;
         };
-        let due_ns = retry_ns.or_else(|| consumer.delivery.next_deadline());
+        let bytes = out[first..].iter().map(Outgoing::size).sum();
+        consumer.pacer.sent(bytes);
+        let due_ns = retry_ns.or_else(|| consumer.next_deadline(now_ns));
         if due_ns != consumer.deadline_ns {
-            if let Some(old_ns) = consumer.deadline_ns {
-                self.deadlines.remove(&(old_ns, name.to_owned()));
+            if let Some(old_ns) = std::mem::replace(&mut consumer.deadline_ns, due_ns) {
+                self.deadlines.remove(&(old_ns, id));
             }
-            if let Some(due_ns) = due_ns {
-                self.deadlines.insert((due_ns, name.to_owned()));
-            }
-            consumer.deadline_ns = due_ns;
+            self.deadlines.extend(due_ns.map(|due_ns| (due_ns, id)));
         }
         if let Some(due_ns) = consumer.earlier_inactivity_check(now_ns) {
-            self.schedule_inactivity_check(name, due_ns);
+            self.schedule_inactivity_check(id, due_ns);
         }
-        if again {
-            self.ready.insert(name.to_owned());
-        }
+        bytes
     }
 
-    /// Moves progress out, for one command.
+    /// Moves progress out, for the log.
     pub fn collect(&mut self, into: &mut Collected) {
-        while let Some(name) = self.touched.pop_first() {
-            let Some(consumer) = self.by_name.get_mut(&name) else {
+        while let Some(id) = self.touched.pop() {
+            let Some((name, consumer)) = self.all.get_mut(id) else {
                 continue;
             };
             while let Some(progress) = consumer.delivery.take_progress() {
+                self.unapplied.push(id);
                 into.progress.push(ConsumerProgress {
                     consumer: name.clone(),
                     progress,
@@ -463,7 +435,7 @@ impl Consumers {
 
     /// When there is work even if nothing arrives.
     pub fn next_deadline(&self) -> Option<i64> {
-        if self.is_empty() {
+        if self.all.is_empty() {
             return None;
         }
         let timers = [self.deadlines.first(), self.inactivity_checks.first()];
@@ -473,53 +445,30 @@ impl Consumers {
     }
 
     /// Says goodbye to waiting clients.
-    pub fn end(&mut self, why: End, out: &mut Vec<Outgoing>) {
-        for consumer in self.by_name.values_mut() {
-            let mut actions = Vec::new();
-            consumer.delivery.end(why, &mut actions);
-            for action in actions {
-                if let Action::Status { to, headers, .. } = action {
-                    out.push(Outgoing {
-                        headers,
-                        ..Outgoing::new(to, "")
-                    });
-                }
+    pub fn end(&mut self, asset: &Asset, why: End, out: &mut Vec<Outgoing>) {
+        let mut actions = Vec::new();
+        for id in Vec::from_iter(self.all.ids()) {
+            if let Some((_, mut consumer)) = self.all.remove(id) {
+                consumer.delivery.end(why, &mut actions);
             }
         }
-        self.by_name.clear();
-        self.has_ended = true;
-    }
-
-    fn with_source<T>(
-        &mut self,
-        asset: &Asset,
-        name: &str,
-        work: impl FnOnce(&mut Consumer, &StoreSource<'_>) -> T,
-    ) -> Option<T> {
-        let consumer = self.by_name.get_mut(name)?;
-        if !self.touched.contains(name) {
-            self.touched.insert(name.to_owned());
+        for action in actions {
+            if let Action::Status { to, headers, .. } = action {
+                out.push(Outgoing {
+                    headers,
+                    ..Outgoing::new(to, "")
+                });
+            }
         }
-        let filters = consumer.filters.clone();
-        let interest = |subject: &[u8]| has_interest(asset, subject);
-        Some(asset.read(|machine| {
-            let source = StoreSource {
-                store: machine.store(),
-                filters: &filters,
-                interest: &interest,
-            };
-            work(consumer, &source)
-        }))
+        if !std::mem::replace(&mut self.has_ended, true) {
+            asset.read(|machine| machine.store().set_journaling(false));
+        }
     }
 
-    fn perform(
-        &mut self,
-        asset: &Asset,
-        name: &str,
-        actions: Vec<Action>,
-        out: &mut Vec<Outgoing>,
-    ) {
-        if let Some(consumer) = self.by_name.get(name) {
+    fn perform(&mut self, asset: &Asset, id: u32, actions: Vec<Action>, out: &mut Vec<Outgoing>) {
+        if !actions.is_empty()
+            && let Some((name, consumer)) = self.all.get(id)
+        {
             actions::perform(
                 asset,
                 &consumer.delivery,
@@ -532,15 +481,15 @@ impl Consumers {
     }
 }
 
-fn has_interest(asset: &Asset, subject: &[u8]) -> bool {
-    let account = asset.account();
-    std::str::from_utf8(subject).is_ok_and(|subject| asset.env.bus.has_interest(&account, subject))
-}
-
-/// Largest message that the stream can get.
-fn max_message_bytes(asset: &Asset, machine: &StreamMachine) -> u64 {
-    match u64::try_from(machine.config().max_msg_size) {
-        Ok(max) if max > 0 => max,
-        _ => asset.env.bus.max_payload(&asset.account()),
+impl Consumer {
+    fn next_deadline(&self, now_ns: i64) -> Option<i64> {
+        let due_ns = self.delivery.next_deadline()?;
+        let has_slack =
+            self.delivery.config().is_push() && due_ns.saturating_sub(now_ns) >= DISTANT_NS;
+        Some(if has_slack {
+            due_ns.saturating_add(TIMER_SLACK_NS - due_ns % TIMER_SLACK_NS)
+        } else {
+            due_ns
+        })
     }
 }

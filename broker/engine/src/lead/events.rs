@@ -1,19 +1,12 @@
 //! What the log changed, as far as live deliveries care.
 
-use std::ops::RangeInclusive;
-
 use jetstream::{ApiError, Effect};
 
 /// A change that live deliveries have to follow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LiveEvent {
-    NewMessages {
-        first_seq: u64,
-        last_seq: u64,
-    },
-    Removed(RangeInclusive<u64>),
-    /// See [`Effect::ConsumersPurged`].
-    ConsumersPurged(Vec<(String, u64)>),
+    /// Which ones is told by the journal of the store.
+    MessagesChanged,
     ConsumerChanged(String),
     ConsumerDeleted(String),
     ConfigUpdated,
@@ -31,15 +24,9 @@ impl LiveEvent {
     /// The live side of an effect; `None` for effects that answer clients.
     pub fn from_effect(effect: Effect) -> Option<LiveEvent> {
         Some(match effect {
-            Effect::NewMessages {
-                first_seq,
-                last_seq,
-            } => LiveEvent::NewMessages {
-                first_seq,
-                last_seq,
-            },
-            Effect::Removed(range) => LiveEvent::Removed(range),
-            Effect::ConsumersPurged(told) => LiveEvent::ConsumersPurged(told),
+            Effect::NewMessages { .. } | Effect::Removed(_) | Effect::ConsumersPurged(_) => {
+                LiveEvent::MessagesChanged
+            }
             Effect::ConsumerCreated { name } | Effect::ConsumerUpdated { name } => {
                 LiveEvent::ConsumerChanged(name)
             }

@@ -19,6 +19,12 @@ use crate::traces::Traces;
 /// Progress of consumers kept while the log is busy, in commands.
 const MAX_WAITING_PROGRESS: usize = 1024;
 
+/// Least time between two ticks.
+const TICK_INTERVAL_NS: i64 = 10_000_000;
+/// Facts in one command at most, unless they are one consumer's. A name counts as [`NAME_FACTS`].
+const MAX_COMMAND_FACTS: usize = 16_384;
+const NAME_FACTS: usize = 8;
+
 /// What a round found out and the log has not taken yet.
 #[derive(Default)]
 pub struct Outbox {
@@ -29,6 +35,8 @@ pub struct Outbox {
     atomic: AtomicBatches,
     /// Whether the last proposal was for one publisher.
     was_single: bool,
+    /// No tick is proposed before this time.
+    next_tick_ns: i64,
     pub progress: Collected,
     waiting: VecDeque<(Vec<ConsumerProgress>, Vec<Outgoing>)>,
 }
@@ -63,34 +71,64 @@ impl Proposal {
         }
     }
 
-    /// Refuses what the server or the account has no room for; whether that is everything.
-    fn has_no_room(&mut self, asset: &Asset) -> bool {
+    /// Refuses what is beyond a limit of the server or the account; false if that is everything.
+    fn admit(&mut self, asset: &Asset) -> bool {
         let share = asset.share();
         if share.is_used_up() {
             refuse(asset, self, ApiError::INSUFFICIENT_RESOURCES);
-            return true;
-        }
-        if share.room.left().is_none() || share.is_allowed(self.bytes(asset)) {
             return false;
         }
-        let Proposal::Each(batch) = self else {
-            refuse(asset, self, ApiError::ACCOUNT_RESOURCES_EXCEEDED);
+        let is_out_of_memory = asset.env.memory.state.is_exhausted();
+        let is_out_of_ids = asset.read(|machine| machine.free_message_ids())
+            < asset.publishes_in_flight() + self.messages().len();
+        if !is_out_of_memory
+            && !is_out_of_ids
+            && (share.room.left().is_none() || share.is_allowed(size(asset, self.messages())))
+        {
             return true;
-        };
+        }
         let mut bytes = 0;
+        self.retain(asset, |message| {
+            asset.read(|machine| {
+                if is_out_of_memory
+                    && (asset.env.memory.state.is_overdrawn() || machine.needs_memory(message))
+                {
+                    return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
+                }
+                if is_out_of_ids && machine.has_new_id(&message.headers) {
+                    return Err(ApiError::stream_store_failed(
+                        "too many message ids in the duplicate window",
+                    ));
+                }
+                if !share.is_allowed(bytes + machine.size_of(message)) {
+                    return Err(ApiError::ACCOUNT_RESOURCES_EXCEEDED);
+                }
+                bytes += machine.size_of(message);
+                Ok(())
+            })
+        })
+    }
+
+    /// Refuses the messages that fail a check; false if none is left.
+    fn retain(
+        &mut self,
+        asset: &Asset,
+        mut check: impl FnMut(&Publish) -> Result<(), ApiError>,
+    ) -> bool {
+        let Proposal::Each(batch) = self else {
+            let checked = self.messages().iter().try_for_each(check);
+            return checked.map_err(|error| refuse(asset, self, error)).is_ok();
+        };
         let mut refused = Vec::new();
         let mut kept = PublishBatch {
             unanswered: batch.unanswered.clone(),
             ..PublishBatch::default()
         };
         for (message, reply, follower) in std::mem::take(batch).into_each() {
-            let more = size(asset, std::slice::from_ref(&message));
-            if share.is_allowed(bytes + more) {
-                bytes += more;
+            let Err(error) = check(&message) else {
                 kept.push(message, reply, follower);
                 continue;
-            }
-            let error = ApiError::ACCOUNT_RESOURCES_EXCEEDED;
+            };
             if let Some(follower) = follower {
                 follower.decided(Err(error.to_string()));
             }
@@ -98,16 +136,14 @@ impl Proposal {
         }
         *batch = kept;
         asset.env.bus.publish(&asset.account(), &refused);
-        batch.publishes.is_empty()
+        !batch.publishes.is_empty()
     }
 
-    /// What all of it adds to the stream's bytes.
-    fn bytes(&self, asset: &Asset) -> u64 {
-        let messages = match self {
+    fn messages(&self) -> &[Publish] {
+        match self {
             Proposal::Each(batch) => &batch.publishes,
             Proposal::Together(batch) => &batch.messages,
-        };
-        size(asset, messages)
+        }
     }
 
     fn action(&self, asset: &Asset) -> Action {
@@ -150,16 +186,51 @@ impl Outbox {
     }
 
     /// When there is work even if nothing arrives.
-    pub fn next_deadline(&self) -> Option<i64> {
-        self.atomic.next_deadline()
+    pub fn next_deadline(&self, asset: &Asset) -> Option<i64> {
+        self.atomic
+            .next_deadline()
+            .into_iter()
+            .chain(self.tick_due_ns(asset))
+            .min()
+    }
+
+    fn tick_due_ns(&self, asset: &Asset) -> Option<i64> {
+        Some(
+            asset
+                .read(|machine| machine.next_expiry_ns())?
+                .max(self.next_tick_ns),
+        )
+    }
+
+    /// Has what is due expire.
+    pub fn tick_if_due(&mut self, asset: &Asset) {
+        let now_ns = asset.now_ns();
+        if now_ns >= self.next_tick_ns
+            && self
+                .tick_due_ns(asset)
+                .is_some_and(|due_ns| due_ns <= now_ns)
+        {
+            self.next_tick_ns = now_ns + TICK_INTERVAL_NS;
+            asset.propose(Action::Tick, None).ok();
+        }
     }
 
     /// Hands over what waits, oldest first, until the log is busy.
     pub fn flush(&mut self, asset: &Asset) {
         let collected = std::mem::take(&mut self.progress);
         if !collected.is_empty() {
-            self.waiting
-                .push_back((collected.progress, collected.confirmations));
+            let (mut command, mut facts) = (Vec::new(), 0);
+            for one in collected.progress {
+                let size = one.progress.len() + NAME_FACTS;
+                if facts > 0 && facts + size > MAX_COMMAND_FACTS {
+                    self.waiting
+                        .push_back((std::mem::take(&mut command), Vec::new()));
+                    facts = 0;
+                }
+                facts += size;
+                command.push(one);
+            }
+            self.waiting.push_back((command, collected.confirmations));
         }
         while let Some((progress, confirmations)) = self.waiting.pop_front() {
             let waiter =
@@ -232,7 +303,10 @@ impl Outbox {
 
     fn propose(&mut self, asset: &Asset) {
         while let Some(mut proposal) = self.publishes.pop_front() {
-            if proposal.has_no_room(asset) {
+            if asset.group().is_some() && asset.env.wal.is_ahead_of_checkpoints() {
+                return self.publishes.push_front(proposal);
+            }
+            if !proposal.admit(asset) {
                 continue;
             }
             if asset.is_full() {
@@ -249,9 +323,16 @@ impl Outbox {
                 Err(ProposeError::Full) => {
                     refuse(asset, &proposal, ApiError::STORAGE_RESOURCES_EXCEEDED);
                 }
+                Err(ProposeError::TooLarge { limit, .. }) => refuse(
+                    asset,
+                    &proposal,
+                    ApiError::stream_store_failed(format_args!(
+                        "message too large: the limit is {limit} bytes"
+                    )),
+                ),
                 Err(ProposeError::NotLeader { .. }) => leave(asset, proposal),
-                // Of a group that is closed nothing is acknowledged and the publisher tries again.
-                _ => {}
+                Err(ProposeError::Closed) => refuse(asset, &proposal, ApiError::CLUSTER_NOT_AVAIL),
+                Ok(()) => {}
             }
         }
     }
@@ -273,8 +354,9 @@ fn is_busy(outcome: Result<(), ProposeError>) -> bool {
 
 /// Atomic batches end with the leadership under which they were sent: their clients send them again.
 fn leave(asset: &Asset, proposal: Proposal) {
-    if let Proposal::Each(batch) = proposal {
-        asset.strays.push(batch);
+    match proposal {
+        Proposal::Each(batch) => asset.strays.push(batch),
+        Proposal::Together(_) => refuse(asset, &proposal, ApiError::CLUSTER_NOT_AVAIL),
     }
 }
 

@@ -98,7 +98,8 @@ fn news(engine: &Engine) -> BTreeMap<NodeId, Vec<Waiting>> {
         let Some(live) = asset.live().filter(|_| !others.is_empty()) else {
             continue;
         };
-        for (consumer, readers) in live.consumers.lock().take_readers(READERS_MAX) {
+        for (consumer, readers) in crate::blocking::lock(&live.consumers).take_readers(READERS_MAX)
+        {
             for node in &others {
                 news.entry(*node).or_default().push(Waiting {
                     group,

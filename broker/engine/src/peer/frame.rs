@@ -15,16 +15,12 @@ pub enum Kind {
     Error = 2,
 }
 
-/// Appends a frame with a body of two parts.
-pub fn put(out: &mut BytesMut, kind: Kind, id: u64, body: [&[u8]; 2]) {
-    let length = 1 + 8 + body[0].len() + body[1].len();
-    out.reserve(4 + length);
-    out.put_u32_le(length as u32);
+/// Appends the start of a frame whose body is `prefix` and `rest_bytes` more.
+pub fn put_head(out: &mut BytesMut, kind: Kind, id: u64, prefix: &[u8], rest_bytes: usize) {
+    out.put_u32_le((1 + 8 + prefix.len() + rest_bytes) as u32);
     out.put_u8(kind as u8);
     out.put_u64_le(id);
-    for part in body {
-        out.put_slice(part);
-    }
+    out.put_slice(prefix);
 }
 
 /// Takes the first frame off `input`, once all of it is there.
@@ -73,7 +69,8 @@ mod tests {
     #[test]
     fn what_is_put_is_read_once_all_of_it_is_there() {
         let mut out = BytesMut::new();
-        put(&mut out, Kind::Answer, 7, [b"a", b"bc"]);
+        put_head(&mut out, Kind::Answer, 7, b"a", 2);
+        out.put_slice(b"bc");
         let mut part = BytesMut::from(&out[..out.len() - 1]);
         assert!(matches!(split(&mut part), Ok(None)));
         let Ok(Some((kind, id, body))) = split(&mut out) else {

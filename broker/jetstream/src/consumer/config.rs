@@ -186,6 +186,14 @@ impl ConsumerConfig {
         u64::try_from(replicas).unwrap_or(1)
     }
 
+    /// Whether it may match any number of subjects.
+    pub fn has_wildcards(&self) -> bool {
+        self.filters().next().is_none()
+            || self
+                .filters()
+                .any(|filter| !subject::is_literal(filter.as_bytes()))
+    }
+
     pub fn is_push(&self) -> bool {
         !self.deliver_subject.is_empty()
     }

@@ -38,9 +38,12 @@ use priority::Load;
 use pulls::{Offer, Pulls, Receiver};
 use push::Push;
 use redelivery::Redelivery;
+pub use upkeep::News;
 
 /// Most messages sent by one call of [`Delivery::run`].
 pub const MAX_RUN_MESSAGES: usize = 256;
+/// Bytes after which one call stops sending.
+pub const MAX_RUN_BYTES: u64 = 256 * 1024;
 
 /// What a delivery is made of.
 pub struct Setup<'a> {
@@ -88,8 +91,8 @@ pub struct Delivery {
     skip_list: VecDeque<u64>,
     /// Matching messages not yet delivered.
     num_pending: u64,
-    /// `num_pending` takes account of the stream up to here.
-    counted_to: u64,
+    /// It starts at a sequence that the stream has not reached, so not all new messages count.
+    starts_beyond_end: bool,
     redelivery: Redelivery,
     mode: Mode,
     pace: Pace,
@@ -123,7 +126,7 @@ impl Delivery {
             next_seq: state.next_seq(),
             skip_list: VecDeque::new(),
             num_pending: 0,
-            counted_to: 0,
+            starts_beyond_end: false,
             redelivery: Redelivery::new(&config, &state),
             mode,
             pace: Pace::new(&config, max_message_bytes, source.last_seq()),
@@ -157,6 +160,10 @@ impl Delivery {
     /// order of the calls, or drop this delivery. Call until it returns `None`.
     pub fn take_progress(&mut self) -> Option<Progress> {
         (!self.progress.is_empty()).then(|| self.progress.take(MAX_FACTS))
+    }
+
+    pub fn has_progress(&self) -> bool {
+        !self.progress.is_empty()
     }
 
     /// Tells a push consumer whether somebody listens on its deliver subject.
@@ -246,18 +253,25 @@ impl Delivery {
         out: &mut Vec<Action>,
     ) -> Result<Step, Error> {
         self.follow_first_seq(source);
+        self.next_seq = self.next_seq.max(self.state.next_seq());
         let rest = self.expire_acks(now_ns, out);
         self.keep_time(now_ns, source, out);
         let mut skips = MAX_RUN_SKIPS;
+        let mut bytes = 0;
         for _ in 0..MAX_RUN_MESSAGES {
-            if let Err(wait) = self.send_one(now_ns, source, &mut skips, out)? {
-                if wait == Wait::Input
-                    && let Mode::Pull(pulls) = &mut self.mode
-                    && pulls.end_of_stream(out)
-                {
-                    self.last_used_ns = now_ns;
+            match self.send_one(now_ns, source, &mut skips, out)? {
+                Ok(size) if bytes + size >= MAX_RUN_BYTES => break,
+                Ok(size) => bytes += size,
+                Err(Wait::Turn) => break,
+                Err(wait) => {
+                    if wait == Wait::Input
+                        && let Mode::Pull(pulls) = &mut self.mode
+                        && pulls.end_of_stream(out)
+                    {
+                        self.last_used_ns = now_ns;
+                    }
+                    return Ok(rest);
                 }
-                return Ok(if wait == Wait::Turn { Step::More } else { rest });
             }
         }
         Ok(Step::More)
@@ -337,7 +351,7 @@ impl Delivery {
     }
 
     /// Whether a receiver waits for messages.
-    fn is_wanted(&self) -> bool {
+    pub fn is_wanted(&self) -> bool {
         match &self.mode {
             Mode::Pull(pulls) => !pulls.is_empty(),
             Mode::Push(push) => push.is_open(),
@@ -363,16 +377,21 @@ impl Delivery {
         }
     }
 
-    /// Sends one message, or tells why none can be sent.
+    /// Sends one message and returns its size, or tells why none can be sent.
     fn send_one(
         &mut self,
         now_ns: i64,
         source: &dyn MessageSource,
         skips: &mut usize,
         out: &mut Vec<Action>,
-    ) -> Result<Result<(), Wait>, Error> {
+    ) -> Result<Result<u64, Wait>, Error> {
         if !self.is_wanted() || self.config.is_paused(now_ns) {
             return Ok(Err(Wait::Input));
+        }
+        let has_more = self.num_pending > 0 || self.redelivery.queued() > 0;
+        if has_more && self.is_congested(source) {
+            self.pace.back_off(now_ns);
+            return Ok(Err(Wait::Time));
         }
         let candidate = match self.next_candidate(source, skips, out)? {
             Ok(candidate) => candidate,
@@ -434,7 +453,15 @@ impl Delivery {
                 push.delivered(now_ns, size, is_last, out);
             }
         }
-        Ok(Ok(()))
+        Ok(Ok(size))
+    }
+
+    /// Whether the receiver that is next has too much unread. Pull requests of others go first then.
+    fn is_congested(&mut self, source: &dyn MessageSource) -> bool {
+        match &mut self.mode {
+            Mode::Push(_) => source.is_congested(self.config.deliver_subject.as_bytes()),
+            Mode::Pull(pulls) => !pulls.pass_over_congested(&self.config, source),
+        }
     }
 
     /// What counts as the size of a message towards byte limits and windows.
@@ -454,6 +481,8 @@ impl Delivery {
         let deliveries = candidate.deliveries;
         self.last_delivered_ns = Some(now_ns);
         if deliveries == 1 {
+            debug_assert!(self.num_pending > 0, "a stored message went uncounted");
+            self.num_pending = self.num_pending.saturating_sub(1);
             self.pass(stream_seq);
             self.record(Fact::Delivered {
                 stream_seq,

@@ -33,14 +33,41 @@ pub trait MessageSource {
 
     /// Whether somebody listens on the reply subject of a pull request.
     fn has_interest(&self, reply: &[u8]) -> bool;
+
+    /// Whether the receivers of this subject have too much unread to be sent more.
+    fn is_congested(&self, subject: &[u8]) -> bool;
+}
+
+/// The state of those who listen on a subject.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    Nobody,
+    Ready,
+    Congested,
+}
+
+/// Where no message matches, as far as that is known without searching.
+#[derive(Debug, Clone, Copy)]
+pub struct Gaps {
+    /// None does between these two sequences.
+    pub between: (u64, u64),
+    /// None does after this one.
+    pub after: u64,
+}
+
+impl Gaps {
+    pub const UNKNOWN: Gaps = Gaps {
+        between: (0, 0),
+        after: u64::MAX,
+    };
 }
 
 /// A message store narrowed to a consumer's filters.
 pub struct StoreSource<'a> {
     pub store: &'a dyn MessageStore,
     pub filters: &'a Filters,
-    /// Answers [`MessageSource::has_interest`].
-    pub interest: &'a dyn Fn(&[u8]) -> bool,
+    pub gaps: Gaps,
+    pub reach: &'a dyn Fn(&[u8]) -> Reach,
 }
 
 impl MessageSource for StoreSource<'_> {
@@ -53,7 +80,15 @@ impl MessageSource for StoreSource<'_> {
     }
 
     fn next_matching(&self, from_seq: u64) -> Option<u64> {
-        self.store.next_matching(self.filters, from_seq)
+        let Gaps {
+            between: (low, high),
+            after,
+        } = self.gaps;
+        match from_seq {
+            _ if from_seq > after => None,
+            _ if from_seq > low => self.store.next_matching(self.filters, from_seq.max(high)),
+            _ => self.store.next_matching(self.filters, from_seq),
+        }
     }
 
     fn contains(&self, seq: u64) -> bool {
@@ -81,6 +116,10 @@ impl MessageSource for StoreSource<'_> {
     }
 
     fn has_interest(&self, reply: &[u8]) -> bool {
-        (self.interest)(reply)
+        (self.reach)(reply) != Reach::Nobody
+    }
+
+    fn is_congested(&self, subject: &[u8]) -> bool {
+        (self.reach)(subject) == Reach::Congested
     }
 }

@@ -43,6 +43,8 @@ pub struct State {
     /// Up to here only the newest message of each subject is delivered.
     last_per_subject_until: u64,
     pending: BTreeMap<u64, Pending>,
+    /// How many of them were delivered more than once.
+    repeated: usize,
     /// Messages that reached `max_deliver` without an ack, with their deliveries.
     exhausted: BTreeMap<u64, u32>,
 }
@@ -110,6 +112,7 @@ impl State {
                 stream_seq: ack_floor.stream_seq.min(delivered.stream_seq),
             },
             passed: delivered.stream_seq,
+            repeated: count_repeated(&pending),
             last_per_subject_until,
             pending,
             exhausted,
@@ -154,12 +157,7 @@ impl State {
 
     /// How many messages were delivered more than once and are not acknowledged.
     pub fn redelivered(&self) -> usize {
-        let pending = self
-            .pending
-            .values()
-            .filter(|pending| pending.deliveries > 1)
-            .count();
-        pending + self.exhausted.len()
+        self.repeated + self.exhausted.len()
     }
 
     /// Whether the consumer, given that the message matches its filters, is not done with it.
@@ -201,6 +199,8 @@ impl State {
             } => {
                 self.delivered.consumer_seq = self.delivered.consumer_seq.max(consumer_seq);
                 if let Some(pending) = self.pending.get_mut(&stream_seq) {
+                    self.repeated = self.repeated + usize::from(deliveries > 1)
+                        - usize::from(pending.deliveries > 1);
                     pending.deliveries = deliveries;
                     pending.time_ns = time_ns;
                 }
@@ -224,6 +224,7 @@ impl State {
             }
             Fact::Undelivered { stream_seq } => {
                 if let Some(pending) = self.pending.get_mut(&stream_seq) {
+                    self.repeated -= usize::from(pending.deliveries == 2);
                     pending.deliveries = (pending.deliveries - 1).max(1);
                 }
             }
@@ -255,12 +256,13 @@ impl State {
                 time_ns,
                 deliveries: 1,
             };
-            self.pending.insert(at.stream_seq, pending);
+            let replaced = self.pending.insert(at.stream_seq, pending);
+            self.repeated -= usize::from(replaced.is_some_and(|it| it.deliveries > 1));
         }
     }
 
     fn ack(&mut self, stream_seq: u64, done: &mut Vec<u64>) {
-        if let Some(pending) = self.pending.remove(&stream_seq) {
+        if let Some(pending) = self.take_pending(stream_seq) {
             self.raise_floor(pending.consumer_seq);
             done.push(stream_seq);
         } else if self.exhausted.remove(&stream_seq).is_some() {
@@ -273,8 +275,7 @@ impl State {
         if stream_seq <= self.ack_floor.stream_seq {
             return;
         }
-        let above = self.pending.split_off(&(stream_seq + 1));
-        done.extend(std::mem::replace(&mut self.pending, above).into_keys());
+        done.extend(self.take_pending_below(stream_seq + 1).into_keys());
         let above = self.exhausted.split_off(&(stream_seq + 1));
         done.extend(std::mem::replace(&mut self.exhausted, above).into_keys());
         self.ack_floor.stream_seq = stream_seq;
@@ -287,7 +288,7 @@ impl State {
     }
 
     fn exhaust(&mut self, stream_seq: u64) {
-        let Some(pending) = self.pending.remove(&stream_seq) else {
+        let Some(pending) = self.take_pending(stream_seq) else {
             return;
         };
         self.exhausted.insert(stream_seq, pending.deliveries);
@@ -299,8 +300,7 @@ impl State {
     fn purge(&mut self, first_seq: u64) {
         let gone = first_seq.saturating_sub(1);
         self.passed = self.passed.max(gone);
-        let left = self.pending.split_off(&first_seq);
-        let forgotten = std::mem::replace(&mut self.pending, left);
+        let forgotten = self.take_pending_below(first_seq);
         self.exhausted = self.exhausted.split_off(&first_seq);
         match self.pending.first_key_value() {
             None => {
@@ -320,6 +320,19 @@ impl State {
             }
             Some(_) => {}
         }
+    }
+
+    fn take_pending(&mut self, stream_seq: u64) -> Option<Pending> {
+        let pending = self.pending.remove(&stream_seq)?;
+        self.repeated -= usize::from(pending.deliveries > 1);
+        Some(pending)
+    }
+
+    fn take_pending_below(&mut self, stream_seq: u64) -> BTreeMap<u64, Pending> {
+        let rest = self.pending.split_off(&stream_seq);
+        let taken = std::mem::replace(&mut self.pending, rest);
+        self.repeated -= count_repeated(&taken);
+        taken
     }
 
     fn restart_after(&mut self, stream_seq: u64) {
@@ -361,6 +374,13 @@ impl State {
         };
         below.max(self.ack_floor.consumer_seq)
     }
+}
+
+fn count_repeated(pending: &BTreeMap<u64, Pending>) -> usize {
+    pending
+        .values()
+        .filter(|pending| pending.deliveries > 1)
+        .count()
 }
 
 #[cfg(test)]

@@ -134,7 +134,7 @@ fn a_backup_restores_messages_gaps_and_what_consumers_did() {
         restored.machine.store().state(),
         original.machine.store().state()
     );
-    let of = |stream: &Stream| stream.machine.consumers()["C"].state.clone();
+    let of = |stream: &Stream| stream.machine.consumers().get("C").unwrap().state.clone();
     let (before, after) = (of(&original), of(&restored));
     assert_eq!(after.delivered(), before.delivered());
     assert_eq!(after.ack_floor(), before.ack_floor());

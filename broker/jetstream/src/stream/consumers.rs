@@ -1,48 +1,17 @@
 //! The stream's consumers: their replicated state, and the messages nobody needs any more.
 
-use bytes::Bytes;
 use messages::{Erase, Filters};
 
 use super::StreamMachine;
+use super::consumer_set::{Consumer, filters_of};
 use super::effect::{Answer, Changes, Effect};
 use super::manage::Outcome;
 use crate::command::ConsumerProgress;
 use crate::config::Retention;
 use crate::consumer::config::{check_filters_unique, check_new_filters};
-use crate::consumer::source::StoreSource;
+use crate::consumer::source::{Gaps, Reach, StoreSource};
 use crate::consumer::{ConsumerConfig, Fact, State, StreamFacts};
 use crate::error::ApiError;
-
-/// A consumer as every replica knows it.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Consumer {
-    pub config: ConsumerConfig,
-    /// When it was created, nanoseconds since 1970.
-    pub created_ns: i64,
-    pub state: State,
-    /// The subjects it wants.
-    pub filters: Filters,
-}
-
-impl Consumer {
-    pub(super) fn new(config: ConsumerConfig, created_ns: i64, state: State) -> Consumer {
-        let filters = filters_of(&config);
-        Consumer {
-            config,
-            created_ns,
-            state,
-            filters,
-        }
-    }
-}
-
-fn filters_of(config: &ConsumerConfig) -> Filters {
-    Filters::new(
-        config
-            .filters()
-            .map(|filter| Bytes::copy_from_slice(filter.as_bytes())),
-    )
-}
 
 impl StreamMachine {
     pub(super) fn create_consumer(
@@ -58,7 +27,7 @@ impl StreamMachine {
             });
         }
         let limit = usize::try_from(self.config.max_consumers).unwrap_or(usize::MAX);
-        if limit > 0 && !config.is_copying() && self.own_consumers().count() >= limit {
+        if limit > 0 && !config.is_copying() && self.consumers.own_len() >= limit {
             return Ok(Err(ApiError::MAXIMUM_CONSUMERS_LIMIT));
         }
         if !config.is_copying()
@@ -70,7 +39,8 @@ impl StreamMachine {
         let source = StoreSource {
             store: &*self.store,
             filters: &filters,
-            interest: &|_| false,
+            gaps: Gaps::UNKNOWN,
+            reach: &|_| Reach::Nobody,
         };
         let state = State::start(config, &source)?;
         let consumer = Consumer {
@@ -103,10 +73,11 @@ impl StreamMachine {
         }
         let filters = filters_of(config);
         let mut former = None;
-        if let Some(consumer) = self.consumers.get_mut(name) {
+        if let Some(mut consumer) = self.consumers.remove(name) {
             former = (filters != consumer.filters).then(|| consumer.clone());
             consumer.config = config.clone();
             consumer.filters = filters;
+            self.consumers.insert(name.to_owned(), consumer);
         }
         if let Some(former) = former {
             self.remove_released(&former, changes)?;
@@ -133,6 +104,19 @@ impl StreamMachine {
         Ok(Ok(Answer::ConsumerDeleted))
     }
 
+    /// On a work queue, the other consumers that share a subject with this one.
+    pub fn competing_consumers(&self, name: &str, config: &ConsumerConfig) -> Vec<&ConsumerConfig> {
+        if self.config.retention != Retention::WorkQueue {
+            return Vec::new();
+        }
+        let others = self
+            .consumers
+            .overlapping(&filters_of(config))
+            .into_iter()
+            .filter(|(other, _)| *other != name);
+        others.map(|(_, other)| &other.config).collect()
+    }
+
     /// Judges the filters of a consumer of a work queue against those of the others, which may have come since it
     /// was proposed.
     fn check_others(
@@ -144,11 +128,10 @@ impl StreamMachine {
         if self.config.retention != Retention::WorkQueue {
             return Ok(());
         }
-        let others = self.consumers.iter().filter(|(other, _)| *other != name);
-        let others: Vec<&ConsumerConfig> = others.map(|(_, other)| &other.config).collect();
+        let others = self.competing_consumers(name, config);
         let facts = StreamFacts {
             config: &self.config,
-            consumer_count: self.own_consumers().count() as u64,
+            consumer_count: self.consumers.own_len() as u64,
             others: &others,
         };
         check(config, &facts)
@@ -163,16 +146,15 @@ impl StreamMachine {
     ) -> Result<(), messages::Error> {
         let mut done = Vec::new();
         for ConsumerProgress { consumer, progress } in progress {
-            let Some(consumer) = self.consumers.get_mut(consumer) else {
-                continue;
-            };
             // One that starts anew further on leaves out messages that perhaps only it had not finished.
             let starts_anew = |fact: &Fact| matches!(fact, Fact::Reset { .. });
             let is_reset = progress.facts().iter().any(starts_anew);
-            let former = is_reset.then(|| consumer.clone());
-            consumer
-                .state
-                .apply(progress, consumer.config.ack_policy, &mut done);
+            let former = is_reset
+                .then(|| self.consumers.get(consumer).cloned())
+                .flatten();
+            if let Some((state, policy)) = self.consumers.state_mut(consumer) {
+                state.apply(progress, policy, &mut done);
+            }
             for seq in done.drain(..) {
                 self.remove_if_done(seq, changes)?;
             }
@@ -198,18 +180,28 @@ impl StreamMachine {
 
     /// Whether a mirror or source reads the stream.
     fn is_copied(&self) -> bool {
-        self.consumers
-            .values()
-            .any(|consumer| consumer.config.is_copying())
+        self.consumers.own_len() < self.consumers.len()
     }
 
-    /// Whether a consumer has not finished with a message that exists. The positions are looked at
-    /// first, since they are cheaper than the filters.
-    fn is_wanted(&self, seq: u64) -> bool {
-        self.consumers.values().any(|consumer| {
-            consumer.state.needs(seq)
-                && self.store.next_matching(&consumer.filters, seq) == Some(seq)
-        })
+    /// Whether a consumer has not finished with a message that exists.
+    fn is_wanted(&mut self, seq: u64) -> bool {
+        match self.store.subject_of(seq) {
+            Some(subject) => self.consumers.is_needed(subject, seq),
+            None => self
+                .readers_of(seq)
+                .any(|consumer| consumer.state.needs(seq)),
+        }
+    }
+
+    /// The consumers whose filters match a message. Only unfiltered ones match a subject that was lost to corruption.
+    fn readers_of(&self, seq: u64) -> impl Iterator<Item = &Consumer> {
+        let subject = self.store.subject_of(seq);
+        let exists = subject.is_some() || self.store.contains(seq);
+        let matching = self
+            .consumers
+            .matching(subject.unwrap_or_default())
+            .take_while(move |_| exists);
+        matching.filter(move |consumer| subject.is_some() || consumer.filters.is_everything())
     }
 
     /// Removes what no consumer needs any more since this one is gone, or has other filters.
@@ -263,9 +255,8 @@ impl StreamMachine {
     }
 
     fn is_worked_off(&self, seq: u64) -> bool {
-        self.own_consumers().any(|(_, worker)| {
-            !worker.state.needs(seq) && self.store.next_matching(&worker.filters, seq) == Some(seq)
-        })
+        self.readers_of(seq)
+            .any(|worker| !worker.config.is_copying() && !worker.state.needs(seq))
     }
 
     /// On a stream with interest retention, removes what consumers have finished with, or all if there are none. What none

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use messages::MessageStore;
 
 use super::StreamMachine;
-use super::consumers::Consumer;
-use super::dedupe::Dedupe;
+use super::consumer_set::{Consumer, ConsumerSet};
+use super::dedupe::{Dedupe, PageStore};
 use super::expiry::Ttls;
 use super::fast::Batches;
 use super::restore::Restoration;
@@ -18,6 +18,8 @@ use crate::consumer::State;
 
 /// First byte of an encoded state.
 const VERSION: u8 = 6;
+/// The same with message ids in pages of their own. For checkpoints only; needs feature level 2.
+const VERSION_PAGED: u8 = 7;
 /// The first version, which knew no sources.
 const VERSION_WITHOUT_SOURCES: u8 = 1;
 /// The last version that knew no schedules.
@@ -38,18 +40,31 @@ const MAX_NAME_BYTES: usize = 64 * 1024;
 impl StreamMachine {
     /// Everything but the messages: configuration, duplicate window, times to live, consumers.
     pub fn encode_state(&self) -> Bytes {
+        self.encode_with(&[])
+    }
+
+    /// The same for a checkpoint, which leaves most message ids to `pages`.
+    pub fn encode_paged_state(&self, pages: &mut dyn PageStore) -> std::io::Result<Bytes> {
+        Ok(self.encode_with(&self.dedupe.store_pages(pages)?))
+    }
+
+    fn encode_with(&self, page_keys: &[u64]) -> Bytes {
         let mut out = Writer::with_capacity(4096);
-        out.u8(VERSION);
+        out.u8(if page_keys.is_empty() {
+            VERSION
+        } else {
+            VERSION_PAGED
+        });
         write_json(&mut out, &self.config);
         out.i64(self.created_ns);
         out.i64(self.now_ns);
         out.u64(self.applied_index);
         out.bytes(&self.last_msg_id);
-        self.dedupe.encode(&mut out);
+        self.dedupe.encode(page_keys, &mut out);
         self.ttls.encode(&mut out);
         out.u64(self.aged_below);
         out.u64(self.consumers.len() as u64);
-        for (name, consumer) in &self.consumers {
+        for (name, consumer) in self.consumers.iter() {
             out.str(name);
             write_json(&mut out, &consumer.config);
             out.i64(consumer.created_ns);
@@ -72,9 +87,19 @@ impl StreamMachine {
         input: Bytes,
         store: Box<dyn MessageStore>,
     ) -> Result<StreamMachine, Damaged> {
+        Self::decode_paged_state(input, store, None)
+    }
+
+    /// The same for a state that may refer to `pages`.
+    pub fn decode_paged_state(
+        input: Bytes,
+        store: Box<dyn MessageStore>,
+        pages: Option<&mut dyn PageStore>,
+    ) -> Result<StreamMachine, Damaged> {
         let mut input = Reader::new(input);
         let version = input.u8("stream state version")?;
-        if !(VERSION_WITHOUT_SOURCES..=VERSION).contains(&version) {
+        let pages = pages.filter(|_| version == VERSION_PAGED);
+        if pages.is_none() && !(VERSION_WITHOUT_SOURCES..=VERSION).contains(&version) {
             return Err(input.newer("stream state"));
         }
         let mut machine = StreamMachine {
@@ -84,7 +109,7 @@ impl StreamMachine {
             now_ns: input.i64("stream time")?,
             applied_index: input.u64("applied index")?,
             last_msg_id: input.bytes(MAX_NAME_BYTES, "last message id")?.to_vec(),
-            dedupe: Dedupe::decode(&mut input)?,
+            dedupe: Dedupe::decode(&mut input, pages)?,
             ttls: Ttls::decode(&mut input)?,
             aged_below: input.u64("age limit position")?,
             consumers: read_consumers(&mut input)?,
@@ -117,8 +142,8 @@ impl StreamMachine {
     }
 }
 
-fn read_consumers(input: &mut Reader) -> Result<BTreeMap<String, Consumer>, Damaged> {
-    let mut consumers = BTreeMap::new();
+fn read_consumers(input: &mut Reader) -> Result<ConsumerSet, Damaged> {
+    let mut consumers = ConsumerSet::default();
     for _ in 0..input.count(MAX_CONSUMERS, "consumer count")? {
         let (name, config) = read_consumer(input)?;
         let created_ns = input.i64("consumer creation time")?;

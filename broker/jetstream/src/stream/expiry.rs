@@ -18,6 +18,9 @@ const MAX_TTLS: usize = 256 * 1024 * 1024;
 /// Times to live and schedules of removed messages that are kept beside those of the others, which may be as
 /// many again.
 const GONE_MAX: u64 = 1024;
+/// Fewer message ids than this are not worth a tick.
+const ID_SWEEP_MIN: usize = 1024;
+const ID_SWEEP_DELAY_NS: i64 = 1_000_000_000;
 /// The deadline of a message that never expires.
 const NEVER: i64 = i64::MAX;
 
@@ -30,6 +33,10 @@ pub(super) struct Ttls {
 }
 
 impl Ttls {
+    pub(super) fn len(&self) -> usize {
+        self.by_seq.len()
+    }
+
     pub(super) fn insert(&mut self, seq: u64, ttl: Ttl, now_ns: i64) {
         match ttl {
             Ttl::Unset => {}
@@ -115,10 +122,24 @@ impl StreamMachine {
         let ttl = self.ttls.by_deadline.first().map(|(deadline, _)| *deadline);
         let others = [
             self.next_aged_ns(),
+            self.next_id_sweep_ns(),
             self.schedules.next_deadline(),
             self.batches.next_deadline(),
         ];
         others.into_iter().chain([ttl]).flatten().min()
+    }
+
+    /// When a stream without other commands should free the message ids that have expired.
+    fn next_id_sweep_ns(&self) -> Option<i64> {
+        let oldest_ns = self
+            .dedupe
+            .oldest_ns()
+            .filter(|_| self.dedupe.len() >= ID_SWEEP_MIN)?;
+        Some(
+            oldest_ns
+                .saturating_add(self.config.duplicate_window_ns)
+                .saturating_add(ID_SWEEP_DELAY_NS),
+        )
     }
 
     /// When the age limit concerns the next message.

@@ -23,7 +23,10 @@ impl StreamMachine {
         rollup: bool,
         ahead: &Ahead,
     ) -> Result<(), Refusal> {
-        if self.config.discard != Discard::New {
+        let has_limit = self.config.discard_new_per_subject
+            || self.config.max_msgs > 0
+            || self.config.max_bytes > 0;
+        if self.config.discard != Discard::New || !has_limit {
             return Ok(());
         }
         let full = |text: &str| Err(ApiError::stream_store_failed(text).into());
@@ -93,14 +96,17 @@ impl StreamMachine {
             if state.messages == 0 || (state.messages <= max_msgs && state.bytes <= max_bytes) {
                 return Ok(());
             }
-            self.store.compact(state.first_seq + 1)?;
+            self.store.remove(state.first_seq, Erase::No)?;
             changes.removed(state.first_seq, state.first_seq);
         }
     }
 
     /// Brings all messages within limits that were lowered.
     pub(super) fn trim_everything(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
-        if let Some(keep) = limit(self.config.max_msgs_per_subject) {
+        let state = self.store.state();
+        // Each of the other subjects has a message.
+        let longest = state.messages - state.num_subjects + 1;
+        if let Some(keep) = limit(self.config.max_msgs_per_subject).filter(|keep| *keep < longest) {
             for (subject, count) in self.store.subjects(&Filters::everything()) {
                 if count > keep {
                     self.trim_subject(&subject, changes)?;

@@ -127,11 +127,10 @@ impl StreamMachine {
     pub(super) fn consumers_forget_purged(&mut self, purged: &Filters, effects: &mut Vec<Effect>) {
         let state = self.store.state();
         let left = self.store.next_matching(purged, 0);
-        let mut done = Vec::new();
+
         let mut told = Vec::new();
-        for (name, consumer) in &mut self.consumers {
+        for (name, consumer) in self.consumers.overlapping(purged) {
             let first_seq = match purged.is_everything() {
-                false if !consumer.filters.overlaps(purged) => continue,
                 false if consumer.filters.is_within(purged) => left.unwrap_or(state.last_seq + 1),
                 _ => state.first_seq,
             };
@@ -139,12 +138,14 @@ impl StreamMachine {
                 // It is done with all that.
                 continue;
             }
+            told.push((name.clone(), first_seq));
+        }
+        for &(ref name, first_seq) in &told {
             let mut progress = Progress::default();
             progress.push(Fact::Purged { first_seq });
-            let policy = consumer.config.ack_policy;
-            consumer.state.apply(&progress, policy, &mut done);
-            done.clear();
-            told.push((name.clone(), first_seq));
+            if let Some((state, policy)) = self.consumers.state_mut(name) {
+                state.apply(&progress, policy, &mut Vec::new());
+            }
         }
         if !told.is_empty() {
             effects.push(Effect::ConsumersPurged(told));

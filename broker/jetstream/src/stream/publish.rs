@@ -300,7 +300,7 @@ impl StreamMachine {
             .message_size(subject.len(), message.headers.len(), message.payload.len())
     }
 
-    fn stored_subject(&self, subject: &Bytes) -> Bytes {
+    pub(super) fn stored_subject(&self, subject: &Bytes) -> Bytes {
         self.kept_subject(subject, self.store.last_seq() + 1)
     }
 
@@ -487,10 +487,7 @@ impl StreamMachine {
     /// Whether the stream's retention wants a message of this subject at all.
     pub fn has_interest(&self, subject: &[u8]) -> bool {
         self.config.retention != Retention::Interest
-            || self
-                .consumers
-                .values()
-                .any(|consumer| consumer.filters.matches(subject))
+            || self.consumers.matching(subject).next().is_some()
     }
 
     /// Uses up a sequence for a message that nobody wants.

@@ -1,7 +1,7 @@
 //! A stream that is made of a backup: nothing else happens to it until all of the backup is in it.
 
 use super::StreamMachine;
-use super::consumers::Consumer;
+use super::consumer_set::Consumer;
 use super::copy::Position;
 use super::effect::{Answer, Changes};
 use super::headers::{self, PublishHeaders, Ttl};

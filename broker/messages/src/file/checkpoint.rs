@@ -116,7 +116,7 @@ impl FileRecords {
         if self.sync_failed {
             return Err(Error::SyncFailed);
         }
-        self.finish_if_repaired(index)?;
+        self.finish_for_rewrite(index)?;
         self.rewrite_segments(index);
         if let Some(block) = index.blocks.back_mut() {
             self.flush(block)?;
@@ -162,12 +162,13 @@ impl FileRecords {
         Ok(())
     }
 
-    /// Only finished segments are rewritten, so one with a repaired message has to be.
-    fn finish_if_repaired(&mut self, index: &mut Index<Segment>) -> Result<(), Error> {
+    /// Only finished segments are rewritten, so one that is mostly dead or has a repaired message has to be.
+    fn finish_for_rewrite(&mut self, index: &mut Index<Segment>) -> Result<(), Error> {
+        let is_wasteful = super::rewrite::is_open_segment_wasteful(index);
         let Some(block) = index.blocks.back_mut() else {
             return Ok(());
         };
-        if self.repaired.range(block.base_seq..).next().is_some() {
+        if is_wasteful || self.repaired.range(block.base_seq..).next().is_some() {
             self.flush(block)?;
             block.data.is_finished = true;
         }
@@ -246,6 +247,7 @@ impl FileRecords {
     }
 
     fn remove_files(&mut self) {
+        self.doomed_bytes = [self.doomed_bytes[1], 0];
         let generation = self.generation;
         let is_due = |(since, _): &mut (u64, SegmentName)| *since < generation;
         let replaced = self.replaced.extract_if(.., is_due).map(|(_, name)| name);

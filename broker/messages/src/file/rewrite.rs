@@ -22,6 +22,42 @@ const REWRITE_BYTES_MAX: u64 = 16 << 20;
 /// A finished segment smaller than this part of the usual size joins its neighbours.
 const SMALL_DIVISOR: u32 = 4;
 
+/// Dead bytes that the open segment may always have.
+const OPEN_DEAD_BYTES_MIN: u64 = 64 << 10;
+
+fn is_sparse(block: &Block<Segment>) -> bool {
+    block.live_bytes < block.end_offset / 2 && block.data.archived.is_none()
+}
+
+fn dead_bytes(block: &Block<Segment>) -> u64 {
+    u64::from(block.end_offset - block.live_bytes)
+}
+
+/// Whether the open segment should be finished early so that it can be rewritten: it wastes more than the store holds.
+pub(super) fn is_open_segment_wasteful(index: &Index<Segment>) -> bool {
+    let live_bytes = || {
+        index
+            .blocks
+            .iter()
+            .map(|block| u64::from(block.live_bytes))
+            .sum::<u64>()
+    };
+    index.blocks.back().is_some_and(|open| {
+        is_sparse(open) && dead_bytes(open) > OPEN_DEAD_BYTES_MIN + live_bytes()
+    })
+}
+
+/// The dead bytes of the segments that are due to be rewritten.
+pub(super) fn sparse_bytes(index: &Index<Segment>) -> u64 {
+    let with_open = is_open_segment_wasteful(index);
+    index
+        .blocks
+        .iter()
+        .filter(|block| is_sparse(block) && (block.data.is_finished || with_open))
+        .map(dead_bytes)
+        .sum()
+}
+
 impl FileRecords {
     /// Rewrites what is worth it. Failing is no harm: the old segments stay.
     pub(super) fn rewrite_segments(&mut self, index: &mut Index<Segment>) {
@@ -68,7 +104,6 @@ impl FileRecords {
     }
 
     pub(super) fn needs_rewrite(&self, block: &Block<Segment>) -> bool {
-        let is_sparse = block.live_bytes < block.end_offset / 2;
         // Nothing can be overwritten within a frame.
         let has_erased = block.data.frames.is_some() && block.data.erasures > 0;
         let seqs = block.base_seq..=block.last_seq();
@@ -76,7 +111,7 @@ impl FileRecords {
             // Its object is lost, and replicas had a copy of every message.
             return self.repaired.range(seqs).count() == block.live as usize;
         }
-        is_sparse || has_erased || self.repaired.range(seqs).next().is_some()
+        is_sparse(block) || has_erased || self.repaired.range(seqs).next().is_some()
     }
 
     fn rewrite(&mut self, index: &mut Index<Segment>, run: Range<usize>) -> Result<(), Error> {
@@ -105,6 +140,7 @@ impl FileRecords {
                 let object = object.name(SegmentName::of(old));
                 self.left_objects.push((self.generation + 1, object));
             }
+            self.doomed_bytes[1] += u64::from(old.data.written);
             self.replaced
                 .push((self.generation + 1, SegmentName::of(old)));
         }

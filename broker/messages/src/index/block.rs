@@ -16,8 +16,6 @@ pub struct Entry {
     pub(crate) offset: u32,
     /// Subject id; the top bit says the message is gone.
     pub(super) subject: u32,
-    /// Distance to a sequence before which no later message has this subject, 0 if unknown.
-    pub(super) next: u32,
 }
 
 impl Entry {
@@ -27,11 +25,6 @@ impl Entry {
 
     pub(crate) fn subject_id(self) -> u32 {
         self.subject & !DEAD
-    }
-
-    /// Whether this is a message of one subject.
-    pub(super) fn is_live_of(self, id: u32) -> bool {
-        self.subject == id
     }
 }
 
@@ -79,7 +72,6 @@ impl<D> Block<D> {
             seq_delta,
             offset: self.end_offset,
             subject,
-            next: 0,
         });
         self.end_offset += size_bytes;
         self.live += 1;
@@ -94,7 +86,6 @@ impl<D> Block<D> {
             seq_delta,
             offset: self.end_offset,
             subject,
-            next: 0,
         };
         self.entries.push_run(first, size_bytes, count);
         self.end_offset += size_bytes * count;
@@ -109,7 +100,6 @@ impl<D> Block<D> {
             seq_delta,
             offset: self.end_offset,
             subject,
-            next: 0,
         });
         self.end_offset += size_bytes;
         self.skip_dead_head();
@@ -184,18 +174,6 @@ impl<D> Block<D> {
         (entry < self.entries.len() && self.seq_of(entry) == seq).then_some(entry)
     }
 
-    /// Messages among the entries from this one on.
-    pub(super) fn live_after(&self, entry: usize) -> u64 {
-        if entry <= self.head as usize {
-            return u64::from(self.live);
-        }
-        if self.live as usize == self.entries.len() {
-            return (self.entries.len() - entry) as u64;
-        }
-        let after = self.entries.range(entry..self.entries.len());
-        after.filter(|entry| entry.is_live()).count() as u64
-    }
-
     /// Gives back the room for entries that will not come.
     pub(crate) fn shrink(&mut self) {
         self.entries.shrink_to_fit();
@@ -223,6 +201,5 @@ impl<D> Block<D> {
     pub(crate) fn adopt(&mut self, seq: u64, entry: Entry, size_bytes: u32) {
         assert!(entry.is_live());
         self.push(seq, entry.subject, size_bytes);
-        self.entries.set_next(self.entries.len() - 1, entry.next);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Messages that follow each other mostly have sequences that do, and often one subject or one size. Such
 //! numbers are told by a rule and take no memory, so that a stream of equal messages needs next to nothing in
-//! memory, and any other less than 16 bytes a message.
+//! memory, and any other at most 12 bytes a message.
 
 use std::ops::Range;
 
@@ -70,15 +70,13 @@ impl Column {
         }
         let even = self.even as usize;
         if at < even {
-            let apart: Vec<u32> = (at..even).map(|at| self.get(at)).collect();
+            // At least doubles the list, so that going backwards does not move it each time.
+            let from = at.min(even.saturating_sub(self.rest.len()));
+            let apart: Vec<u32> = (from..even).map(|at| self.get(at)).collect();
             self.rest.splice(0..0, apart);
-            self.even = at as u32;
+            self.even = from as u32;
         }
         self.rest[at - self.even as usize] = value;
-        // The last number often gets its lasting value only when the next message comes.
-        if self.rest.len() == 1 && self.goes_on_with(value) {
-            self.rest.clear();
-        }
     }
 }
 
@@ -89,7 +87,6 @@ pub struct Entries {
     seq_deltas: Column,
     offsets: Column,
     subjects: Column,
-    nexts: Column,
 }
 
 impl Entries {
@@ -109,7 +106,6 @@ impl Entries {
             seq_delta: self.seq_deltas.get(at),
             offset: self.offsets.get(at),
             subject: self.subjects.get(at),
-            next: self.nexts.get(at),
         }
     }
 
@@ -152,7 +148,6 @@ impl Entries {
         self.seq_deltas.push(entry.seq_delta);
         self.offsets.push(entry.offset);
         self.subjects.push(entry.subject);
-        self.nexts.push(entry.next);
     }
 
     /// Adds entries of one subject and one size whose sequences follow each other; `count` is not 0.
@@ -161,9 +156,6 @@ impl Entries {
         self.seq_deltas.push_evenly(first.seq_delta, 1, count);
         self.offsets.push_evenly(first.offset, size_bytes, count);
         self.subjects.push_evenly(first.subject, 0, count);
-        // Each leads to the one behind it.
-        self.nexts.push_evenly(1, 0, count - 1);
-        self.nexts.push(first.next);
     }
 
     /// Gives an entry another subject id, or marks it dead.
@@ -171,18 +163,17 @@ impl Entries {
         self.subjects.set(at, subject);
     }
 
-    pub(super) fn set_next(&mut self, at: usize, next: u32) {
-        self.nexts.set(at, next);
+    pub(super) fn memory_bytes(&self) -> u64 {
+        let columns = [&self.seq_deltas, &self.offsets, &self.subjects];
+        columns
+            .iter()
+            .map(|column| 4 * column.rest.capacity() as u64)
+            .sum()
     }
 
     /// Gives back the room for entries that will not come.
     pub(super) fn shrink_to_fit(&mut self) {
-        for column in [
-            &mut self.seq_deltas,
-            &mut self.offsets,
-            &mut self.subjects,
-            &mut self.nexts,
-        ] {
+        for column in [&mut self.seq_deltas, &mut self.offsets, &mut self.subjects] {
             column.rest.shrink_to_fit();
         }
     }
@@ -251,26 +242,16 @@ mod tests {
     fn equal_messages_of_one_subject_take_no_memory() {
         let mut entries = Entries::default();
         for at in 0..10_000 {
-            if at > 0 {
-                entries.set_next(at - 1, 1);
-            }
             entries.push(Entry {
                 seq_delta: at as u32,
                 offset: at as u32 * 100,
                 subject: 7,
-                next: 0,
             });
         }
         entries.shrink_to_fit();
-        let columns = [
-            &entries.seq_deltas,
-            &entries.offsets,
-            &entries.subjects,
-            &entries.nexts,
-        ];
+        let columns = [&entries.seq_deltas, &entries.offsets, &entries.subjects];
         let kept: usize = columns.iter().map(|column| column.rest.len()).sum();
-        // The last message does not know yet which one follows.
-        assert_eq!(kept, 1);
+        assert_eq!(kept, 0);
         assert_eq!(entries.at(5_000).offset, 500_000);
     }
 }

@@ -1,210 +1,191 @@
 //! The questions consumers ask, answered for any set of filters.
 
 use bytes::Bytes;
+use subject::work;
 
+use super::Index;
+use super::cursor::FIRST_BUDGET;
+use super::seq_set::SeqSet;
+use super::subjects::Node;
+use super::walk::{Visit, Walk};
 use crate::Filters;
 
-use super::search::{SCAN_TURN, Turn};
-use super::selection::Matched;
-use super::{Entry, Index};
-
-/// Entries looked at before asking for each of a few subjects separately.
-const FEW_SCAN: usize = 1024;
-
-/// Following the chain costs about as much per message as looking at this many entries.
-const CHAIN_COST: u64 = 16;
-
-/// What a set of filters comes down to in one index.
+/// What a set of filters comes down to.
 enum Target<'a> {
-    Everything,
     Nothing,
-    One(u32),
-    Several(&'a Matched),
+    One(&'a SeqSet),
+    Several,
 }
 
 impl<D> Index<D> {
-    /// Asks with the filters resolved to subject ids.
-    fn with_target<T>(&self, filters: &Filters, ask: impl FnOnce(Target<'_>) -> T) -> T {
-        if filters.is_everything() {
-            return ask(Target::Everything);
-        }
-        if let Some(literal) = filters.literal() {
-            return ask(self
+    fn target(&self, filters: &Filters) -> Target<'_> {
+        work::add(1);
+        match filters.literal() {
+            Some(literal) => self
                 .subjects
-                .find(literal)
-                .map_or(Target::Nothing, Target::One));
+                .seqs_of(literal)
+                .map_or(Target::Nothing, Target::One),
+            None if filters.is_everything() => Target::One(&self.live),
+            None => Target::Several,
         }
-        let mut selection = filters.selection.lock();
-        selection.update(filters, self.subjects.index_id(), &self.subjects);
-        match &selection.matched {
-            Matched::Few(ids) if ids.is_empty() => ask(Target::Nothing),
-            Matched::Few(ids) if ids.len() == 1 => ask(Target::One(ids[0])),
-            matched => ask(Target::Several(matched)),
-        }
+    }
+
+    pub(super) fn matches(&self, filters: &Filters, seq: u64) -> bool {
+        work::add(1);
+        self.subject_of(seq)
+            .is_some_and(|subject| filters.matches(subject))
     }
 
     pub(crate) fn next_matching(&self, filters: &Filters, from_seq: u64) -> Option<u64> {
         if from_seq > self.last_seq {
             return None;
         }
-        self.with_target(filters, |target| match target {
-            Target::Everything => self.next_live(from_seq),
+        match self.target(filters) {
             Target::Nothing => None,
-            Target::One(id) => self.next_of(id, from_seq),
-            Target::Several(matched) => self.next_of_several(matched, from_seq),
-        })
+            Target::One(seqs) => seqs.next(from_seq),
+            Target::Several => self.advance(filters, from_seq),
+        }
     }
 
-    fn next_of_several(&self, matched: &Matched, from_seq: u64) -> Option<u64> {
-        let fits = |entry: Entry| entry.is_live() && matched.contains(entry.subject_id());
-        let mut scan = self.cursor(from_seq);
-        for turn in 0.. {
-            match (self.scan_turn(&mut scan, fits), matched) {
-                (Turn::Found(seq), _) => return Some(seq),
-                (Turn::End, _) => return None,
-                (_, Matched::Few(ids)) if turn * SCAN_TURN >= FEW_SCAN => {
-                    return ids
-                        .iter()
-                        .filter_map(|id| self.next_of(*id, from_seq))
-                        .min();
+    pub(crate) fn last_matching(&self, filters: &Filters, mut up_to_seq: u64) -> Option<u64> {
+        match self.target(filters) {
+            Target::Nothing => return None,
+            Target::One(seqs) => return seqs.prev(up_to_seq),
+            Target::Several => {}
+        }
+        // The trie and a scan race each other, as they do for the next message.
+        let mut budget = FIRST_BUDGET;
+        loop {
+            if let Some(last) = self.search_last(filters, up_to_seq, budget) {
+                return (last > 0).then_some(last);
+            }
+            for _ in 0..budget {
+                let seq = self.live.prev(up_to_seq)?;
+                if self.matches(filters, seq) {
+                    return Some(seq);
                 }
-                _ => {}
+                up_to_seq = seq - 1;
+            }
+            budget *= 2;
+        }
+    }
+
+    /// The last match or 0, unless finding it takes more than `budget` steps.
+    fn search_last(&self, filters: &Filters, up_to_seq: u64, mut budget: usize) -> Option<u64> {
+        let mut last = 0;
+        for filter in filters.each() {
+            let mut walk = Walk::new(&self.subjects, filter, last);
+            while let Some(visit) = walk.next() {
+                budget = budget.checked_sub(1)?;
+                let found = visit
+                    .id()
+                    .and_then(|id| self.subjects.get(id).seqs.prev(up_to_seq));
+                last = last.max(found.unwrap_or(0));
+                walk.floor = last;
             }
         }
-        None
-    }
-
-    pub(crate) fn last_matching(&self, filters: &Filters, up_to_seq: u64) -> Option<u64> {
-        self.with_target(filters, |target| match target {
-            Target::Everything => self.prev_live(up_to_seq),
-            Target::Nothing => None,
-            Target::One(id) => self.prev_of(id, up_to_seq),
-            Target::Several(matched) if up_to_seq >= self.last_seq => self
-                .in_use(matched)
-                .map(|id| self.subjects.get(id).last)
-                .max(),
-            Target::Several(matched) => {
-                self.scan_back(up_to_seq, |entry| matched.contains(entry.subject_id()))
-            }
-        })
+        Some(last)
     }
 
     pub(crate) fn count_matching(&self, filters: &Filters, from_seq: u64) -> u64 {
         if from_seq > self.last_seq {
             return 0;
         }
-        self.with_target(filters, |target| match target {
-            Target::Everything => self.live_count_from(from_seq),
-            Target::Nothing => 0,
-            Target::One(id) => self.count_of(id, from_seq),
-            Target::Several(matched) => {
-                let total = self
-                    .in_use(matched)
-                    .map(|id| self.subjects.get(id).count)
-                    .sum();
-                self.count_by_scan(total, from_seq, |id| matched.contains(id))
+        match (self.target(filters), filters.patterns()) {
+            (Target::Nothing, _) => 0,
+            (Target::One(seqs), _) => seqs.count_from(from_seq),
+            (Target::Several, [filter]) => self.count_one(filter, from_seq),
+            (Target::Several, _) => self
+                .nodes(filters, from_seq)
+                .map(|node| node.seqs.count_from(from_seq))
+                .sum(),
+        }
+    }
+
+    /// A single filter matches no subject twice, so the totals of subtrees can be used.
+    fn count_one(&self, filter: &[u8], from_seq: u64) -> u64 {
+        let is_from_start = Some(from_seq) <= self.live.first();
+        // `prefix.>` matches all children of the prefix, which may be many.
+        if let Some(prefix) = filter
+            .strip_suffix(b".>")
+            .filter(|prefix| subject::is_literal(prefix))
+            && let Some(id) = Walk::new(&self.subjects, prefix, 0).find_map(Visit::id)
+        {
+            let node = self.subjects.get(id);
+            match node.total - node.seqs.len() {
+                below if below == self.live.len() => return self.live.count_from(from_seq),
+                below if is_from_start => return below,
+                _ => {}
             }
-        })
-    }
-
-    /// How many messages there are at or after `from_seq`.
-    pub(super) fn live_count_from(&self, from_seq: u64) -> u64 {
-        let first = self
-            .blocks
-            .partition_point(|block| block.last_seq() < from_seq);
-        let Some(partial) = self.blocks.get(first) else {
-            return 0;
-        };
-        let whole: u64 = self
-            .blocks
-            .range(first + 1..)
-            .map(|block| u64::from(block.live))
-            .sum();
-        partial.live_after(partial.lower_bound(from_seq)) + whole
-    }
-
-    fn count_of(&self, id: u32, from_seq: u64) -> u64 {
-        let subject = self.subjects.get(id);
-        if from_seq > subject.last {
-            return 0;
         }
-        if from_seq <= subject.first {
-            return subject.count;
+        let (mut walk, mut count) = (Walk::new(&self.subjects, filter, from_seq), 0);
+        while let Some(visit) = walk.next() {
+            count += match visit {
+                Visit::Nothing => 0,
+                Visit::Subtree(id) if self.subjects.get(id).total == self.live.len() => {
+                    return self.live.count_from(from_seq);
+                }
+                Visit::Subtree(id) if is_from_start => {
+                    walk.skip_below(id);
+                    self.subjects.get(id).total
+                }
+                Visit::Subtree(id) | Visit::Node(id) => {
+                    self.subjects.get(id).seqs.count_from(from_seq)
+                }
+            };
         }
-        let after = self.live_count_from(from_seq);
-        if subject.count * CHAIN_COST < after.min(self.live - after) {
-            let following = |seq: &u64| self.next_of(id, seq + 1);
-            return std::iter::successors(self.next_of(id, from_seq), following).count() as u64;
-        }
-        self.count_by_scan(subject.count, from_seq, |candidate| candidate == id)
-    }
-
-    /// Counts entries after `from_seq`, or before it and subtracts, whichever are fewer.
-    fn count_by_scan(&self, total: u64, from_seq: u64, fits: impl Fn(u32) -> bool) -> u64 {
-        let fits = |entry: &Entry| entry.is_live() && fits(entry.subject_id());
-        let after = self.live_count_from(from_seq);
-        if after == self.live {
-            return total;
-        }
-        let middle = self
-            .blocks
-            .partition_point(|block| block.last_seq() < from_seq);
-        let Some(partial) = self.blocks.get(middle) else {
-            return 0;
-        };
-        let split = partial.lower_bound(from_seq);
-        if after <= self.live - after {
-            let whole = self
-                .blocks
-                .range(middle + 1..)
-                .flat_map(|block| block.entries.iter());
-            let high = partial.entries.range(split..partial.entries.len());
-            high.chain(whole).filter(fits).count() as u64
-        } else {
-            let blocks = self.blocks.range(..middle);
-            let whole = blocks.flat_map(|block| block.entries.iter());
-            let low = partial.entries.range(0..split);
-            total - whole.chain(low).filter(fits).count() as u64
-        }
+        count
     }
 
     pub(crate) fn last_per_subject(&self, filters: &Filters, up_to_seq: u64) -> Vec<u64> {
-        let mut seqs: Vec<u64> = self.with_ids(filters, |ids| {
-            ids.filter_map(|id| self.prev_of(id, up_to_seq)).collect()
-        });
+        let mut seqs: Vec<u64> = self
+            .nodes(filters, 0)
+            .filter_map(|node| node.seqs.prev(up_to_seq))
+            .collect();
         seqs.sort_unstable();
         seqs
     }
 
     pub(crate) fn subjects_matching(&self, filters: &Filters) -> Vec<(Bytes, u64)> {
-        let mut subjects: Vec<(Bytes, u64)> = self.with_ids(filters, |ids| {
-            let subjects = ids.map(|id| self.subjects.get(id));
-            subjects
-                .map(|s| (Bytes::copy_from_slice(&s.name), s.count))
-                .collect()
-        });
+        let mut subjects: Vec<_> = self
+            .nodes(filters, 0)
+            .map(|node| (Bytes::copy_from_slice(&node.name), node.seqs.len()))
+            .collect();
         subjects.sort_unstable();
         subjects
     }
 
-    fn with_ids<T>(
+    fn nodes(&self, filters: &Filters, floor: u64) -> impl Iterator<Item = &Node> {
+        let ids = self
+            .matching_ids(filters, floor, usize::MAX)
+            .unwrap_or_default();
+        ids.into_iter().map(|id| self.subjects.get(id))
+    }
+
+    /// The matching subjects with a message at or after `floor`, unless finding them takes more than `budget` steps.
+    pub(super) fn matching_ids(
         &self,
         filters: &Filters,
-        ask: impl FnOnce(&mut dyn Iterator<Item = u32>) -> T,
-    ) -> T {
-        self.with_target(filters, |target| match target {
-            Target::Everything => ask(&mut self.subjects.ids()),
-            Target::Nothing => ask(&mut std::iter::empty()),
-            Target::One(id) => ask(&mut std::iter::once(id).filter(|id| self.is_in_use(*id))),
-            Target::Several(matched) => ask(&mut self.in_use(matched)),
-        })
-    }
-
-    fn in_use<'a>(&'a self, matched: &'a Matched) -> impl Iterator<Item = u32> + 'a {
-        matched.ids().filter(|id| self.is_in_use(*id))
-    }
-
-    fn is_in_use(&self, id: u32) -> bool {
-        self.subjects.get(id).count > 0
+        floor: u64,
+        mut budget: usize,
+    ) -> Option<Vec<u32>> {
+        let mut ids = Vec::new();
+        budget = budget.checked_sub(filters.patterns().len())?;
+        for visit in filters
+            .each()
+            .flat_map(|filter| Walk::new(&self.subjects, filter, floor))
+        {
+            budget = budget.checked_sub(1)?;
+            ids.extend(
+                visit
+                    .id()
+                    .filter(|id| self.subjects.get(*id).seqs.last() >= Some(floor)),
+            );
+        }
+        if filters.patterns().len() > 1 {
+            ids.sort_unstable();
+            ids.dedup();
+        }
+        Some(ids)
     }
 }

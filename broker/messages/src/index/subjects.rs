@@ -1,188 +1,309 @@
-//! The subjects that have messages, each with a small id.
+//! The subjects that have messages, in a trie by token.
+//!
+//! A node is a subject or a prefix at which subjects diverge, so there are fewer than two nodes per subject however many
+//! tokens it has. Siblings are ordered by their latest append, which lets a search stop at the first one that is too old.
 
-use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use ahash::RandomState;
 use hashbrown::HashTable;
+use subject::pattern::split_token;
+
+use super::seq_set::SeqSet;
 
 /// Stands in for the subject of a message whose record is damaged. Matches no filter.
 pub(crate) const UNKNOWN_SUBJECT: u32 = (1 << 31) - 1;
+/// Also stands for "none" in the links to children and siblings.
+pub(super) const ROOT: u32 = 0;
+/// Nodes per allocation, so that growing never copies all of them.
+const PAGE_NODES: usize = 1024;
+/// Estimated memory of a node besides its name: itself, its edge and allocator rounding.
+const NODE_BYTES: u64 = size_of::<Node>() as u64 + 32;
 
-/// How many births are remembered at least, so that cached selections can catch up.
-const BIRTHS_MIN: usize = 1024;
-
-/// What is known of one subject.
-#[derive(Debug)]
-pub struct Subject {
+#[derive(Debug, Default)]
+pub struct Node {
+    /// The whole subject or prefix.
     pub(crate) name: Box<[u8]>,
-    pub(crate) count: u64,
-    pub(crate) first: u64,
-    pub(crate) last: u64,
+    /// The messages of exactly this subject.
+    pub(crate) seqs: SeqSet,
+    /// Messages of this node and all below it.
+    pub(super) total: u64,
+    /// No sequence here, below here or in a later sibling is higher.
+    pub(super) newest: u64,
+    parent: u32,
+    pub(super) first_child: u32,
+    pub(super) next: u32,
+    prev: u32,
 }
 
-/// Subjects by id and by name. Ids of vanished subjects are used again.
+/// Leads from a parent, by the next token, to `child`. It keeps its hash so that resizing reads no node.
+struct Edge {
+    child: u32,
+    hash: u32,
+}
+
+/// Subjects by id and by name. An id stays the same while its subject has messages, and is reused afterwards.
 pub struct Subjects {
-    /// Tells the selections of one index from those of another.
-    index_id: u64,
-    list: Vec<Subject>,
+    pages: Vec<Vec<Node>>,
     free: Vec<u32>,
-    by_name: HashTable<u32>,
+    edges: HashTable<Edge>,
     hasher: RandomState,
-    /// The ids that got a (new) name, in order, so that a selection learns of them.
-    births: VecDeque<u32>,
-    births_forgotten: u64,
+    len: usize,
+    memory_bytes: u64,
+}
+
+/// The table takes its buckets from the low bits of a hash and its tags from the high bits.
+fn widen(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
+}
+
+/// Whether `prefix` is `name` or its first tokens, given that they agree before `start`.
+fn is_prefix(prefix: &[u8], name: &[u8], start: usize) -> bool {
+    name[start..].starts_with(&prefix[start..])
+        && name.get(prefix.len()).is_none_or(|byte| *byte == b'.')
 }
 
 impl Subjects {
     pub(super) fn new() -> Self {
-        static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         Subjects {
-            index_id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
-            list: Vec::new(),
+            pages: vec![vec![Node::default()]],
             free: Vec::new(),
-            by_name: HashTable::new(),
+            edges: HashTable::new(),
             hasher: RandomState::new(),
-            births: VecDeque::new(),
-            births_forgotten: 0,
+            len: 0,
+            memory_bytes: 0,
         }
-    }
-
-    pub(super) fn index_id(&self) -> u64 {
-        self.index_id
     }
 
     /// How many subjects have messages.
     pub(crate) fn len(&self) -> usize {
-        self.by_name.len()
+        self.len
     }
 
-    pub(crate) fn get(&self, id: u32) -> &Subject {
-        &self.list[id as usize]
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
     }
 
-    pub(super) fn get_mut(&mut self, id: u32) -> &mut Subject {
-        &mut self.list[id as usize]
+    #[inline]
+    pub(crate) fn get(&self, id: u32) -> &Node {
+        &self.pages[id as usize / PAGE_NODES][id as usize % PAGE_NODES]
     }
 
-    pub(crate) fn find(&self, name: &[u8]) -> Option<u32> {
-        let hash = self.hasher.hash_one(name);
-        self.by_name
-            .find(hash, |id| &*self.list[*id as usize].name == name)
-            .copied()
+    #[inline]
+    fn get_mut(&mut self, id: u32) -> &mut Node {
+        &mut self.pages[id as usize / PAGE_NODES][id as usize % PAGE_NODES]
     }
 
-    /// The ids in use.
-    pub(super) fn ids(&self) -> impl Iterator<Item = u32> + '_ {
-        (0..self.list.len() as u32).filter(|id| self.get(*id).count > 0)
+    /// The messages of a literal subject. They may be none.
+    pub(crate) fn seqs_of(&self, name: &[u8]) -> Option<&SeqSet> {
+        self.descend(name).ok().map(|id| &self.get(id).seqs)
     }
 
+    /// The tokens of a node's name that its parent does not have.
+    pub(super) fn label(&self, id: u32) -> &[u8] {
+        let node = self.get(id);
+        &node.name[self.label_start(node.parent)..]
+    }
+
+    fn label_start(&self, parent: u32) -> usize {
+        match parent {
+            ROOT => 0,
+            _ => self.get(parent).name.len() + 1,
+        }
+    }
+
+    /// The child whose label begins with `token`.
+    pub(super) fn child(&self, parent: u32, token: &[u8]) -> Option<u32> {
+        let hash = self.hash(parent, token);
+        let fits = |edge: &Edge| {
+            edge.hash == hash
+                && self.get(edge.child).parent == parent
+                && is_prefix(token, self.label(edge.child), 0)
+        };
+        self.edges.find(widen(hash), fits).map(|edge| edge.child)
+    }
+
+    fn hash(&self, parent: u32, token: &[u8]) -> u32 {
+        self.hasher.hash_one((parent, token)) as u32
+    }
+
+    /// The node of a name; else its longest prefix, and the child of that from which it diverges.
+    #[inline]
+    fn descend(&self, name: &[u8]) -> Result<u32, (u32, Option<u32>)> {
+        let (mut parent, mut start) = (ROOT, 0);
+        loop {
+            // The latest append usually took the same way, which saves the hashing.
+            let mut id = self.get(parent).first_child;
+            if id == ROOT || !is_prefix(&self.get(id).name, name, start) {
+                id = self
+                    .child(parent, split_token(&name[start..]).0)
+                    .ok_or((parent, None))?;
+                if !is_prefix(&self.get(id).name, name, start) {
+                    return Err((parent, Some(id)));
+                }
+            }
+            (parent, start) = (id, self.get(id).name.len() + 1);
+            if start > name.len() {
+                return Ok(id);
+            }
+        }
+    }
+
+    /// The id of a subject. A message has to be recorded for it before anything else is done.
     pub(crate) fn intern(&mut self, name: &[u8]) -> u32 {
-        if let Some(id) = self.find(name) {
-            return id;
+        let (parent, sibling) = match self.descend(name) {
+            Ok(id) => return id,
+            Err((parent, None)) => return self.add(parent, name),
+            Err((parent, Some(sibling))) => (parent, sibling),
+        };
+        let is_dot = |byte: &u8| *byte == b'.';
+        let pairs = name.split(is_dot).zip(self.get(sibling).name.split(is_dot));
+        let shared = pairs
+            .take_while(|(ours, theirs)| ours == theirs)
+            .map(|(token, _)| token.len() + 1)
+            .sum::<usize>()
+            - 1;
+        self.detach(sibling);
+        let branch = self.add(parent, &name[..shared]);
+        self.get_mut(branch).total = self.get(sibling).total;
+        self.attach(sibling, branch, ROOT);
+        match shared == name.len() {
+            true => branch,
+            false => self.add(branch, name),
         }
-        let subject = Subject {
-            name: name.into(),
-            count: 0,
-            first: 0,
-            last: 0,
-        };
-        let id = match self.free.pop() {
-            Some(id) => {
-                self.list[id as usize] = subject;
-                id
-            }
-            None => {
-                self.list.push(subject);
-                let id = self.list.len() as u32 - 1;
-                assert!(id < UNKNOWN_SUBJECT, "subject ids are exhausted");
-                id
-            }
-        };
-        let hash = self.hasher.hash_one(name);
-        let (list, hasher) = (&self.list, &self.hasher);
-        self.by_name
-            .insert_unique(hash, id, |id| hasher.hash_one(&*list[*id as usize].name));
-        self.note_birth(id);
-        id
     }
 
-    /// Counts a message behind all others; returns the one that was last.
-    pub(super) fn record_append(&mut self, id: u32, seq: u64) -> Option<u64> {
-        let subject = self.get_mut(id);
-        let previous = (subject.count > 0).then_some(subject.last);
-        if subject.count == 0 {
-            subject.first = seq;
+    /// Records consecutive messages behind all others.
+    #[inline]
+    pub(super) fn record_append(&mut self, id: u32, seqs: Range<u64>) {
+        self.count_in(id, seqs.end - seqs.start, seqs.end - 1);
+        self.get_mut(id).seqs.push_run(seqs);
+    }
+
+    /// Records a message anywhere up to `last_seq`, the end of the store.
+    pub(super) fn record_insert(&mut self, id: u32, seq: u64, last_seq: u64) {
+        self.count_in(id, 1, last_seq);
+        self.get_mut(id).seqs.insert(seq);
+    }
+
+    #[inline]
+    fn count_in(&mut self, mut id: u32, count: u64, newest: u64) {
+        self.len += usize::from(self.get(id).seqs.is_empty());
+        while id != ROOT {
+            let node = self.get_mut(id);
+            node.total += count;
+            node.newest = newest;
+            let parent = node.parent;
+            if node.prev != ROOT {
+                self.unlink(id);
+                self.link(id, ROOT);
+            }
+            id = parent;
         }
-        subject.count += 1;
-        subject.last = seq;
-        previous
     }
 
-    /// Counts messages that follow each other behind all others; returns the one that was last.
-    pub(super) fn record_run(&mut self, id: u32, seqs: &Range<u64>) -> Option<u64> {
-        let previous = self.record_append(id, seqs.start);
-        let subject = self.get_mut(id);
-        subject.count += seqs.end - seqs.start - 1;
-        subject.last = seqs.end - 1;
-        previous
+    pub(super) fn record_removal(&mut self, id: u32, seq: u64) {
+        self.get_mut(id).seqs.remove(seq);
+        let mut at = id;
+        while at != ROOT {
+            let node = self.get_mut(at);
+            node.total -= 1;
+            at = node.parent;
+        }
+        if self.get(id).seqs.is_empty() {
+            self.len -= 1;
+            let parent = self.get(id).parent;
+            self.prune(id);
+            self.prune(parent);
+        }
     }
 
-    /// Counts a message anywhere between the others.
-    pub(super) fn record_insert(&mut self, id: u32, seq: u64) {
-        let subject = self.get_mut(id);
-        subject.first = if subject.count == 0 {
-            seq
-        } else {
-            subject.first.min(seq)
-        };
-        subject.last = subject.last.max(seq);
-        subject.count += 1;
-    }
-
-    /// Forgets a subject that has no more messages.
-    pub(super) fn release(&mut self, id: u32) {
-        let name = std::mem::take(&mut self.get_mut(id).name);
-        let hash = self.hasher.hash_one(&*name);
-        let entry = self.by_name.find_entry(hash, |candidate| *candidate == id);
-        entry
-            .expect("a subject with messages has its name")
-            .remove();
-        *self.get_mut(id) = Subject {
-            name: Box::default(),
-            count: 0,
-            first: 0,
-            last: 0,
-        };
+    /// Removes a node that has neither messages nor two children.
+    fn prune(&mut self, id: u32) {
+        let &Node {
+            parent,
+            first_child: child,
+            prev,
+            newest,
+            ref seqs,
+            ..
+        } = self.get(id);
+        if id == ROOT || !seqs.is_empty() || (child != ROOT && self.get(child).next != ROOT) {
+            return;
+        }
+        self.detach(id);
+        if child != ROOT {
+            self.detach(child);
+            self.get_mut(child).newest = newest;
+            self.attach(child, parent, prev);
+        }
+        self.memory_bytes -= NODE_BYTES + std::mem::take(self.get_mut(id)).name.len() as u64;
         self.free.push(id);
     }
 
-    pub(super) fn clear(&mut self) {
-        self.list = Vec::new();
-        self.free = Vec::new();
-        self.by_name = HashTable::new();
-        // Selections that remember anything are behind the births forgotten now.
-        self.births_forgotten = self.births_seen() + 1;
-        self.births.clear();
+    fn add(&mut self, parent: u32, name: &[u8]) -> u32 {
+        let id = self.free.pop().unwrap_or_else(|| {
+            if self
+                .pages
+                .last()
+                .is_none_or(|page| page.len() == PAGE_NODES)
+            {
+                self.pages.push(Vec::with_capacity(PAGE_NODES));
+            }
+            let page = self.pages.len() - 1;
+            self.pages[page].push(Node::default());
+            (page * PAGE_NODES + self.pages[page].len() - 1) as u32
+        });
+        assert!(id < UNKNOWN_SUBJECT, "subject ids are exhausted");
+        self.get_mut(id).name = name.into();
+        self.memory_bytes += NODE_BYTES + name.len() as u64;
+        self.attach(id, parent, ROOT);
+        id
     }
 
-    fn note_birth(&mut self, id: u32) {
-        self.births.push_back(id);
-        if self.births.len() > self.list.len().max(BIRTHS_MIN) {
-            self.births.pop_front();
-            self.births_forgotten += 1;
+    /// Makes a node a child of `parent`, after the sibling `prev`.
+    fn attach(&mut self, child: u32, parent: u32, prev: u32) {
+        self.get_mut(child).parent = parent;
+        self.link(child, prev);
+        let hash = self.hash(parent, split_token(self.label(child)).0);
+        self.edges
+            .insert_unique(widen(hash), Edge { child, hash }, |edge| widen(edge.hash));
+    }
+
+    fn detach(&mut self, child: u32) {
+        self.unlink(child);
+        let hash = self.hash(self.get(child).parent, split_token(self.label(child)).0);
+        if let Ok(edge) = self
+            .edges
+            .find_entry(widen(hash), |edge| edge.child == child)
+        {
+            edge.remove();
         }
     }
 
-    /// How many births there have been.
-    pub(super) fn births_seen(&self) -> u64 {
-        self.births_forgotten + self.births.len() as u64
+    fn link(&mut self, id: u32, prev: u32) {
+        let next = std::mem::replace(self.link_after(self.get(id).parent, prev), id);
+        let node = self.get_mut(id);
+        (node.prev, node.next) = (prev, next);
+        if next != ROOT {
+            self.get_mut(next).prev = id;
+        }
     }
 
-    /// The births after the first `seen`, unless some of them are forgotten.
-    pub(super) fn births_since(&self, seen: u64) -> Option<impl Iterator<Item = u32> + '_> {
-        let skip = seen.checked_sub(self.births_forgotten)?;
-        Some(self.births.iter().skip(skip as usize).copied())
+    fn unlink(&mut self, id: u32) {
+        let &Node {
+            parent, prev, next, ..
+        } = self.get(id);
+        *self.link_after(parent, prev) = next;
+        if next != ROOT {
+            self.get_mut(next).prev = prev;
+        }
+    }
+
+    fn link_after(&mut self, parent: u32, prev: u32) -> &mut u32 {
+        match prev {
+            ROOT => &mut self.get_mut(parent).first_child,
+            _ => &mut self.get_mut(prev).next,
+        }
     }
 }

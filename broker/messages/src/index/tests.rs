@@ -8,7 +8,8 @@ use crate::Filters;
 use super::Index;
 
 const SUBJECTS: &[&str] = &[
-    "a", "b", "a.1", "a.2", "a.2.x", "b.1", "b.2", "b.3", "c.1.x", "c.2.x", "c.3.y",
+    "a", "b", "a.1", "a.2", "a.2.x", "b.1", "b.2", "b.3", "c.1.x", "c.2.x", "c.3.y", "d.e.f.g",
+    "d.e.f", "d.e.ff.g", "d..e", "a.*", "d.",
 ];
 
 fn filters_under_test() -> Vec<Filters> {
@@ -24,6 +25,12 @@ fn filters_under_test() -> Vec<Filters> {
         &["n.5"],
         &["n.*"],
         &["n.>", "a"],
+        &["a.>"],
+        &["d.e.>"],
+        &["*.>"],
+        &["d.*.*.g"],
+        &["d.e"],
+        &["*.2", "a.*", "b.*", "n.7", "c.*.y", "d.>"],
     ];
     let to_filters = |set: &&[&str]| Filters::new(set.iter().map(|s| Bytes::from(s.to_string())));
     sets.iter().map(to_filters).collect()
@@ -166,7 +173,7 @@ proptest! {
             apply(&mut index, &mut model, step);
             let probe = probe % (index.last_seq + 3);
             filters.iter().for_each(|filters| compare(&index, &model, filters, probe));
-            prop_assert_eq!(index.live, model.messages.len() as u64);
+            prop_assert_eq!(index.live.len(), model.messages.len() as u64);
         }
         for filters in &filters {
             (0..index.last_seq + 2).for_each(|probe| compare(&index, &model, filters, probe));
@@ -174,7 +181,7 @@ proptest! {
     }
 }
 
-/// Rare subjects among many others, where the chain is the way to go.
+/// Rare subjects among many others.
 #[test]
 fn finds_rare_subjects_far_away() {
     let mut index: Index<()> = Index::new();
@@ -203,7 +210,7 @@ fn finds_rare_subjects_far_away() {
 
 /// A message put back in the middle is found from everywhere, also from dead entries before it.
 #[test]
-fn identified_messages_join_their_chain() {
+fn identified_messages_join_their_subject() {
     let mut index: Index<()> = Index::new();
     index.open_block(1, ());
     for seq in 1..=9 {
@@ -223,4 +230,52 @@ fn identified_messages_join_their_chain() {
         .collect();
     assert_eq!(found, [1, 2, 3, 5, 5, 6, 7, 8, 9]);
     assert_eq!(index.count_matching(&filters, 0), 8);
+}
+
+#[test]
+fn queries_cost_what_they_match() {
+    let costs = |tenants: u64| {
+        let mut index: Index<()> = Index::new();
+        index.open_block(1, ());
+        for n in 0..tenants * 200 {
+            index.append(
+                n + 1,
+                format!("t.{}.{}.x", n % tenants, n / tenants % 50).as_bytes(),
+                10,
+            );
+        }
+        let (all, one) = (Filters::one("t.>"), Filters::one("t.7.*.x"));
+        let several = Filters::new((0..20).map(|n| Bytes::from(format!("t.3.{n}.*"))));
+        let read = |filters: &Filters| {
+            std::iter::successors(index.next_matching(filters, 0), |seq| {
+                index.next_matching(filters, seq + 1)
+            })
+            .count()
+        };
+        [
+            subject::work::measure(|| assert_eq!(read(&one), 200)),
+            subject::work::measure(|| assert_eq!(read(&several), 80)),
+            subject::work::measure(|| assert_eq!(index.count_matching(&one, tenants * 100), 100)),
+            subject::work::measure(|| {
+                assert_eq!(index.count_matching(&all, 11), tenants * 200 - 10)
+            }),
+            subject::work::measure(|| {
+                assert_eq!(index.last_matching(&one, u64::MAX), Some(tenants * 199 + 8))
+            }),
+            subject::work::measure(|| {
+                assert_eq!(index.last_matching(&all, u64::MAX), Some(tenants * 200))
+            }),
+            subject::work::measure(|| {
+                assert_eq!(index.last_per_subject(&several, u64::MAX).len(), 20)
+            }),
+        ]
+    };
+    let (small, large) = (costs(100), costs(1000));
+    assert!(
+        small
+            .iter()
+            .zip(large)
+            .all(|(small, large)| large * 2 <= small * 3),
+        "{small:?} grew to {large:?}"
+    );
 }

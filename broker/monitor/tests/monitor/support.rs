@@ -183,6 +183,7 @@ async fn start_engine(hub: &Arc<Hub>, fs: Arc<SimFs>, wal: Wal) -> Engine {
         consensus,
         peers: Arc::new(Alone),
         batches: engine::batches::Batches::default(),
+        memory: Default::default(),
         random: engine::random::Random::new(1),
         level: Default::default(),
         system: Default::default(),
@@ -264,6 +265,10 @@ impl consensus::Transport for Alone {
 impl PeerCalls for Alone {
     fn call(&self, _: NodeId, _: Bytes, _: Duration) -> BoxFuture<'static, Option<Bytes>> {
         Box::pin(future::ready(None))
+    }
+
+    fn online(&self) -> Vec<NodeId> {
+        Vec::new()
     }
 
     fn is_online(&self, _: NodeId) -> bool {

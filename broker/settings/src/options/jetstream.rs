@@ -25,6 +25,8 @@ pub struct JetStream {
     pub archive: Option<Archive>,
     /// The feature level is not raised above this, so that a rollback stays possible. Weir only.
     pub max_feature_level: Option<u32>,
+    /// Longest round trip between servers; stretches leases and failure detection.
+    pub max_rtt: Option<Duration>,
     pub limits: JetStreamLimits,
     pub max_outstanding_catchup_bytes: u64,
     /// Bytes and messages of a stream that may wait to be stored.
@@ -57,6 +59,7 @@ impl Default for JetStream {
             extension_hint: None,
             archive: None,
             max_feature_level: None,
+            max_rtt: None,
             limits: JetStreamLimits::default(),
             max_outstanding_catchup_bytes: 64 * 1024 * 1024,
             max_buffered_bytes: 128 * 1024 * 1024,

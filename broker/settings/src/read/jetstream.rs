@@ -66,6 +66,10 @@ impl Reader<'_> {
             "cipher" => set(&mut jetstream.cipher, self.cipher(entry).map(Some)),
             "extension_hint" => set(&mut jetstream.extension_hint, self.text(entry)),
             "archive" => set(&mut jetstream.archive, self.archive(entry).map(Some)),
+            "max_rtt" => set(
+                &mut jetstream.max_rtt,
+                self.duration_string(entry).map(Some),
+            ),
             "max_feature_level" => set(
                 &mut jetstream.max_feature_level,
                 self.nonzero::<u32>(entry).map(Some),

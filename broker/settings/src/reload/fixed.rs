@@ -85,6 +85,12 @@ const FIXED: &[Fixed] = &[
             SyncInterval::Every(interval) => show::duration(interval),
         }
     }),
+    ("JetStreamMaxRtt", |options| {
+        options
+            .jetstream
+            .max_rtt
+            .map_or_else(|| "unset".to_owned(), show::duration)
+    }),
     ("JetStreamMaxCatchup", |options| {
         options.jetstream.max_outstanding_catchup_bytes.to_string()
     }),

@@ -28,14 +28,14 @@ impl Consumer {
 }
 
 impl Consumers {
-    pub(super) fn schedule_inactivity_check(&mut self, name: &str, due_ns: i64) {
-        let Some(consumer) = self.by_name.get_mut(name) else {
+    pub(super) fn schedule_inactivity_check(&mut self, id: u32, due_ns: i64) {
+        let Some((_, consumer)) = self.all.get_mut(id) else {
             return;
         };
         if let Some(old_ns) = consumer.inactivity_check_ns.replace(due_ns) {
-            self.inactivity_checks.remove(&(old_ns, name.to_owned()));
+            self.inactivity_checks.remove(&(old_ns, id));
         }
-        self.inactivity_checks.insert((due_ns, name.to_owned()));
+        self.inactivity_checks.insert((due_ns, id));
     }
 
     pub(super) fn delete_inactive(&mut self, asset: &Asset, now_ns: i64) {
@@ -47,21 +47,21 @@ impl Consumers {
             {
                 return;
             }
-            if let Some((_, name)) = self.inactivity_checks.pop_first()
-                && let Some(next_ns) = self.check_inactivity(asset, &name, now_ns)
+            if let Some((_, id)) = self.inactivity_checks.pop_first()
+                && let Some(next_ns) = self.check_inactivity(asset, id, now_ns)
             {
-                self.schedule_inactivity_check(&name, next_ns);
+                self.schedule_inactivity_check(id, next_ns);
             }
         }
     }
 
     /// Proposes the deletion of a consumer if it is due. Returns when to check again.
-    fn check_inactivity(&mut self, asset: &Asset, name: &str, now_ns: i64) -> Option<i64> {
-        self.check_push_interest(asset, name, now_ns);
-        let since = self.with_source(asset, name, |consumer, source| {
-            consumer.delivery.inactive_since(source)
+    fn check_inactivity(&mut self, asset: &Asset, id: u32, now_ns: i64) -> Option<i64> {
+        self.check_push_interest(asset, id, now_ns);
+        let since = self.with_source(asset, id, |delivery, source| {
+            delivery.inactive_since(source)
         })?;
-        let consumer = self.by_name.get_mut(name)?;
+        let (name, consumer) = self.all.get_mut(id)?;
         consumer.inactivity_check_ns = None;
         consumer.is_expiring = false;
         if self.held.contains(name) {

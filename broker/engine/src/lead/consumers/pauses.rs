@@ -22,7 +22,7 @@ impl Consumers {
         before: Option<Option<Timestamp>>,
         out: &mut Vec<Outgoing>,
     ) {
-        let Some(consumer) = self.by_name.get(name) else {
+        let Some(consumer) = self.get(name) else {
             return;
         };
         let until = consumer.delivery.config().pause_until;
@@ -39,16 +39,13 @@ impl Consumers {
     pub(super) fn tell_end_of_pause(
         &mut self,
         asset: &Asset,
-        name: &str,
+        id: u32,
         now_ns: i64,
         out: &mut Vec<Outgoing>,
     ) {
-        let consumer = self.by_name.get_mut(name);
-        let ended = consumer.and_then(|consumer| {
-            let is_over = |until: &mut Timestamp| until.0 <= now_ns;
-            consumer.paused_until.take_if(is_over)
-        });
-        if let Some(until) = ended {
+        if let Some((name, consumer)) = self.all.get_mut(id)
+            && let Some(until) = consumer.paused_until.take_if(|until| until.0 <= now_ns)
+        {
             out.push(consumer_paused(asset, name, Some(until)));
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use jetstream::consumer::ack::AckSubject;
-use jetstream::consumer::{AckPolicy, Delivery, status};
+use jetstream::consumer::{AckPolicy, status};
 use wire::headers::Builder;
 
 use super::Consumers;
@@ -34,86 +34,86 @@ impl Consumers {
             });
             return;
         }
-        let name = last_token(&request.subject).to_owned();
-        let now_ns = asset.now_ns();
-        let mut actions = Vec::new();
-        let found = self.with_source(asset, &name, |consumer, source| {
-            let payload = &request.payload;
-            consumer
-                .delivery
-                .pull(now_ns, payload, reply.clone(), source, &mut actions);
+        let name = last_token(&request.subject);
+        let Some(id) = self.wake(name) else {
+            return out.push(nobody_listens(&request.subject, reply));
+        };
+        let (now_ns, mut actions) = (asset.now_ns(), Vec::new());
+        self.with_source(asset, id, |delivery, source| {
+            delivery.pull(now_ns, &request.payload, reply, source, &mut actions)
         });
-        if found.is_none() {
-            out.push(nobody_listens(&request.subject, reply));
-            return;
+        self.perform(asset, id, actions, out);
+        if !self.asked.contains(name) {
+            self.asked.insert(name.to_owned());
         }
-        self.perform(asset, &name, actions, out);
-        if !self.asked.contains(&name) {
-            self.asked.insert(name.clone());
-        }
-        self.ready.insert(name);
     }
 
     fn ack(&mut self, asset: &Asset, request: Request, out: &mut Vec<Outgoing>) {
         let Some(ack) = AckSubject::parse(&request.subject) else {
             return;
         };
-        let Ok(name) = std::str::from_utf8(ack.consumer) else {
-            return;
+        let id = std::str::from_utf8(ack.consumer)
+            .ok()
+            .and_then(|name| self.wake(name));
+        let takes_acks = |id: &u32| {
+            self.all
+                .get(*id)
+                .is_some_and(|(_, one)| one.delivery.config().ack_policy != AckPolicy::None)
         };
-        let name = name.to_owned();
-        let takes_acks = |delivery: &Delivery| delivery.config().ack_policy != AckPolicy::None;
-        if !self.delivery(&name).is_some_and(takes_acks) {
-            let reply = request.reply;
-            out.extend(reply.map(|reply| nobody_listens(&request.subject, reply)));
-            return;
-        }
-        let now_ns = asset.now_ns();
-        let mut actions = Vec::new();
-        self.with_source(asset, &name, |consumer, source| {
-            let reply = request.reply.clone().unwrap_or_default();
-            let (token, payload) = (&ack.token, &request.payload);
-            consumer
-                .delivery
-                .ack(now_ns, token, payload, reply, source, &mut actions);
+        let Some(id) = id.filter(takes_acks) else {
+            return out.extend(
+                request
+                    .reply
+                    .map(|reply| nobody_listens(&request.subject, reply)),
+            );
+        };
+        let (now_ns, mut actions) = (asset.now_ns(), Vec::new());
+        self.with_source(asset, id, |delivery, source| {
+            let reply = request.reply.unwrap_or_default();
+            delivery.ack(
+                now_ns,
+                &ack.token,
+                &request.payload,
+                reply,
+                source,
+                &mut actions,
+            );
         });
-        self.perform(asset, &name, actions, out);
-        self.ready.insert(name);
+        self.perform(asset, id, actions, out);
     }
 
     /// Takes note that nobody was there for a message.
     pub fn undelivered(&mut self, asset: &Asset, message: &Outgoing) {
-        let reply = message.reply.as_deref().unwrap_or_default();
-        let Some(ack) = AckSubject::parse(reply) else {
+        let Some(ack) = message.reply.as_deref().and_then(AckSubject::parse) else {
             return;
         };
-        let Ok(name) = std::str::from_utf8(ack.consumer) else {
+        let Some(id) = std::str::from_utf8(ack.consumer)
+            .ok()
+            .and_then(|name| self.wake(name))
+        else {
             return;
         };
-        let (now_ns, stream_seq) = (asset.now_ns(), ack.token.stream_seq);
-        self.with_source(asset, name, |consumer, _| {
-            let delivery = &mut consumer.delivery;
-            delivery.undelivered(now_ns, &message.subject, stream_seq);
+        let now_ns = asset.now_ns();
+        self.with_source(asset, id, |delivery, _| {
+            delivery.undelivered(now_ns, &message.subject, ack.token.stream_seq)
         });
         // A push consumer now counts as unbound. If its subscription still exists, no watch fires.
-        self.polled.insert(name.to_owned());
-        self.ready.insert(name.to_owned());
+        self.polled.insert(id);
     }
 
     fn flow_control(&mut self, asset: &Asset, request: &Request) {
-        let mut tokens = request.subject.split(|byte| *byte == b'.').skip(3);
-        let name = tokens
-            .next()
+        let name = subject::tokens(&request.subject)
+            .nth(3)
             .and_then(|token| std::str::from_utf8(token).ok());
-        if let Some(name) = name
-            && let Some(consumer) = self.by_name.get_mut(name)
+        if let Some((_, consumer)) = name
+            .and_then(|name| self.wake(name))
+            .and_then(|id| self.all.get_mut(id))
         {
-            let now_ns = asset.now_ns();
-            let (subject, headers) = (&request.subject, &request.headers);
-            consumer
-                .delivery
-                .flow_control_reply(now_ns, subject, headers);
-            self.ready.insert(name.to_owned());
+            consumer.delivery.flow_control_reply(
+                asset.now_ns(),
+                &request.subject,
+                &request.headers,
+            );
         }
     }
 }

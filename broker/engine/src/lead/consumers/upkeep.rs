@@ -13,24 +13,24 @@ impl Consumers {
     pub(super) fn check_time(&mut self, asset: &Asset, now_ns: i64) {
         while let Some((due_ns, _)) = self.deadlines.first()
             && *due_ns <= now_ns
-            && let Some((_, name)) = self.deadlines.pop_first()
+            && let Some((_, id)) = self.deadlines.pop_first()
         {
-            if let Some(consumer) = self.by_name.get_mut(&name) {
+            if let Some((_, consumer)) = self.all.get_mut(id) {
                 consumer.deadline_ns = None;
             }
-            self.ready.insert(name);
+            self.ready.push(id);
         }
         if now_ns >= self.next_interest_poll_ns {
             self.next_interest_poll_ns = now_ns + INTEREST_POLL_NS;
-            for name in std::mem::take(&mut self.polled) {
-                self.check_push_interest(asset, &name, now_ns);
+            for id in std::mem::take(&mut self.polled) {
+                self.check_push_interest(asset, id, now_ns);
             }
         }
         self.delete_inactive(asset, now_ns);
     }
 
-    pub(super) fn watch_push_interest(&mut self, asset: &Asset, name: &str) {
-        let Some(consumer) = self.by_name.get_mut(name) else {
+    pub(super) fn watch_push_interest(&mut self, asset: &Asset, id: u32) {
+        let Some((name, consumer)) = self.all.get_mut(id) else {
             return;
         };
         let config = consumer.delivery.config().clone();
@@ -41,8 +41,8 @@ impl Consumers {
         }
     }
 
-    pub(super) fn check_push_interest(&mut self, asset: &Asset, name: &str, now_ns: i64) {
-        let Some(consumer) = self.by_name.get_mut(name) else {
+    pub(super) fn check_push_interest(&mut self, asset: &Asset, id: u32, now_ns: i64) {
+        let Some((_, consumer)) = self.all.get_mut(id) else {
             return;
         };
         let config = consumer.delivery.config().clone();
@@ -52,14 +52,14 @@ impl Consumers {
         match &consumer.interest {
             Some(watch) if watch.is_supported() => watch.look(),
             _ => {
-                self.polled.insert(name.to_owned());
+                self.polled.insert(id);
             }
         }
         let interest = has_reader(asset, &config);
         let was_bound = consumer.delivery.live_info().push_bound;
         consumer.delivery.set_push_interest(now_ns, interest);
         if interest != was_bound {
-            self.ready.insert(name.to_owned());
+            self.ready.push(id);
         }
     }
 }

@@ -268,17 +268,33 @@ fn check_filters(config: &ConsumerConfig) -> Result<(), ApiError> {
         return Err(ApiError::CONSUMER_EMPTY_FILTER);
     }
     let filters: Vec<&[u8]> = config.filters().map(str::as_bytes).collect();
-    for (index, filter) in filters.iter().enumerate() {
-        if !subject::is_valid_subscribe(filter) {
-            return Err(ApiError::stream_invalid_config("invalid subject"));
-        }
-        let contains =
-            |other: &&[u8]| subject::is_subset(filter, other) || subject::is_subset(other, filter);
-        if filters[..index].iter().any(contains) {
+    let valid = filters
+        .iter()
+        .take_while(|filter| subject::is_valid_subscribe(filter))
+        .count();
+    let index = index_of(filters[..valid].iter().copied());
+    for (id, filter) in (0..).zip(&filters[..valid]) {
+        let mut wider = index
+            .matching(filter)
+            .flatten()
+            .filter(|other| **other != id);
+        if wider.any(|other| subject::is_subset(filter, filters[*other as usize])) {
             return Err(ApiError::CONSUMER_OVERLAPPING_SUBJECT_FILTERS);
         }
     }
-    Ok(())
+    match valid == filters.len() {
+        true => Ok(()),
+        false => Err(ApiError::stream_invalid_config("invalid subject")),
+    }
+}
+
+/// Filters, owned by their positions.
+fn index_of<'a>(filters: impl Iterator<Item = &'a [u8]>) -> subject::FilterIndex {
+    let mut index = subject::FilterIndex::default();
+    filters
+        .zip(0..)
+        .for_each(|(filter, id)| index.insert(filter, id));
+    index
 }
 
 fn check_sampling(config: &ConsumerConfig) -> Result<(), ApiError> {
@@ -399,13 +415,12 @@ pub(crate) fn check_filters_unique(
     config: &ConsumerConfig,
     stream: &StreamFacts<'_>,
 ) -> Result<(), ApiError> {
+    let ours = index_of(config.filters().map(str::as_bytes));
     for other in stream.others.iter().filter(|other| !other.is_copying()) {
         let everything = other.filters().next().is_none();
-        let shared = config.filters().any(|ours| {
-            other
-                .filters()
-                .any(|theirs| subject::overlaps(ours.as_bytes(), theirs.as_bytes()))
-        });
+        let shared = other
+            .filters()
+            .any(|theirs| ours.overlapping(theirs.as_bytes()).next().is_some());
         if everything || shared {
             return Err(ApiError::CONSUMER_WQ_CONSUMER_NOT_UNIQUE);
         }

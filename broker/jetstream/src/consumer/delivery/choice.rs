@@ -90,18 +90,19 @@ impl Delivery {
     pub(super) fn pass(&mut self, stream_seq: u64) {
         if self.skip_list.front() == Some(&stream_seq) {
             self.skip_list.pop_front();
+            if self.skip_list.is_empty() {
+                self.skip_list.shrink_to_fit();
+            }
         }
-        self.next_seq = stream_seq + 1;
-        if stream_seq <= self.counted_to {
-            self.num_pending = self.num_pending.saturating_sub(1);
-        }
+        self.next_seq = self.next_seq.max(stream_seq + 1);
     }
 
     /// Nothing matches up to the end of the stream.
     pub(super) fn reach_end(&mut self, source: &dyn MessageSource) {
         let last_seq = source.last_seq();
+        debug_assert_eq!(self.num_pending, 0, "a change of the stream went uncounted");
         self.num_pending = 0;
-        self.counted_to = self.counted_to.max(last_seq);
+
         self.next_seq = self.next_seq.max(last_seq + 1);
         if self.next_seq - self.state.next_seq() >= SKIP_REPORT_DISTANCE {
             self.record(Fact::Skipped {

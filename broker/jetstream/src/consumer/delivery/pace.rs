@@ -1,4 +1,4 @@
-//! Deliberate slowness: rate limits, and replay with the original pauses.
+//! Deliberate slowness: rate limits, congested receivers, and replay with the original pauses.
 
 use messages::StoredMessage;
 
@@ -11,8 +11,13 @@ const MIN_PAUSE_NS: i64 = 1_000_000;
 /// would fall behind their rate: 20 ms.
 const LATENESS_NS: i64 = 20_000_000;
 
+/// Shortest and longest wait for a congested receiver.
+const BACKOFF_NS: (i64, i64) = (1_000_000, 50_000_000);
+
 #[derive(Debug)]
 pub(super) struct Pace {
+    /// Since when nothing was sent because of congestion.
+    congested_since_ns: Option<i64>,
     rate: Option<Box<Rate>>,
     replay: Option<Box<Replay>>,
     /// The next message may not be sent before.
@@ -76,12 +81,20 @@ impl Pace {
             }),
             blocked_until_ns: None,
             seen_ns: i64::MIN,
+            congested_since_ns: None,
         }
     }
 
     pub(super) fn update(&mut self, config: &ConsumerConfig, burst_bytes: u64) {
         self.rate = Rate::new(config, burst_bytes);
         self.blocked_until_ns = None;
+    }
+
+    /// Waits for a congested receiver, the longer the longer it has been so.
+    pub(super) fn back_off(&mut self, now_ns: i64) {
+        let since_ns = *self.congested_since_ns.get_or_insert(now_ns);
+        self.blocked_until_ns =
+            Some(now_ns + ((now_ns - since_ns) / 2).clamp(BACKOFF_NS.0, BACKOFF_NS.1));
     }
 
     /// Notes the time.
@@ -127,6 +140,7 @@ impl Pace {
 
     /// Notes that a message was sent.
     pub(super) fn sent(&mut self, now_ns: i64, message: &StoredMessage, is_new: bool, size: u64) {
+        self.congested_since_ns = None;
         if let Some(rate) = &mut self.rate {
             rate.full_at_ns = rate.full_after(now_ns, size);
         }

@@ -263,6 +263,30 @@ impl Pulls {
             .position(|waiting| pinning.is(&waiting.terms.pin_id))
     }
 
+    /// Moves the first requests back while their receivers are congested. False if nobody can be served for that reason.
+    pub(super) fn pass_over_congested(
+        &mut self,
+        config: &ConsumerConfig,
+        source: &dyn MessageSource,
+    ) -> bool {
+        let is_congested = |waiting: &Waiting| source.is_congested(&waiting.reply);
+        match config.priority_policy {
+            // The next request is not simply the first.
+            PriorityPolicy::Overflow | PriorityPolicy::PinnedClient => {
+                !self.waiting.iter().any(is_congested)
+            }
+            PriorityPolicy::None | PriorityPolicy::Prioritized => {
+                for _ in 0..self.waiting.len() {
+                    match self.waiting.pop_front_if(|front| is_congested(front)) {
+                        Some(front) => self.enqueue(front),
+                        None => return true,
+                    }
+                }
+                false
+            }
+        }
+    }
+
     /// Finds the request that a message of `size` bytes goes to, and puts it at the front.
     pub(super) fn receiver(
         &mut self,

@@ -42,6 +42,7 @@ impl Redelivery {
 
     /// Computes all deadlines anew, and forgets what is not pending any more.
     pub(super) fn reschedule(&mut self, config: &ConsumerConfig, state: &State) {
+        subject::work::add(state.pending().len());
         self.tickets
             .retain(|stream_seq, _| state.pending().contains_key(stream_seq));
         if config.ack_policy == AckPolicy::FlowControl {

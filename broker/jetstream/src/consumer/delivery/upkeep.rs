@@ -15,52 +15,71 @@ use super::{Delivery, Mode};
 /// The reason of [`Advisory::Terminated`] when the stream removed the message.
 const REASON_REMOVED: &str = "Unacknowledged message was deleted";
 
-impl Delivery {
-    /// The stream is taken account of up to here: later messages are news.
-    pub fn counted_to(&self) -> u64 {
-        self.counted_to
-    }
+/// What happened to the messages that match a consumer's filters.
+pub struct News<'a> {
+    /// How many were stored, also of those that are gone again.
+    pub added: u64,
+    pub removed: &'a [u64],
+    /// Contains all of `removed`.
+    pub removed_within: RangeInclusive<u64>,
+}
 
-    /// Tells that the stream grew to `last_seq`, and how many of the new messages match. Call it
-    /// before [`run`](Delivery::run) sees them.
-    pub fn new_messages(&mut self, last_seq: u64, matching: u64) {
-        if last_seq > self.counted_to {
-            self.counted_to = last_seq;
-            self.num_pending += matching;
+impl Delivery {
+    /// Takes account of what happened to matching messages since the last call. Call it before anything else
+    /// whenever the source has changed.
+    pub fn catch_up(&mut self, news: &News<'_>, source: &dyn MessageSource, out: &mut Vec<Action>) {
+        let (lowest, highest) = (*news.removed_within.start(), *news.removed_within.end());
+        let until = self.state.last_per_subject_until();
+        let mut undelivered = 0;
+        if lowest >= self.next_seq.max(until + 1) {
+            undelivered = news.removed.len() as u64;
+        } else if highest >= self.next_seq || self.has_unacknowledged() {
+            self.follow_first_seq(source);
+            subject::work::add(news.removed.len());
+            for &seq in news.removed {
+                match seq < self.next_seq {
+                    true => self.forget(seq, out),
+                    false => {
+                        undelivered +=
+                            u64::from(seq > until || self.skip_list.binary_search(&seq).is_ok())
+                    }
+                }
+            }
+        }
+        self.num_pending = (self.num_pending + news.added).saturating_sub(undelivered);
+        if self.starts_beyond_end {
+            self.recount(source);
         }
     }
 
-    /// Tells that messages left the stream. All of them lie in `range`, in which others may still be.
-    pub fn messages_removed(
-        &mut self,
-        range: RangeInclusive<u64>,
-        source: &dyn MessageSource,
-        out: &mut Vec<Action>,
-    ) {
-        let may_have_been_counted = *range.end() >= self.next_seq;
+    /// Takes account of the source after changes that are not known one by one.
+    pub fn resync(&mut self, source: &dyn MessageSource, out: &mut Vec<Action>) {
         self.follow_first_seq(source);
-        let pending = self.state.pending().range(range.clone());
-        let exhausted = self.state.exhausted().range(range.clone());
-        let unacknowledged = pending
-            .map(|(seq, _)| *seq)
-            .chain(exhausted.map(|(seq, _)| *seq));
+        let unacknowledged = self
+            .state
+            .pending()
+            .keys()
+            .chain(self.state.exhausted().keys());
         let gone: Vec<u64> = unacknowledged
+            .copied()
             .filter(|seq| !source.contains(*seq))
             .collect();
         for stream_seq in gone {
             self.forget(stream_seq, out);
         }
-        if may_have_been_counted {
-            self.recount(source);
-        }
+        self.recount(source);
     }
 
-    /// Tells that by a purge there is nothing for this consumer below `first_seq`.
-    pub fn purged(&mut self, first_seq: u64, source: &dyn MessageSource) {
+    /// Whether the removal of a delivered message may concern it.
+    pub fn has_unacknowledged(&self) -> bool {
+        !self.state.pending().is_empty() || !self.state.exhausted().is_empty()
+    }
+
+    /// Tells that by a purge there is nothing for this consumer below `first_seq`, before the removals are told.
+    pub fn purged(&mut self, first_seq: u64) {
         self.record(Fact::Purged { first_seq });
-        self.redelivery.reschedule(&self.config, &self.state);
-        self.next_seq = self.next_seq.max(self.state.next_seq());
-        self.recount(source);
+        self.redelivery.take_through(first_seq.saturating_sub(1));
+        self.redelivery.tidy(&self.config, &self.state);
     }
 
     /// Starts again at `next_seq`, as if the consumer had just been created there.
@@ -106,6 +125,9 @@ impl Delivery {
 
     /// Forgets what the stream has removed at its start.
     pub(super) fn follow_first_seq(&mut self, source: &dyn MessageSource) {
+        if !self.has_unacknowledged() {
+            return;
+        }
         let first_seq = source.first_seq();
         let oldest_pending = self.state.pending().keys().next();
         let oldest_exhausted = self.state.exhausted().keys().next();
@@ -114,9 +136,7 @@ impl Delivery {
             .flatten()
             .any(|&seq| seq < first_seq)
         {
-            self.record(Fact::Purged { first_seq });
-            self.redelivery.reschedule(&self.config, &self.state);
-            self.next_seq = self.next_seq.max(self.state.next_seq());
+            self.purged(first_seq);
         }
     }
 
@@ -136,7 +156,7 @@ impl Delivery {
         self.skip_list
             .retain(|&seq| seq >= next_seq && source.contains(seq));
         let until = self.state.last_per_subject_until();
-        self.counted_to = source.last_seq();
+        self.starts_beyond_end = next_seq.max(until + 1) > source.last_seq() + 1;
         let later = source.count_matching(next_seq.max(until + 1));
         self.num_pending = self.skip_list.len() as u64 + later;
     }

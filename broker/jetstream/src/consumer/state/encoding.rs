@@ -39,7 +39,8 @@ impl State {
     /// Reads what [`encode`](State::encode) wrote. Takes memory in proportion to the input.
     pub fn decode(input: Bytes) -> Result<State, Damaged> {
         let mut input = Reader::new(input);
-        let state = State {
+        let mut state = State {
+            repeated: 0,
             delivered: decode_pair(&mut input)?,
             ack_floor: decode_pair(&mut input)?,
             passed: sequence(&mut input)?,
@@ -48,6 +49,7 @@ impl State {
             exhausted: decode_exhausted(&mut input)?,
         };
         input.finish("consumer state")?;
+        state.repeated = super::count_repeated(&state.pending);
         Ok(state)
     }
 }

@@ -24,7 +24,11 @@ impl Fixture {
     /// Delivers and acknowledges one message.
     fn finish(&mut self, name: &str, seq: u64) {
         let mut progress = Progress::default();
-        let consumer_seq = self.machine.consumers()[name]
+        let consumer_seq = self
+            .machine
+            .consumers()
+            .get(name)
+            .unwrap()
             .state
             .delivered()
             .consumer_seq
@@ -320,7 +324,7 @@ fn a_purge_up_to_a_message_that_is_still_to_come_makes_it_the_next() {
             keep: 0,
         });
         assert_eq!(stream.answer(purge), Ok(Answer::Purged { purged: 1 }));
-        let consumer = &stream.machine.consumers()["C"].state;
+        let consumer = &stream.machine.consumers().get("C").unwrap().state;
         assert_eq!(consumer.delivered().stream_seq, next_seq - 1);
         assert_eq!(stream.put("a"), next_seq, "{filter}");
     }
@@ -341,7 +345,7 @@ fn a_rollup_moves_consumers_like_a_purge() {
     let mut roll_up = |kind: &str| {
         stream.publish("a", &[("Nats-Rollup", kind)], "").unwrap();
         let consumers = stream.machine.consumers();
-        ["all", "a", "b"].map(|name| consumers[name].state.delivered().stream_seq)
+        ["all", "a", "b"].map(|name| consumers.get(name).unwrap().state.delivered().stream_seq)
     };
     assert_eq!(roll_up("sub"), [1, 3, 0]);
     assert_eq!(roll_up("all"), [4, 4, 4]);
@@ -363,7 +367,11 @@ fn a_purge_moves_the_consumers_that_want_what_was_purged() {
     });
     stream.answer(purge).unwrap();
     let passed = |name: &str| {
-        stream.machine.consumers()[name]
+        stream
+            .machine
+            .consumers()
+            .get(name)
+            .unwrap()
             .state
             .delivered()
             .stream_seq

@@ -89,7 +89,16 @@ fn what_no_restored_consumer_wants_is_removed_at_the_end() {
     stream.part(Restore::Messages(messages)).unwrap();
     stream.part(Restore::End { last_seq: 3 }).unwrap();
     assert_eq!(stream.seqs(), [3]);
-    assert_eq!(stream.machine.consumers()["C"].state.next_seq(), 3);
+    assert_eq!(
+        stream
+            .machine
+            .consumers()
+            .get("C")
+            .unwrap()
+            .state
+            .next_seq(),
+        3
+    );
 }
 
 #[test]

@@ -222,9 +222,7 @@ fn a_purge_leaves_only_what_exists() {
         bench.stream.messages.remove(&seq);
     }
     let mut out = Vec::new();
-    bench
-        .delivery
-        .messages_removed(1..=6, &bench.stream, &mut out);
+    bench.delivery.resync(&bench.stream, &mut out);
     assert_eq!(
         lines(&out),
         ["terminated 1.4.4 Unacknowledged message was deleted"]
@@ -252,7 +250,7 @@ fn a_removal_concerns_only_what_lies_in_its_range() {
     }
     let mut out = Vec::new();
     let delivery = &mut bench.delivery;
-    delivery.messages_removed(2..=4, &bench.stream, &mut out);
+    delivery.resync(&bench.stream, &mut out);
     assert_eq!(
         lines(&out),
         ["terminated 1.3.3 Unacknowledged message was deleted"]

@@ -9,7 +9,7 @@ use messages::{Error, StoredMessage};
 use crate::consumer::ack::{AckSubject, AckToken};
 use crate::consumer::action::{Action, Advisory};
 use crate::consumer::config::{AckPolicy, ConsumerConfig};
-use crate::consumer::delivery::{Delivery, End, Setup, Step};
+use crate::consumer::delivery::{Delivery, End, News, Setup, Step};
 use crate::consumer::source::MessageSource;
 use crate::consumer::state::State;
 
@@ -22,6 +22,7 @@ pub(super) struct Stream {
     pub(super) messages: BTreeMap<u64, StoredMessage>,
     pub(super) last_seq: u64,
     pub(super) deaf: BTreeSet<Bytes>,
+    pub(super) congested: BTreeSet<Bytes>,
 }
 
 impl Stream {
@@ -102,6 +103,10 @@ impl MessageSource for Stream {
     fn has_interest(&self, reply: &[u8]) -> bool {
         !self.deaf.contains(reply)
     }
+
+    fn is_congested(&self, subject: &[u8]) -> bool {
+        self.congested.contains(subject)
+    }
 }
 
 /// A consumer under test, with the replicated state that its progress makes.
@@ -158,17 +163,28 @@ impl Bench {
     }
 
     pub(super) fn publish(&mut self, subject: &str) {
-        let seq = self.stream.add(subject, self.now_ns);
-        self.delivery
-            .new_messages(seq, u64::from(subject != "skip"));
+        self.stream.add(subject, self.now_ns);
+        self.tell(u64::from(subject != "skip"), &[]);
+    }
+
+    pub(super) fn tell(&mut self, added: u64, removed: &[u64]) -> Vec<String> {
+        let mut out = Vec::new();
+        let news = News {
+            added,
+            removed,
+            removed_within: 0..=u64::MAX,
+        };
+        self.delivery.catch_up(&news, &self.stream, &mut out);
+        lines(&out)
     }
 
     pub(super) fn remove(&mut self, seq: u64) -> Vec<String> {
-        let mut out = Vec::new();
-        self.stream.messages.remove(&seq);
-        self.delivery
-            .messages_removed(seq..=seq, &self.stream, &mut out);
-        lines(&out)
+        let removed = self
+            .stream
+            .messages
+            .remove(&seq)
+            .filter(|it| it.subject != "skip");
+        self.tell(0, removed.map(|it| it.seq).as_slice())
     }
 
     pub(super) fn pull(&mut self, payload: &str, reply: &'static str) -> Vec<String> {

@@ -151,7 +151,7 @@ impl Story {
                 } = &mut self.bench;
                 let first_seq = which.index(stream.last_seq as usize + 1) as u64;
                 stream.messages = stream.messages.split_off(&first_seq);
-                delivery.messages_removed(0..=first_seq, stream, &mut Vec::new());
+                delivery.resync(stream, &mut Vec::new());
             }
         }
     }

@@ -328,3 +328,16 @@ fn abandoned_requests_never_fill_the_queue() {
     bench.after(MS);
     assert!(bench.pull("1", "r").is_empty());
 }
+
+#[test]
+fn a_congested_receiver_waits_while_others_are_served() {
+    let mut bench = Bench::new(explicit(), 3);
+    bench.stream.congested.insert("slow".into());
+    assert!(bench.pull("2", "slow").is_empty());
+    assert_eq!(
+        bench.pull("2", "fast"),
+        ["fast <- 1.1.1/2", "fast <- 1.2.2/1"]
+    );
+    bench.stream.congested.clear();
+    assert_eq!(bench.after(bench.next_in().unwrap()), ["slow <- 1.3.3/0"]);
+}

@@ -70,7 +70,7 @@ fn fill(bench: &mut Bench) -> (usize, bytes::Bytes) {
         let seq = bench.stream.add("a", bench.now_ns);
         let payload = bytes::Bytes::from(vec![0; 256 * 1024]);
         bench.stream.messages.get_mut(&seq).unwrap().payload = payload;
-        bench.delivery.new_messages(seq, 1);
+        bench.tell(1, &[]);
     }
     let mut out = Vec::new();
     bench.run_into(&mut out);

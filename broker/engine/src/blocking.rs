@@ -1,0 +1,65 @@
+//! Keeps one stream's long work, and waits for its locks, from holding up the runtime's other tasks.
+
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+/// How long a worker waits for a lock before it hands its other tasks to another thread.
+const LOCK_WAIT: Duration = Duration::from_millis(2);
+
+/// Runs `work` on this thread. If it `is_long`, another thread takes over this worker's tasks meanwhile.
+pub fn run<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
+    let (mut work, mut result) = (Some(work), None);
+    let mut call = || result = work.take().map(|work| work());
+    if is_long {
+        hand_off(&mut call)
+    } else {
+        call()
+    }
+    result.expect("the work was done")
+}
+
+fn hand_off(work: &mut dyn FnMut()) {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}
+
+pub fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
+    lock.try_lock_for(LOCK_WAIT)
+        .unwrap_or_else(|| run(true, || lock.lock()))
+}
+
+pub fn read<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
+    lock.try_read_for(LOCK_WAIT)
+        .unwrap_or_else(|| run(true, || lock.read()))
+}
+
+pub fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
+    lock.try_write_for(LOCK_WAIT)
+        .unwrap_or_else(|| run(true, || lock.write()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    #[test]
+    fn other_tasks_run_while_the_only_worker_waits_for_a_lock() {
+        static STREAM: RwLock<()> = RwLock::new(());
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .build()
+            .unwrap();
+        let (_busy, (sender, ran)) = (STREAM.write(), mpsc::channel());
+        runtime.spawn(async move {
+            tokio::spawn(async move { sender.send(()) });
+            drop(read(&STREAM));
+        });
+        assert_eq!(ran.recv_timeout(Duration::from_secs(60)), Ok(()));
+    }
+}

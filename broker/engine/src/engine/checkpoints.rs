@@ -1,0 +1,215 @@
+//! Decides when groups write checkpoints: to bound the write-ahead log and restart time, and to free disk space.
+
+mod quiet;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{GroupId, MachineError};
+use futures::StreamExt;
+use tokio::time::Instant;
+
+use super::Engine;
+use super::mending::stopped;
+use crate::asset::Asset;
+use crate::level::Level;
+use crate::meta::META_GROUP;
+use quiet::Quiet;
+
+const TICK: Duration = Duration::from_millis(250);
+/// The same while the log is above its limit and checkpoints help.
+const PRESSED_TICK: Duration = Duration::from_millis(20);
+const CONCURRENCY: usize = 4;
+/// A standalone group writes a checkpoint when its log is larger than this, which bounds what a restart applies again.
+/// A replicated group keeps its log while there is space, for replicas that were away.
+const LOCAL_LOG_BYTES_MAX: u64 = 8 << 20;
+/// The same for a standalone group that is idle, and the least garbage that is worth a checkpoint.
+const IDLE_BYTES_MAX: u64 = 64 << 10;
+/// Either waits until the log is this many times the state that a checkpoint rewrites, such as that of all consumers.
+const LOG_PER_STATE: u64 = 8;
+/// The whole log of a standalone server is kept below this while few groups have to write a checkpoint for that: one
+/// entry of an idle group keeps all segments behind it, and a restart reads them.
+const LOCAL_SEGMENTS_BYTES_MAX: u64 = 128 << 20;
+const FEW_GROUPS: usize = 16;
+/// Time between two attempts to write what a full volume did not take.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two sweeps for disk space.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+/// A sweep empties the log if it grew by less than this since the last one,
+const SLOW_LOG_BYTES: u64 = 4 << 20;
+/// and, unless it is idle, if that frees this much for each checkpoint.
+const FREED_PER_GROUP_BYTES: u64 = 256 << 10;
+
+pub(super) async fn run(engine: Engine) {
+    futures::join!(bound_log(&engine), sweep(&engine));
+}
+
+async fn bound_log(engine: &Engine) {
+    let wal = &engine.env().wal;
+    let (mut quiet, mut next_tick, mut next_retry) =
+        (Quiet::default(), Instant::now(), Instant::now());
+    let mut written = 0;
+    loop {
+        let mut due = wal.groups_to_checkpoint();
+        let is_pressed = !due.is_empty();
+        if !engine.env().is_clustered() && Instant::now() >= next_tick {
+            next_tick = Instant::now() + TICK;
+            due.extend(due_when_standalone(engine, &mut quiet));
+        }
+        if Instant::now() >= next_retry {
+            next_retry = Instant::now() + RETRY_INTERVAL;
+            // Publishes are refused for their sake, so nothing else would make them write.
+            let full = engine
+                .assets()
+                .into_iter()
+                .filter(|asset| asset.read(|machine| machine.store().is_full()));
+            due.extend(full.map(|asset| asset.assignment.read().group_id()));
+        }
+        let firsts: BTreeMap<GroupId, u64> = due
+            .into_iter()
+            .map(|group| (group, wal.log(group).first_index()))
+            .collect();
+        checkpoint_all(engine, firsts.keys().copied().collect()).await;
+        if wal.is_full() {
+            sync_purges(engine).await;
+        }
+        wal.reviewed();
+        if is_pressed {
+            tokio::time::sleep(PRESSED_TICK).await;
+        }
+        if !is_pressed
+            || firsts
+                .iter()
+                .all(|(group, first)| wal.log(*group).first_index() == *first)
+        {
+            // A fast writer can fill a small log within a tick.
+            let steps = if std::mem::replace(&mut written, wal.stats().bytes_written)
+                + IDLE_BYTES_MAX
+                > written
+            {
+                1
+            } else {
+                TICK.div_duration_f32(PRESSED_TICK) as u32
+            };
+            for _ in 0..steps {
+                tokio::time::sleep(TICK / steps).await;
+                if wal.is_ahead_of_checkpoints() {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+fn due_when_standalone(engine: &Engine, quiet: &mut Quiet) -> Vec<GroupId> {
+    let wal = &engine.env().wal;
+    let logs = wal.groups_above(IDLE_BYTES_MAX).into_iter();
+    let mut due = quiet.look(logs.map(|group| (group, wal.log(group).next_index())));
+    due.extend(wal.groups_above(LOCAL_LOG_BYTES_MAX));
+    due.retain(|group| {
+        serving(engine, *group).is_some_and(|asset| {
+            wal.log(*group).size_bytes() >= LOG_PER_STATE * asset.checkpoint_bytes()
+        })
+    });
+    let oldest = wal.groups_in_oldest_segment(LOCAL_SEGMENTS_BYTES_MAX);
+    if oldest.len() <= FEW_GROUPS {
+        due.extend(oldest);
+    }
+    due
+}
+
+/// Frees the space of a log that has gone quiet, and that of removed messages.
+async fn sweep(engine: &Engine) {
+    let (env, mut written) = (engine.env(), 0);
+    loop {
+        tokio::time::sleep(SWEEP_INTERVAL).await;
+        let (stats, groups) = (env.wal.stats(), env.wal.groups_in_sealed_segments());
+        let grown = stats.bytes_written - std::mem::replace(&mut written, stats.bytes_written);
+        let is_worth_it = grown < IDLE_BYTES_MAX
+            || grown < SLOW_LOG_BYTES
+                && stats.size_bytes >= groups.len() as u64 * FREED_PER_GROUP_BYTES;
+        // A replica of the first release that misses purged entries gets the whole stream again.
+        if env.is_clustered() && env.level.get() < Level::V2 {
+            continue;
+        }
+        if is_worth_it {
+            checkpoint_all(engine, groups).await;
+        }
+        for asset in engine.assets() {
+            asset.expire_staging();
+            collect_garbage(&asset).await;
+        }
+        sync_purges(engine).await;
+    }
+}
+
+/// Each checkpoint rewrites a bounded amount, and the one after it deletes what was replaced.
+async fn collect_garbage(asset: &Asset) {
+    let (mut before, deadline) = ([u64::MAX; 2], Instant::now() + SWEEP_INTERVAL);
+    loop {
+        let bytes = asset.reclaimable_bytes();
+        if bytes <= IDLE_BYTES_MAX.max(asset.checkpoint_bytes())
+            || before.iter().all(|earlier| bytes >= *earlier)
+            || Instant::now() >= deadline
+            || stopped(asset).is_some()
+            || !asset.checkpoint().await
+        {
+            return;
+        }
+        before = [before[1], bytes];
+    }
+}
+
+async fn sync_purges(engine: &Engine) {
+    let wal = engine.env().wal.clone();
+    engine
+        .env()
+        .consensus
+        .blocking(move || {
+            wal.sync_purges();
+            Ok(())
+        })
+        .await
+        .ok();
+}
+
+fn serving(engine: &Engine, group: GroupId) -> Option<Arc<Asset>> {
+    engine
+        .asset_of_group(group.0)
+        .filter(|asset| stopped(asset).is_none())
+}
+
+async fn checkpoint_all(engine: &Engine, groups: Vec<GroupId>) {
+    futures::stream::iter(groups)
+        .for_each_concurrent(CONCURRENCY, |group| checkpoint(engine, group))
+        .await;
+}
+
+async fn checkpoint(engine: &Engine, group: GroupId) {
+    if group == META_GROUP {
+        if let Some(meta) = engine.meta().group()
+            && let Err(error) = meta.checkpoint().await
+        {
+            tracing::warn!(%error, "checkpoint of the meta group failed");
+        }
+        return;
+    }
+    // Installing a snapshot takes long and ends with a checkpoint.
+    let is_done = match serving(engine, group) {
+        Some(asset) => asset.is_merging() || asset.checkpoint().await,
+        None => false,
+    };
+    if !is_done {
+        make_way(engine, group).await;
+    }
+}
+
+/// Moves what a group has in the oldest segment that cannot let go of it, so that the log does not grow for all.
+async fn make_way(engine: &Engine, group: GroupId) {
+    let wal = engine.env().wal.clone();
+    let moved = move || wal.move_entries(group).map_err(MachineError::new);
+    if let Err(error) = engine.env().consensus.blocking(moved).await {
+        tracing::warn!(%group, %error, "the log cannot be relieved of a group that writes no checkpoint");
+    }
+}

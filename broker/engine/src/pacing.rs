@@ -1,0 +1,81 @@
+//! Paces a sender by the connections of its receivers, also where those are on another server.
+//!
+//! The local backlog is looked up. For remote receivers the other servers are asked after every [`PROBE_BYTES`], while
+//! sending goes on within a window; small flows never ask.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+
+use crate::env::Env;
+use crate::peer::Question;
+
+const PROBE_BYTES: usize = 1024 * 1024;
+/// What may be sent while a probe is unanswered.
+const WINDOW_BYTES: usize = 8 * PROBE_BYTES;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The pace of one sender.
+#[derive(Default)]
+pub struct Pacer(Arc<Mutex<Window>>);
+
+#[derive(Default)]
+struct Window {
+    /// Bytes sent since the last probe began.
+    sent: usize,
+    is_probing: bool,
+    /// The subject that a probe last found congested.
+    congested: Option<String>,
+}
+
+impl Pacer {
+    pub fn sent(&self, bytes: usize) {
+        self.0.lock().sent += bytes;
+    }
+
+    /// Whether to wait before sending to `subject`. Call it again after a pause.
+    pub fn must_wait(&self, env: &Env, account: &str, subject: &str) -> bool {
+        let backlog = env.bus.backlog(account, subject);
+        if backlog.is_congested || !backlog.is_remote {
+            return backlog.is_congested;
+        }
+        let mut window = self.0.lock();
+        let is_congested = window.congested.as_deref() == Some(subject);
+        if !window.is_probing && (is_congested || window.sent >= PROBE_BYTES) {
+            (window.sent, window.is_probing) = (0, true);
+            self.probe(env, account, subject.to_owned());
+        }
+        is_congested || window.sent >= WINDOW_BYTES
+    }
+
+    fn probe(&self, env: &Env, account: &str, subject: String) {
+        let question = Question::Congested {
+            account: account.to_owned(),
+            subject: subject.clone(),
+        }
+        .encode();
+        let answers = join_all(
+            env.peers
+                .online()
+                .into_iter()
+                .map(|node| env.peers.call(node, question.clone(), PROBE_TIMEOUT)),
+        );
+        let window = self.0.clone();
+        tokio::spawn(async move {
+            let is_congested = answers
+                .await
+                .into_iter()
+                .flatten()
+                .any(|answer| answer == "true");
+            let mut window = window.lock();
+            window.is_probing = false;
+            if is_congested {
+                window.congested = Some(subject);
+            } else {
+                window.congested.take_if(|known| *known == subject);
+            }
+        });
+    }
+}

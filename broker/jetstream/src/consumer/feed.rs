@@ -1,0 +1,237 @@
+//! Routes the changes of a stream to the deliveries whose filters match them.
+//!
+//! Deliveries with equal filters share a topic, which counts each change once. Only those that wait for it are woken; the
+//! others read what they missed when they are next used, so an idle consumer costs nothing per message.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use messages::{Change, Filters};
+use subject::FilterIndex;
+
+use super::delivery::News;
+use super::source::Gaps;
+use crate::registry::Registry;
+
+/// Removals that a topic keeps for idle members at most, before all are made to read them.
+const REMOVALS_MAX: usize = 4096;
+
+#[derive(Default)]
+pub struct Feed {
+    topics: Registry<Vec<Bytes>, Topic>,
+    by_filter: FilterIndex,
+    /// Changes recorded so far.
+    changes: u64,
+}
+
+struct Topic {
+    members: BTreeSet<u32>,
+    /// Members to wake for new messages.
+    receiving: BTreeSet<u32>,
+    /// Members to wake for removals.
+    unacknowledged: BTreeSet<u32>,
+    /// Matching messages stored so far.
+    added: u64,
+    /// The latest removals, after `trimmed` earlier ones, with their lowest and highest sequence.
+    removed: Vec<u64>,
+    trimmed: usize,
+    bounds: (u64, u64),
+    gaps: Gaps,
+    /// The number of the last change that was counted, of each kind. Several filters may match the same.
+    last_addition: u64,
+    last_removal: u64,
+}
+
+const NO_BOUNDS: (u64, u64) = (u64::MAX, 0);
+
+/// How far one delivery has read.
+pub struct Subscription {
+    topic: u32,
+    member: u32,
+    added: u64,
+    removed: usize,
+    is_receiving: bool,
+    has_unacknowledged: bool,
+}
+
+/// What recorded changes leave to do.
+#[derive(Default)]
+pub struct Wakeups {
+    /// Members that may have something to send.
+    pub run: Vec<u32>,
+    /// Members that must read their news before [`Feed::trim`].
+    pub read: Vec<u32>,
+    full_topics: Vec<u32>,
+}
+
+impl Feed {
+    /// `last_seq` is the end of the stream, whose changes have all been recorded.
+    pub fn subscribe(&mut self, member: u32, filters: &Filters, last_seq: u64) -> Subscription {
+        let id = self.topics.id(filters.patterns()).unwrap_or_else(|| {
+            let id = self
+                .topics
+                .insert(filters.patterns().to_vec(), Topic::new(last_seq));
+            filters
+                .each()
+                .for_each(|filter| self.by_filter.insert(filter, id));
+            id
+        });
+        let topic = self.topic_mut(id);
+        topic.members.insert(member);
+        Subscription {
+            topic: id,
+            member,
+            added: topic.added,
+            removed: topic.trimmed + topic.removed.len(),
+            is_receiving: false,
+            has_unacknowledged: false,
+        }
+    }
+
+    pub fn unsubscribe(&mut self, mut subscription: Subscription, filters: &Filters) {
+        self.set_interest(&mut subscription, false, false);
+        let members = &mut self.topic_mut(subscription.topic).members;
+        members.remove(&subscription.member);
+        if members.is_empty() {
+            self.topics.remove(subscription.topic);
+            filters
+                .each()
+                .for_each(|filter| self.by_filter.remove(filter, subscription.topic));
+        }
+    }
+
+    /// Says which changes a member is to be woken for.
+    pub fn set_interest(
+        &mut self,
+        subscription: &mut Subscription,
+        is_receiving: bool,
+        has_unacknowledged: bool,
+    ) {
+        let (topic, member) = (self.topic_mut(subscription.topic), subscription.member);
+        let set = |members: &mut BTreeSet<u32>, was: &mut bool, is: bool| match (
+            std::mem::replace(was, is),
+            is,
+        ) {
+            (false, true) => members.insert(member),
+            (true, false) => members.remove(&member),
+            _ => false,
+        };
+        set(
+            &mut topic.receiving,
+            &mut subscription.is_receiving,
+            is_receiving,
+        );
+        set(
+            &mut topic.unacknowledged,
+            &mut subscription.has_unacknowledged,
+            has_unacknowledged,
+        );
+    }
+
+    pub fn record<'a>(&mut self, changes: impl Iterator<Item = Change<'a>>) -> Wakeups {
+        let (mut wakeups, mut shrunk, before) = (Wakeups::default(), Vec::new(), self.changes);
+        for change in changes {
+            self.changes += 1;
+            let (first, last) = (change.first_seq, change.first_seq + change.count - 1);
+            for &id in self.by_filter.matching(change.subject).flatten() {
+                let Some((_, topic)) = self.topics.get_mut(id) else {
+                    continue;
+                };
+                let counted = if change.is_removal {
+                    &mut topic.last_removal
+                } else {
+                    &mut topic.last_addition
+                };
+                let previous = std::mem::replace(counted, self.changes);
+                if previous == self.changes {
+                    continue;
+                }
+                if change.is_removal {
+                    shrunk.extend((previous <= before).then_some(id));
+                    topic.removed.extend(first..=last);
+                    topic.bounds = (topic.bounds.0.min(first), topic.bounds.1.max(last));
+                    continue;
+                }
+                if previous <= before {
+                    wakeups.run.extend(&topic.receiving);
+                    topic.gaps.between = (topic.gaps.after, first);
+                }
+                topic.added += change.count;
+                topic.gaps.after = last;
+            }
+        }
+        for id in shrunk {
+            let topic = self.topic_mut(id);
+            let is_full = topic.removed.len() >= topic.members.len().min(REMOVALS_MAX);
+            wakeups.read.extend(if is_full {
+                &topic.members
+            } else {
+                &topic.unacknowledged
+            });
+            wakeups.full_topics.extend(is_full.then_some(id));
+        }
+        wakeups
+    }
+
+    /// Drops the removals that all members have now read.
+    pub fn trim(&mut self, wakeups: Wakeups) {
+        for id in wakeups.full_topics {
+            let topic = self.topic_mut(id);
+            topic.trimmed += std::mem::take(&mut topic.removed).len();
+            topic.bounds = NO_BOUNDS;
+        }
+    }
+
+    /// What a member has not read yet, if anything, and where it need not search.
+    pub fn read(&mut self, subscription: &mut Subscription) -> (Option<News<'_>>, Gaps) {
+        let topic = self.topic_mut(subscription.topic);
+        let added = topic.added - std::mem::replace(&mut subscription.added, topic.added);
+        let removed = &topic.removed[subscription.removed - topic.trimmed..];
+        subscription.removed += removed.len();
+        let news = News {
+            added,
+            removed,
+            removed_within: topic.bounds.0..=topic.bounds.1,
+        };
+        (
+            (added > 0 || !removed.is_empty()).then_some(news),
+            topic.gaps,
+        )
+    }
+
+    /// Forgets the gaps and the unread news of a member, after changes that were not recorded.
+    pub fn skip(&mut self, subscription: &mut Subscription, last_seq: u64) {
+        self.read(subscription);
+        self.topic_mut(subscription.topic).gaps = Gaps {
+            after: last_seq,
+            ..Gaps::UNKNOWN
+        };
+    }
+
+    fn topic_mut(&mut self, id: u32) -> &mut Topic {
+        self.topics
+            .get_mut(id)
+            .expect("a topic outlives its subscriptions")
+            .1
+    }
+}
+
+impl Topic {
+    fn new(last_seq: u64) -> Topic {
+        Topic {
+            members: BTreeSet::new(),
+            receiving: BTreeSet::new(),
+            unacknowledged: BTreeSet::new(),
+            added: 0,
+            removed: Vec::new(),
+            trimmed: 0,
+            bounds: NO_BOUNDS,
+            gaps: Gaps {
+                after: last_seq,
+                ..Gaps::UNKNOWN
+            },
+            last_addition: 0,
+            last_removal: 0,
+        }
+    }
+}

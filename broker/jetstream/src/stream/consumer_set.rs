@@ -1,0 +1,190 @@
+//! The consumers of a stream, indexed by name and by filter.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use messages::Filters;
+use subject::FilterIndex;
+
+use crate::config::StreamConfig;
+use crate::consumer::{AckPolicy, ConsumerConfig, State};
+use crate::registry::Registry;
+
+/// A consumer as every replica knows it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Consumer {
+    pub config: ConsumerConfig,
+    /// When it was created, nanoseconds since 1970.
+    pub created_ns: i64,
+    pub state: State,
+    /// The subjects it wants.
+    pub filters: Filters,
+}
+
+impl Consumer {
+    pub(super) fn new(config: ConsumerConfig, created_ns: i64, state: State) -> Consumer {
+        let filters = filters_of(&config);
+        Consumer {
+            config,
+            created_ns,
+            state,
+            filters,
+        }
+    }
+}
+
+pub(super) fn filters_of(config: &ConsumerConfig) -> Filters {
+    Filters::new(
+        config
+            .filters()
+            .map(|filter| Bytes::copy_from_slice(filter.as_bytes())),
+    )
+}
+
+#[derive(Debug, Default)]
+pub struct ConsumerSet {
+    all: Registry<String, Consumer>,
+    by_filter: FilterIndex,
+    /// Those that mirrors and sources read with.
+    copying: BTreeSet<u32>,
+    /// How many the API does not show.
+    direct: usize,
+    /// By what decides their replica count: the configured one, and whether they are durable.
+    by_replicas: BTreeMap<(i64, bool), BTreeSet<u32>>,
+    /// The last one found to need a message. It is the likeliest to need the next, too.
+    slowest: u32,
+}
+
+fn replica_class(config: &ConsumerConfig) -> (i64, bool) {
+    (config.num_replicas, config.is_durable())
+}
+
+impl ConsumerSet {
+    pub fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// How many the API shows.
+    pub fn public_len(&self) -> usize {
+        self.len() - self.direct
+    }
+
+    /// How many there are besides those of mirrors and sources.
+    pub fn own_len(&self) -> usize {
+        self.len() - self.copying.len()
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Consumer> {
+        Some(self.all.get(self.all.id(name)?)?.1)
+    }
+
+    pub fn contains_key(&self, name: &str) -> bool {
+        self.all.id(name).is_some()
+    }
+
+    /// In the order of their names.
+    pub fn iter(&self) -> impl Iterator<Item = (&String, &Consumer)> {
+        self.all.ids().filter_map(|id| self.all.get(id))
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &String> {
+        self.iter().map(|(name, _)| name)
+    }
+
+    /// Those that mirrors and sources read with.
+    pub fn copying(&self) -> impl Iterator<Item = (&String, &Consumer)> {
+        self.copying.iter().filter_map(|id| self.all.get(*id))
+    }
+
+    /// Replica counts, each with a number of consumers that have it. A count may come more than once.
+    pub fn replica_counts(&self, stream: &StreamConfig) -> impl Iterator<Item = (u64, usize)> {
+        self.by_replicas.values().filter_map(|ids| {
+            Some((
+                self.all.get(*ids.first()?)?.1.config.replicas(stream),
+                ids.len(),
+            ))
+        })
+    }
+
+    /// Those that share a subject with `filters`, in the order of their names.
+    pub(super) fn overlapping(&self, filters: &Filters) -> BTreeMap<&String, &Consumer> {
+        let ids = filters
+            .each()
+            .flat_map(|filter| self.by_filter.overlapping(filter))
+            .flatten();
+        ids.filter_map(|id| self.all.get(*id)).collect()
+    }
+
+    /// Those that match a subject, once for each filter that does.
+    pub(super) fn matching<'a>(&'a self, subject: &'a [u8]) -> impl Iterator<Item = &'a Consumer> {
+        self.by_filter
+            .matching(subject)
+            .flatten()
+            .filter_map(|id| Some(self.all.get(*id)?.1))
+    }
+
+    /// Whether one that matches the subject has not finished with the message.
+    pub(super) fn is_needed(&mut self, subject: &[u8], seq: u64) -> bool {
+        let slowest = self.slowest;
+        let mut ids = self
+            .by_filter
+            .matching(subject)
+            .flat_map(|ids| ids.range(slowest..).chain(ids.range(..slowest)));
+        let found = ids.find(|id| {
+            self.all
+                .get(**id)
+                .is_some_and(|(_, one)| one.state.needs(seq))
+        });
+        self.slowest = found.copied().unwrap_or(slowest);
+        found.is_some()
+    }
+
+    pub(super) fn state_mut(&mut self, name: &str) -> Option<(&mut State, AckPolicy)> {
+        let (_, consumer) = self.all.get_mut(self.all.id(name)?)?;
+        Some((&mut consumer.state, consumer.config.ack_policy))
+    }
+
+    /// Adds a consumer, or replaces the one of this name.
+    pub(super) fn insert(&mut self, name: String, consumer: Consumer) {
+        self.remove(&name);
+        let id = self.all.insert(name, consumer);
+        let Some((
+            _,
+            Consumer {
+                config, filters, ..
+            },
+        )) = self.all.get(id)
+        else {
+            return;
+        };
+        filters
+            .each()
+            .for_each(|filter| self.by_filter.insert(filter, id));
+        self.copying.extend(config.is_copying().then_some(id));
+        self.direct += usize::from(config.direct);
+        self.by_replicas
+            .entry(replica_class(config))
+            .or_default()
+            .insert(id);
+    }
+
+    pub(super) fn remove(&mut self, name: &str) -> Option<Consumer> {
+        let id = self.all.id(name)?;
+        let (_, consumer) = self.all.remove(id)?;
+        consumer
+            .filters
+            .each()
+            .for_each(|filter| self.by_filter.remove(filter, id));
+        self.copying.remove(&id);
+        self.direct -= usize::from(consumer.config.direct);
+        self.by_replicas
+            .entry(replica_class(&consumer.config))
+            .or_default()
+            .remove(&id);
+        Some(consumer)
+    }
+}

@@ -1,0 +1,117 @@
+//! How much memory this process may use: the least of the machine's, its cgroups' limits and `GOMEMLIMIT`.
+
+use std::path::Path;
+use std::sync::LazyLock;
+
+/// The limit in bytes, as it was when first asked for.
+pub fn limit_bytes() -> u64 {
+    static LIMIT: LazyLock<u64> = LazyLock::new(|| {
+        let info = rustix::system::sysinfo();
+        let machine = info.totalram as u64 * u64::from(info.mem_unit);
+        let cgroup = cgroup_limit(|path| std::fs::read_to_string(path).ok());
+        let setting = std::env::var("GOMEMLIMIT")
+            .ok()
+            .filter(|text| !matches!(text.as_str(), "" | "off"));
+        let configured = setting.and_then(|text| { let bytes = parse_size(&text);
+if bytes.is_none() { tracing::warn!(value = ?text, "ignoring GOMEMLIMIT: expected a size such as 512MiB"); }
+bytes });
+        cgroup.into_iter().chain(configured).fold(machine, u64::min)
+    });
+    *LIMIT
+}
+
+/// A size as the Go runtime reads it: digits, then optionally `B`, `KiB`, `MiB`, `GiB` or `TiB`.
+fn parse_size(text: &str) -> Option<u64> {
+    let (digits, unit) = text.split_at(
+        text.find(|letter: char| !letter.is_ascii_digit())
+            .unwrap_or(text.len()),
+    );
+    let shift = match unit {
+        "" | "B" => 0,
+        "KiB" => 10,
+        "MiB" => 20,
+        "GiB" => 30,
+        "TiB" => 40,
+        _ => return None,
+    };
+    digits
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(1 << shift)
+        .filter(|bytes| *bytes > 0)
+}
+
+/// The lowest limit of the process's cgroup and its ancestors. A container without a cgroup namespace sees its own
+/// cgroup at the root of the mount, which is the last of them.
+fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let memberships = read(Path::new("/proc/self/cgroup"))?;
+    let limits = memberships.lines().filter_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
+        let (mount, file) = match controllers {
+            "" => ("/sys/fs/cgroup", "memory.max"),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+            }
+            _ => return None,
+        };
+        let limit = |cgroup: &Path| {
+            read(&Path::new(mount).join(cgroup).join(file))?
+                .trim()
+                .parse::<u64>()
+                .ok()
+        };
+        Path::new(path).ancestors().filter_map(limit).min()
+    });
+    limits.min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(memberships: &str, files: &[(&str, &str)]) -> Option<u64> {
+        cgroup_limit(|path| match path.strip_prefix("/sys/fs/cgroup") {
+            Ok(path) => files
+                .iter()
+                .find(|(name, _)| path == Path::new(name))
+                .map(|(_, text)| format!("{text}\n")),
+            Err(_) => Some(memberships.to_owned()),
+        })
+    }
+
+    #[test]
+    fn finds_the_lowest_limit_in_both_cgroup_versions() {
+        assert_eq!(limit("0::/", &[("memory.max", "100")]), Some(100));
+        assert_eq!(limit("0::/", &[("memory.max", "max")]), None);
+        assert_eq!(
+            limit(
+                "0::/pod/app",
+                &[
+                    ("pod/app/memory.max", "max"),
+                    ("pod/memory.max", "70"),
+                    ("memory.max", "90")
+                ]
+            ),
+            Some(70)
+        );
+        assert_eq!(
+            limit(
+                "3:cpu:/x\n2:memory:/docker/1\n0::/",
+                &[("memory/memory.limit_in_bytes", "50")]
+            ),
+            Some(50)
+        );
+    }
+
+    #[test]
+    fn reads_sizes_as_go_does() {
+        assert_eq!(
+            ["7", "7B", "2MiB"].map(parse_size),
+            [7, 7, 2 << 20].map(Some)
+        );
+        assert_eq!(
+            ["2MB", "1.5GiB", "-1", "0", "99999999999TiB"].map(parse_size),
+            [None; 5]
+        );
+    }
+}
