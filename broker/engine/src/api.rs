@@ -5,13 +5,11 @@
 
 mod account;
 mod assignment;
+pub(crate) mod audit;
+pub(crate) mod backup;
 mod backups;
 mod changes;
 mod consumers;
-mod desired;
-mod direct;
-mod early;
-mod late;
 mod leaders;
 mod messages;
 mod moves;
@@ -19,7 +17,7 @@ mod offline;
 mod rescue;
 mod servers;
 mod streams;
-mod waiting;
+
 mod workers;
 
 use std::sync::Arc;
@@ -27,107 +25,64 @@ use std::sync::Arc;
 use bytes::Bytes;
 use consensus::BoxFuture;
 use jetstream::ApiError;
-use jetstream::api::stream::ConfigRequest;
 use jetstream::api::{self, ApiRequest, Verb};
-use jetstream::json::{self, Unknown};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
-use tokio::time::Instant;
 
-use crate::asset::{Asset, Undecided};
-use crate::audit::{self, Audit};
 use crate::bus::{Handler, Outgoing, SubscriptionId};
-use crate::engine::Engine;
+use crate::cluster::Cluster;
+use crate::cluster::accounts::Accounts;
 use crate::env::Env;
-use crate::lead::ConsumerLock;
+use crate::leader::ConsumerLock;
+use crate::leader::LocalStream;
 use crate::meta::ReplyTo;
+use crate::replica::Undecided;
+use crate::router::{Admission, Job, RequestQueue, Router, lookup};
+use tokio::sync::Semaphore;
 
 pub use changes::check_consumers_here;
 pub use consumers::{consumer_info, limits as consumer_limits};
-pub use direct::direct_get;
-pub use leaders::{cluster_info, raft_group_name};
-pub use offline::MAX_WAITING as MAX_REFUSALS;
-pub use streams::{announce, local_stream_infos, stream_info};
-pub use waiting::{RequestKey, Waiting};
 
-pub(crate) use early::Room as EarlyRoom;
-pub(crate) use early::ask_next_leader;
-pub(crate) use late::{
-    Known as KnownRequests, Passed as PassedRequest, Proposed as ProposedRequests,
-    take as take_passed,
-};
+pub use streams::{announce, local_stream_infos, stream_info};
 pub(crate) use workers::start as serve_requests;
 
-/// A request waiting for a worker.
-#[derive(Debug, Clone)]
-pub struct Job {
-    pub account: String,
-    pub subject: String,
-    pub reply: String,
-    pub headers: Bytes,
-    pub payload: Bytes,
-    /// The client of this server that asks; 0 if it is not one of them.
-    pub connection: u64,
-    /// Who asks, as the server describes clients; null as long as nobody needs to know.
-    pub client: Value,
-    /// Somebody listens to what is asked and answered.
-    pub is_audited: bool,
-    /// Fields that nobody knows are passed over.
-    pub is_tolerated: bool,
-    /// Another server got it, too late.
-    pub is_passed: bool,
-    /// How long it waits for a leader, once it had to.
-    pub waits_until: Option<Instant>,
+/// What the handlers of requests work with. Those that need only the cluster take that.
+pub struct Api {
+    cluster: Arc<Cluster>,
+    pub accounts: Accounts,
+    pub router: Arc<Router>,
+    /// Permits to send a backup.
+    backups: Arc<Semaphore>,
+    /// See [`offline::MAX_WAITING`].
+    refusals: Arc<Semaphore>,
 }
 
-impl Job {
-    pub fn reply_to(&self) -> ReplyTo {
-        ReplyTo {
-            account: self.account.clone(),
-            subject: self.reply.clone(),
-            client: self.client.clone(),
-            audit: self.is_audited.then(|| Box::new(Audit::of(self))),
-        }
-    }
-
-    /// What the request says, read by a function that refuses unknown fields.
-    pub fn read<T: DeserializeOwned>(
-        &self,
-        parse: impl Fn(&[u8]) -> Result<T, ApiError>,
-    ) -> Result<T, ApiError> {
-        self.read_or(parse, json::parse_tolerantly)
-    }
-
-    /// The same for requests that need not say anything: what is not meant to be JSON says nothing.
-    pub fn read_if_any<T: DeserializeOwned + Default>(&self) -> Result<T, ApiError> {
-        match json::is_structured(&self.payload) {
-            true => self.read(json::parse),
-            false => Ok(T::default()),
-        }
-    }
-
-    /// The same for requests that are a stream's configuration.
-    pub fn read_config(&self) -> Result<ConfigRequest, ApiError> {
-        self.read_or(
-            |text| ConfigRequest::parse(text, Unknown::Shown),
-            |text| ConfigRequest::parse(text, Unknown::PassedOver),
-        )
-    }
-
-    fn read_or<T>(
-        &self,
-        strictly: impl Fn(&[u8]) -> Result<T, ApiError>,
-        tolerantly: impl Fn(&[u8]) -> Result<T, ApiError>,
-    ) -> Result<T, ApiError> {
-        strictly(&self.payload).or_else(|error| {
-            if !self.is_tolerated {
-                return Err(error);
-            }
-            let (account, subject) = (&self.account, &self.subject);
-            tracing::warn!("Invalid JetStream request '{account} > {subject}': {error}");
-            tolerantly(&self.payload)
+impl Api {
+    pub fn new(cluster: Arc<Cluster>) -> Arc<Api> {
+        Arc::new(Api {
+            router: Router::new(cluster.clone()),
+            cluster,
+            accounts: Accounts::default(),
+            backups: Arc::new(Semaphore::new(backup::AT_ONCE)),
+            refusals: Arc::new(Semaphore::new(offline::MAX_WAITING)),
         })
+    }
+}
+
+impl std::ops::Deref for Api {
+    type Target = Arc<Cluster>;
+
+    fn deref(&self) -> &Arc<Cluster> {
+        &self.cluster
+    }
+}
+
+/// Sends an API answer to where it was asked for.
+pub fn answer(env: &Arc<Env>, reply: Option<ReplyTo>, response: Vec<u8>) {
+    if let Some(reply) = reply {
+        let response = Bytes::from(response);
+        let message = Outgoing::new(reply.subject.clone(), response.clone());
+        env.bus.publish(&reply.account, &[message]);
+        crate::api::audit::tell_late(env, &reply, &response);
     }
 }
 
@@ -158,7 +113,7 @@ impl From<Undecided> for Outcome {
         match undecided {
             Undecided::Refused => Outcome::Leaderless,
             // To do it again might undo what came after it.
-            Undecided::Unknown => Outcome::Silent,
+            Undecided::Unknown => ApiError::CLUSTER_NOT_AVAIL.into(),
         }
     }
 }
@@ -208,19 +163,23 @@ const SUBJECTS: &[&str] = &[
 const SYSTEM_SUBJECTS: &[&str] = &["META.>", "SERVER.>", "ACCOUNT.>"];
 
 /// Listens for the API requests of one account.
-pub fn subscribe(env: &Arc<Env>, account: &str, waiting: &Waiting) -> Vec<SubscriptionId> {
+pub fn subscribe(env: &Arc<Env>, account: &str, waiting: &RequestQueue) -> Vec<SubscriptionId> {
     listen(env, account, waiting, SUBJECTS)
 }
 
 /// Listens for the calls of the system account, and for those that it is to learn cannot be its own.
-pub fn subscribe_system(env: &Arc<Env>, account: &str, waiting: &Waiting) -> Vec<SubscriptionId> {
+pub fn subscribe_system(
+    env: &Arc<Env>,
+    account: &str,
+    waiting: &RequestQueue,
+) -> Vec<SubscriptionId> {
     listen(env, account, waiting, &[SYSTEM_SUBJECTS, SUBJECTS].concat())
 }
 
 fn listen(
     env: &Arc<Env>,
     account: &str,
-    waiting: &Waiting,
+    waiting: &RequestQueue,
     subjects: &[&str],
 ) -> Vec<SubscriptionId> {
     let handler: Arc<dyn Handler> = Arc::new(waiting.clone());
@@ -232,34 +191,41 @@ fn listen(
 }
 
 /// Handles one request, now or when somebody leads.
-pub async fn serve(engine: &Engine, job: Job) {
-    let Some(mut job) = early::keep(engine, job) else {
+pub async fn serve(api: &Arc<Api>, job: Job) {
+    let Some(mut job) = api.router.park(job) else {
         return;
     };
     let Some(request) = ApiRequest::parse(&job.subject) else {
         return;
     };
-    job.is_audited = audit::is_wanted(engine, &job.account);
-    job.is_tolerated = engine.env().options.tolerates_unknown_fields;
+    job.is_audited = audit::is_wanted(api.env(), &job.account);
+    job.is_tolerated = api.env().options.tolerates_unknown_fields;
     let is_told =
         job.is_audited || matches!(request.verb, Verb::StreamSnapshot | Verb::StreamRestore);
-    if is_told && may_answer(engine, &job, &request) {
-        job.client = audit::client(engine, &job).await;
+    if is_told && may_answer(api, &job, &request) {
+        job.client = audit::client(api, &job).await;
     }
-    let outcome = if is_rescue(engine, &job, &request) {
+    let outcome = if is_rescue(api, &job, &request) {
         // Whoever asks this has a cluster that can do nothing else.
-        rescue::rescue(engine, &job).await
-    } else if engine.is_unavailable() {
+        rescue::rescue(api, &job).await
+    } else if api.is_unavailable() {
         Outcome::Refused(ApiError::CLUSTER_NOT_AVAIL)
-    } else if !engine.is_ready() {
+    } else if !api.is_ready() {
         Outcome::Silent
     } else if api::demands_higher_level(&job.headers) {
-        refuse_level(engine)
+        refuse_level(api)
     } else {
-        late::mind(engine, &job, &request, dispatch(engine, &job, &request)).await
+        match api.router.admit(&job, &request) {
+            Admission::Duplicate => Outcome::Silent,
+            admission => match (dispatch(api, &job, &request).await, admission) {
+                (Outcome::Silent, Admission::Late) => Outcome::Leaderless,
+                (Outcome::Silent, Admission::Overdue) => ApiError::CLUSTER_NOT_AVAIL.into(),
+                (outcome, _) => outcome,
+            },
+        }
     };
     if !matches!(outcome, Outcome::Silent) {
-        engine.shared.proposed.take(&job.account, &job.reply);
+        api.router.proposed.take(&job.account, &job.reply);
     }
     let mut work = None;
     let mut consumer_lock = None;
@@ -270,8 +236,8 @@ pub async fn serve(engine: &Engine, job: Job) {
     };
     let (headers, response) = match outcome {
         Outcome::Silent => return,
-        Outcome::Leaderless if early::may_wait(request.verb) => {
-            return early::ask_next_leader(engine, job);
+        Outcome::Leaderless if lookup::may_wait(request.verb) => {
+            return api.router.forward(job);
         }
         Outcome::Response(response) => (Vec::new(), response),
         Outcome::Consumer {
@@ -295,170 +261,174 @@ pub async fn serve(engine: &Engine, job: Job) {
     // Reading a message is no administration: it is neither counted nor told.
     let is_read = request.verb == Verb::StreamMsgGet && !is_refused;
     if !is_read {
-        engine.count_request(&job.account, is_refused);
+        api.accounts.count_request(&job.account, is_refused);
     }
     let message = Outgoing {
         headers: headers.into(),
         ..Outgoing::new(job.reply.clone(), response)
     };
-    engine
-        .env()
+    api.env()
         .bus
         .publish(&job.account, std::slice::from_ref(&message));
     drop(consumer_lock);
     if job.is_audited && !is_read {
         audit::tell(
-            engine,
+            api.env(),
             &job.account,
-            &Audit::of(&job),
+            &job.audit(),
             &job.client,
             &message.payload,
         );
     }
     if let Some(work) = work {
-        engine.spawn(work);
+        api.spawn(work);
     }
 }
 
 /// Whether this server is one that answers requests about the stream, or about all streams.
-fn may_answer(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> bool {
-    let asset = engine.asset(&job.account, request.stream);
-    let is_alone = !engine.env().is_clustered();
-    is_alone || engine.meta().is_leader() || asset.is_some_and(|asset| asset.is_leader())
+fn may_answer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> bool {
+    let replica = cluster.replica(&job.account, request.stream);
+    let is_alone = !cluster.env().is_clustered();
+    is_alone || cluster.meta().is_leader() || replica.is_some_and(|replica| replica.is_leader())
 }
 
 /// One server speaks for all, whoever would answer the request.
-fn refuse_level(engine: &Engine) -> Outcome {
-    match engine.meta().is_leader() {
+fn refuse_level(cluster: &Arc<Cluster>) -> Outcome {
+    match cluster.meta().is_leader() {
         true => Outcome::Refused(ApiError::REQUIRED_API_LEVEL),
         false => Outcome::Silent,
     }
 }
 
-fn is_rescue(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> bool {
+fn is_rescue(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> bool {
     request.verb == Verb::MetaRescue
-        && job.account == engine.system_account()
-        && engine.env().is_clustered()
+        && job.account == cluster.system_account()
+        && cluster.env().is_clustered()
 }
 
-async fn dispatch(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     use Verb::*;
-    let of_system = job.account == engine.system_account();
+    let of_system = job.account == api.system_account();
     let is_allowed = match of_system {
         true => request.verb.is_system_only(),
-        false => !request.verb.is_system_only() && engine.allowance(&job.account).is_some(),
+        false => !request.verb.is_system_only() && api.accounts.allowance(&job.account).is_some(),
     };
     if !is_allowed {
         let answers = match of_system {
             true => job.connection != 0,
-            false => engine.meta().is_leader() && !engine.is_imported(&job.account, &job.subject),
+            false => {
+                api.meta().is_leader() && !api.accounts.is_imported(&job.account, &job.subject)
+            }
         };
         return match answers {
             true => ApiError::NOT_ENABLED_FOR_ACCOUNT.into(),
             false => Outcome::Silent,
         };
     }
-    if request.verb.needs_cluster() && !engine.env().is_clustered() {
+    if request.verb.needs_cluster() && !api.env().is_clustered() {
         return ApiError::CLUSTER_REQUIRED.into();
     }
     match request.verb {
-        AccountInfo => account::info(engine, job).await,
+        AccountInfo => account::info(api, job).await,
         StreamCreate => {
-            assignment::wait_for_servers(engine).await;
-            changes::create(engine, job, request).await
+            assignment::wait_for_servers(api).await;
+            changes::create(api, job, request).await
         }
-        StreamUpdate => changes::update(engine, job, request).await,
-        StreamDelete => changes::delete(engine, job, request),
+        StreamUpdate => changes::update(api, job, request).await,
+        StreamDelete => changes::delete(api, job, request),
         StreamRestore => {
-            assignment::wait_for_servers(engine).await;
-            backups::restore(engine, job, request).await
+            assignment::wait_for_servers(api).await;
+            backups::restore(api, job, request).await
         }
-        StreamNames => streams::names(engine, job),
-        StreamList => streams::list(engine, job).await,
-        MetaLeaderStepDown => leaders::meta_step_down(engine, job).await,
-        ServerRemove => servers::remove(engine, job).await,
-        ServerEvacuate => servers::evacuate(engine, job),
-        AccountPurge => servers::purge_account(engine, request),
-        AccountStreamMove => moves::move_stream(engine, job, request),
-        AccountStreamCancelMove => moves::cancel_move(engine, request.rest, request).await,
-        StreamCancelMove => moves::cancel_move(engine, &job.account, request).await,
-        StreamPeerRemove | StreamPeerEvacuate => moves::remove_peer(engine, job, request),
+        StreamNames => streams::names(api, job),
+        StreamList => streams::list(api, job).await,
+        MetaLeaderStepDown => leaders::meta_step_down(api, job).await,
+        ServerRemove => servers::remove(api, job).await,
+        ServerEvacuate => servers::evacuate(api, job),
+        AccountPurge => servers::purge_account(api, request),
+        AccountStreamMove => moves::move_stream(api, job, request),
+        AccountStreamCancelMove => moves::cancel_move(api, request.rest, request).await,
+        StreamCancelMove => moves::cancel_move(api, &job.account, request).await,
+        StreamPeerRemove | StreamPeerEvacuate => moves::remove_peer(api, job, request),
         verb if verb.is_system_only() => Outcome::Refused(ApiError::BAD_REQUEST),
-        _ => match of_stream(engine, job, request) {
-            Ok(asset) => dispatch_to_stream(engine, &asset, job, request).await,
+        _ => match of_stream(api, job, request) {
+            Ok(replica) => dispatch_to_stream(api, &replica, job, request).await,
             Err(outcome) => outcome,
         },
     }
 }
 
 async fn dispatch_to_stream(
-    engine: &Engine,
-    asset: &Arc<Asset>,
+    api: &Arc<Api>,
+    replica: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
     use Verb::*;
-    if let Some(live) = asset.live() {
+    if let Some(leadership) = replica.leadership() {
         match request.verb {
-            StreamInfo => live.settle(asset).await,
+            StreamInfo => leadership.settle(replica).await,
             // Consumers show acknowledgements before the log has them.
-            StreamMsgGet | ConsumerInfo | ConsumerList => live.inbox.settle().await,
+            StreamMsgGet | ConsumerInfo | ConsumerList => leadership.inbox.settle().await,
             _ => {}
         }
     }
     match request.verb {
         StreamInfo => {
-            crate::blocking::run(job.payload.len() > "{}".len() && asset.is_large(), || {
-                streams::info(engine, asset, job)
+            crate::blocking::run(job.payload.len() > "{}".len() && replica.is_large(), || {
+                streams::info(api, replica, job)
             })
         }
-        StreamSnapshot => backups::snapshot(engine, asset, job),
-        StreamPurge => streams::purge(asset, job).await,
-        StreamMsgGet => messages::get(asset, job).await,
-        StreamMsgDelete => messages::delete(asset, job).await,
+        StreamSnapshot => backups::snapshot(api, replica, job),
+        StreamPurge => streams::purge(replica, job).await,
+        StreamMsgGet => messages::get(replica, job).await,
+        StreamMsgDelete => messages::delete(replica, job).await,
         StreamLeaderStepDown | ConsumerLeaderStepDown => {
-            leaders::step_down(engine, asset, job, request).await
+            leaders::step_down(api, replica, job, request).await
         }
         ConsumerPeerRemove | ConsumerPeerEvacuate => {
-            moves::remove_consumer_peer(engine, asset, job, request)
+            moves::remove_consumer_peer(api, replica, job, request)
         }
         ConsumerCreate | ConsumerDurableCreate => {
-            consumers::create(engine, asset, job, request).await
+            consumers::create(api, replica, job, request).await
         }
-        ConsumerNames => consumers::names(asset, job),
-        ConsumerList => consumers::list(engine, asset, job),
-        ConsumerInfo => consumers::info(engine, asset, job, request),
-        ConsumerDelete => consumers::delete(asset, job, request).await,
-        ConsumerPause => consumers::pause(asset, job, request).await,
-        ConsumerReset => consumers::reset(engine, asset, job, request),
-        ConsumerUnpin => consumers::unpin(asset, job, request),
+        ConsumerNames => consumers::names(replica, job),
+        ConsumerList => consumers::list(api, replica, job),
+        ConsumerInfo => consumers::info(api, replica, job, request),
+        ConsumerDelete => consumers::delete(replica, job, request).await,
+        ConsumerPause => consumers::pause(replica, job, request).await,
+        ConsumerReset => consumers::reset(api, replica, job, request),
+        ConsumerUnpin => consumers::unpin(replica, job, request),
         _ => Outcome::Refused(ApiError::stream_general_error("not served by this version")),
     }
 }
 
 /// The stream replica that has to answer, if it is on this server.
-fn of_stream(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Result<Arc<Asset>, Outcome> {
-    let shared = &engine.shared;
-    if let Some(asset) = engine.asset(&job.account, request.stream) {
-        if asset.is_leader() {
-            return match asset.failure() {
+fn of_stream(
+    api: &Arc<Api>,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Result<Arc<LocalStream>, Outcome> {
+    if let Some(replica) = api.replica(&job.account, request.stream) {
+        if replica.is_leader() {
+            return match replica.failure() {
                 Some(reason) => Err(offline::refusal(request.verb, &reason).into()),
-                None if asset.read(|machine| machine.is_complete()) => Ok(asset),
-                None if request.verb == Verb::StreamInfo => Ok(asset),
+                None if replica.read(|machine| machine.is_complete()) => Ok(replica),
+                None if request.verb == Verb::StreamInfo => Ok(replica),
                 None => Err(ApiError::stream_restore("not all of the backup is here").into()),
             };
         }
         return Err(Outcome::Silent);
     }
-    let exists = shared
+    let exists = api
         .meta
         .read(|meta| meta.stream(&job.account, request.stream).is_some());
-    if let Some(reason) = offline::reason(engine, job, request.stream) {
+    if let Some(reason) = offline::reason(api, job, request.stream) {
         return Err(offline::refusal(request.verb, &reason).into());
     }
     match exists {
-        true => Err(offline::refuse_absent(engine, job, request)),
-        false if shared.meta.is_leader() => Err(ApiError::STREAM_NOT_FOUND.into()),
+        true => Err(offline::refuse_absent(api, job, request)),
+        false if api.meta.is_leader() => Err(ApiError::STREAM_NOT_FOUND.into()),
         false => Err(Outcome::Silent),
     }
 }

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,10 +14,6 @@ use consensus::{BoxFuture, NodeId};
 use jetstream::StreamConfig;
 use jetstream::config::Storage;
 use parking_lot::{Mutex, RwLock};
-use storage::fs::write_file_atomic;
-
-use crate::asset::Asset;
-use crate::env::Env;
 
 /// Says of a stream when its segments are archived, whatever the server does with others: a duration
 /// such as `1h`, or `never`.
@@ -58,10 +53,15 @@ pub struct Archive {
     homebound: Mutex<BTreeSet<u64>>,
 }
 
+/// Keeps local copies of archived segments.
+pub(crate) trait CopyHolder: Send + Sync {
+    fn drop_copy(&self, seq: u64);
+}
+
 /// What was brought back, the oldest first.
 #[derive(Default)]
 struct Copies {
-    list: VecDeque<(Weak<Asset>, u64, u64)>,
+    list: VecDeque<(Weak<dyn CopyHolder>, u64, u64)>,
     bytes: u64,
 }
 
@@ -224,30 +224,30 @@ impl Archive {
     }
 
     /// Notes a copy that was brought back, and gives up the oldest ones for it.
-    pub(crate) fn note_copy(&self, asset: &Asset, seq: u64, size_bytes: u64) {
+    pub(crate) fn note_copy(&self, replica: Weak<dyn CopyHolder>, seq: u64, size_bytes: u64) {
         let limit_bytes = self.rules().max_cache_bytes;
         let mut given_up = Vec::new();
         {
             let mut copies = self.copies.lock();
-            copies.list.push_back((asset.weak(), seq, size_bytes));
+            copies.list.push_back((replica, seq, size_bytes));
             copies.bytes += size_bytes;
             // Somebody waits for the newest one.
             while copies.bytes > limit_bytes && copies.list.len() > 1 {
-                if let Some((asset, seq, size_bytes)) = copies.list.pop_front() {
+                if let Some((replica, seq, size_bytes)) = copies.list.pop_front() {
                     copies.bytes -= size_bytes;
-                    given_up.push((asset, seq));
+                    given_up.push((replica, seq));
                 }
             }
         }
-        for (asset, seq) in given_up {
-            if let Some(asset) = asset.upgrade() {
-                asset.read(|machine| machine.store().drop_copy(seq));
+        for (replica, seq) in given_up {
+            if let Some(replica) = replica.upgrade() {
+                replica.drop_copy(seq);
             }
         }
     }
 
-    /// What the given streams have in the archive, with this server's counts.
-    pub fn numbers(&self, assets: &[Arc<Asset>]) -> ArchiveNumbers {
+    /// The bytes and segments that streams have in the archive, with this server's counts.
+    pub fn numbers(&self, archived: impl Iterator<Item = (u64, u64)>) -> ArchiveNumbers {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let mut numbers = ArchiveNumbers {
             uploads: count(&self.counts.uploads),
@@ -255,45 +255,12 @@ impl Archive {
             failures: count(&self.counts.failures),
             ..ArchiveNumbers::default()
         };
-        for asset in assets {
-            let (bytes, segments) = asset.read(|machine| machine.store().archived());
+        for (bytes, segments) in archived {
             numbers.bytes += bytes;
             numbers.segments += segments;
         }
         numbers
     }
-}
-
-/// Where it is noted that a replica was deleted whose objects may still be there.
-pub(crate) fn deleted_dir(env: &Env) -> PathBuf {
-    env.options.store_dir.join("archived")
-}
-
-/// Notes durably that this server's replica of a group is being deleted, so that its objects are, too.
-pub(crate) fn note_deletion(env: &Env, group: u64) {
-    if env.archive.is_none() {
-        return;
-    }
-    let dir = deleted_dir(env);
-    let file = dir.join(format!("{group:016x}"));
-    let noted = env.fs.create_dir_all(&dir);
-    if let Err(error) = noted.and_then(|()| write_file_atomic(&*env.fs, &file, b"deleted")) {
-        // No reason to keep the files: a full disk needs their room.
-        tracing::warn!(group, %error, "archived segments of a deleted stream may stay in the archive");
-    }
-}
-
-/// Has a message brought back that somebody wants to read; it is asked for again until it is here.
-pub fn request(asset: &Asset, seq: u64) {
-    let Some(asset) = asset.this().filter(|asset| asset.may_fetch()) else {
-        return;
-    };
-    tokio::spawn(async move {
-        if let Err(error) = asset.bring_back(seq).await {
-            let (account, stream) = asset.key();
-            tracing::warn!(account, stream, seq, %error, "cannot read the archive now");
-        }
-    });
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! JetStream on one server: its meta group, its stream replicas, its accounts.
+//! Assembles the layers, and runs the controllers that keep this server in line with the cluster's metadata.
 
 mod accounts;
 mod alone;
@@ -13,48 +13,46 @@ mod copied;
 mod formation;
 mod housekeeping;
 mod identity;
-mod leaderless;
+mod inspect;
 mod leaving;
 mod leftovers;
 mod mending;
 mod relocation;
 mod repacking;
+mod running;
 mod stalls;
-mod succession;
+mod supervisor;
+
 mod takeover;
 mod upgrade;
 mod usage;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use consensus::formation::Identity;
-use consensus::{BoxFuture, GroupId, NodeId, Role};
-use parking_lot::{Mutex, RwLock};
+use consensus::{GroupId, NodeId, Role};
+use parking_lot::RwLock;
 use storage::fs::FileSystem;
-use tokio::sync::{Notify, Semaphore, mpsc, watch};
-use tokio::task::{JoinSet, yield_now};
+use tokio::sync::{Notify, mpsc};
+use tokio::task::yield_now;
 
-use crate::allowance::{Allowance, TierUsage};
-use crate::api::{self, EarlyRoom, KnownRequests, ProposedRequests, Waiting};
-use crate::asset::Asset;
-use crate::bus::SubscriptionId;
+use crate::api::{self, Api};
+use crate::cluster::Cluster;
+use crate::cluster::meta_group::{Change, MetaGroup};
 use crate::env::{Env, Offer};
-use crate::lead;
-use crate::meta::{META_GROUP, ServerFacts, StreamKey};
-use crate::meta_group::{Change, MetaGroup};
+use crate::leader::LocalStream;
+use crate::meta::{META_GROUP, ServerFacts};
 use crate::peer::{Question, UnsupportedRpc};
+use crate::router::{publishes, pulls, waiting_pulls};
 
-pub(crate) use alone::permit as permit_alone;
-pub(crate) use changes::answer;
-pub use formation::{Founding, removed, replace_everywhere};
+pub use formation::Founding;
 pub use identity::load_identity;
+pub use inspect::{ConsumerNumbers, Queue, RaftGroup};
 pub use leaving::Remains;
-pub use mending::OfflineReplica;
-pub use succession::{hand_over_meta, successor};
+pub use running::Running;
 
 /// Directory of the meta group's checkpoint in the store.
 const META_DIR: &str = "meta";
@@ -65,87 +63,29 @@ pub fn check_store(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<()>
     MetaGroup::check_format(fs, &store_dir.join(META_DIR))
 }
 
-/// Brings the group of a stream in line with its assignment, beside everything else.
-pub(crate) fn conform_soon(engine: &Engine, asset: Arc<Asset>) {
-    let leading = engine.clone();
-    engine.spawn(async move { changes::conform(&leading, &asset).await });
-}
-
 /// JetStream on this server. Cheap to clone.
 #[derive(Clone)]
 pub struct Engine {
     pub(crate) shared: Arc<Shared>,
 }
 
+/// What only the controllers of this layer use.
 pub(crate) struct Shared {
-    pub env: Arc<Env>,
-    pub meta: Arc<MetaGroup>,
-    assets: RwLock<BTreeMap<StreamKey, Arc<Asset>>>,
-    accounts: RwLock<BTreeMap<String, Account>>,
-    pub(crate) requests: Waiting,
-    /// Room for requests that wait for a leader.
-    pub(crate) early: EarlyRoom,
-    /// Requests that this server did lately.
-    pub(crate) known: KnownRequests,
-    pub(crate) proposed: ProposedRequests,
-    stats: ApiCounters,
-    /// Set once the server is part of its cluster and the meta group runs.
-    ready: watch::Sender<bool>,
-    founding: Mutex<Option<Founding>>,
-    identity: Mutex<Option<Identity>>,
+    pub api: Arc<Api>,
     /// Tags that this server carries now.
     tags: RwLock<Vec<String>>,
-    /// What the cluster is called now; `None` on a server that stands alone.
-    cluster: RwLock<Option<String>>,
-    tasks: Mutex<JoinSet<()>>,
-    pub troubles: mending::Troubles,
-    /// Turns to send a backup.
-    pub backups: Arc<Semaphore>,
-    /// See [`api::MAX_REFUSALS`].
-    pub refusals: Arc<Semaphore>,
-    leaderless: leaderless::Leaderless,
     /// Whether the meta group's replica was damaged and joins anew.
     rejoins: AtomicBool,
-    /// What accounts use on other servers, as those said last.
-    usage_elsewhere: Mutex<BTreeMap<NodeId, BTreeMap<String, TierUsage>>>,
-    /// What accounts may still store.
-    rooms: usage::Rooms,
-    /// The servers that are connected.
-    pub(crate) peers_up: Mutex<BTreeSet<NodeId>>,
+    pub quotas: usage::Quotas,
     /// Streams were changed or removed.
     streams_changed: Notify,
 }
 
-#[derive(Default)]
-struct Account {
-    /// What it may use; `None` without JetStream, which it is told when it asks.
-    allowance: Option<Allowance>,
-    /// Without JetStream: the subjects of the services it imports.
-    imports: Vec<String>,
-    subscriptions: Vec<SubscriptionId>,
-    requests: ApiCounters,
-}
+impl std::ops::Deref for Engine {
+    type Target = Arc<Api>;
 
-/// API requests since the start.
-#[derive(Default)]
-pub(crate) struct ApiCounters {
-    total: AtomicU64,
-    errors: AtomicU64,
-}
-
-impl ApiCounters {
-    fn count(&self, is_refused: bool) {
-        self.total.fetch_add(1, Ordering::Relaxed);
-        self.errors
-            .fetch_add(u64::from(is_refused), Ordering::Relaxed);
-    }
-
-    /// All requests, and those that were refused.
-    fn get(&self) -> (u64, u64) {
-        (
-            self.total.load(Ordering::Relaxed),
-            self.errors.load(Ordering::Relaxed),
-        )
+    fn deref(&self) -> &Arc<Api> {
+        &self.shared.api
     }
 }
 
@@ -156,33 +96,11 @@ impl Engine {
         clocks::resume(&env);
         let dir = env.options.store_dir.join(META_DIR);
         let (meta, changes) = MetaGroup::open(env.fs.clone(), &dir)?;
-        let requests = Waiting::new(env.offer().ceilings.max_waiting_requests);
-        let tags = RwLock::new(env.options.tags.clone());
-        let cluster = RwLock::new(env.options.cluster.clone());
         let shared = Arc::new(Shared {
-            env,
-            tags,
-            cluster,
-            meta,
-            assets: RwLock::default(),
-            accounts: RwLock::default(),
-            requests,
-            early: EarlyRoom::default(),
-            known: KnownRequests::default(),
-            proposed: ProposedRequests::default(),
-            stats: ApiCounters::default(),
-            ready: watch::Sender::new(false),
-            founding: Mutex::default(),
-            identity: Mutex::default(),
-            tasks: Mutex::default(),
-            troubles: mending::Troubles::default(),
-            backups: Arc::new(Semaphore::new(crate::backup::AT_ONCE)),
-            refusals: Arc::new(Semaphore::new(api::MAX_REFUSALS)),
-            peers_up: Mutex::default(),
-            leaderless: leaderless::Leaderless::default(),
+            tags: RwLock::new(env.options.tags.clone()),
+            api: Api::new(Cluster::new(env, meta)),
             rejoins: AtomicBool::new(false),
-            usage_elsewhere: Mutex::default(),
-            rooms: usage::Rooms::default(),
+            quotas: usage::Quotas::default(),
             streams_changed: Notify::new(),
         });
         let engine = Engine { shared };
@@ -193,16 +111,15 @@ impl Engine {
     /// Starts JetStream on a server that stands alone, with everything it stored.
     pub async fn start_alone(&self, start: Start) -> Result<(), consensus::OpenError> {
         api::serve_requests(self);
-        let shared = &self.shared;
-        alone::leave_others(&shared.env, META_GROUP, shared.meta.clone()).await?;
-        let group = shared
+        alone::leave_others(&self.env, META_GROUP, self.meta.clone()).await?;
+        let group = self
             .env
             .consensus
-            .local(META_GROUP, shared.meta.clone())
+            .local(META_GROUP, self.meta.clone())
             .await?;
-        shared.meta.attach(group);
+        self.meta.attach(group);
         self.run_meta(start.changes).await;
-        self.spawn(alone::forget_others(self.clone()));
+        self.spawn(alone::forget_others(self.cluster()));
         Ok(())
     }
 
@@ -210,39 +127,19 @@ impl Engine {
     pub fn start_clustered(&self, start: Start, founding: Founding, identity: Identity) {
         api::serve_requests(self);
         alone::revoke(self.env());
-        *self.shared.founding.lock() = Some(founding);
-        *self.shared.identity.lock() = Some(identity);
-        let engine = self.clone();
-        self.spawn(async move { formation::run(engine, start.changes).await });
-    }
-
-    /// Waits until JetStream can be used on this server.
-    pub async fn ready(&self) {
-        let mut ready = self.shared.ready.subscribe();
-        // The sender lives as long as this engine.
-        ready.wait_for(|ready| *ready).await.ok();
-    }
-
-    pub fn is_ready(&self) -> bool {
-        *self.shared.ready.borrow()
+        *self.formation.lock() = Some(founding.events.clone());
+        self.spawn(formation::run(
+            self.clone(),
+            founding,
+            identity,
+            start.changes,
+        ));
     }
 
     /// Changes the tags of this server while it runs. The cluster hears of it within a moment, and
     /// streams that may not be here any more move away.
     pub fn set_tags(&self, tags: Vec<String>) {
         *self.shared.tags.write() = tags;
-    }
-
-    /// Changes what the cluster is called, if there is one.
-    pub fn set_cluster_name(&self, name: &str) {
-        if let Some(now) = &mut *self.shared.cluster.write() {
-            name.clone_into(now);
-        }
-    }
-
-    /// What the cluster is called; `None` on a server that stands alone.
-    pub fn cluster_name(&self) -> Option<String> {
-        self.shared.cluster.read().clone()
     }
 
     /// Changes what this server offers to streams. The cluster hears of it within a moment.
@@ -266,20 +163,22 @@ impl Engine {
                 return Bytes::new();
             }
             Question::Facts { node, facts } => {
-                self.shared.put_facts(node, facts);
+                self.put_facts(node, facts);
                 return Bytes::new();
             }
             Question::StreamInfos { account, names } => {
                 serde_json::to_vec(&api::local_stream_infos(self, &account, &names))
             }
-            Question::Usage { account } => serde_json::to_vec(&self.account_report(&account)),
+            Question::Usage { account } => {
+                serde_json::to_vec(&self.accounts.account_report(self, &account))
+            }
             Question::Moved {
                 account,
                 name,
                 group,
                 replicas,
             } => {
-                self.shared.finish_move(account, name, group, replicas);
+                self.finish_move(account, name, group, replicas);
                 return Bytes::new();
             }
             Question::RestoreFailed {
@@ -287,7 +186,7 @@ impl Engine {
                 name,
                 group,
             } => {
-                self.shared.remove_abandoned(account, name, group);
+                self.remove_abandoned(account, name, group);
                 return Bytes::new();
             }
             Question::Publish {
@@ -295,28 +194,31 @@ impl Engine {
                 batch,
                 messages,
             } => {
-                let asset = self.asset_of_group(group);
-                let accept = |asset: Arc<Asset>| crate::forward::accept(&asset, batch, &messages);
-                serde_json::to_vec(&asset.is_some_and(accept))
+                let replica = self.replica_of_group(group);
+                let accept =
+                    |replica: Arc<LocalStream>| publishes::accept(&replica, batch, &messages);
+                serde_json::to_vec(&replica.is_some_and(accept))
             }
             Question::Misses { node } => serde_json::to_vec(&!self.is_online(node)),
             Question::Reliance { node } => serde_json::to_vec(&self.report_groups(node)),
             Question::Pulls { group, requests } => {
-                let asset = self.asset_of_group(group);
-                serde_json::to_vec(&asset.is_some_and(|asset| lead::take_pulls(&asset, &requests)))
+                let replica = self.replica_of_group(group);
+                serde_json::to_vec(
+                    &replica.is_some_and(|replica| pulls::take(&self.router, &replica, &requests)),
+                )
             }
             Question::Readers { told } => {
-                lead::note_readers(self, told);
+                waiting_pulls::note(self, told);
                 return Bytes::new();
             }
             Question::ReadersDismissed { group } => {
-                if let Some(asset) = self.asset_of_group(group) {
-                    asset.readers.clear();
+                if let Some(replica) = self.replica_of_group(group) {
+                    replica.remote_pulls.clear();
                 }
                 return Bytes::new();
             }
             Question::AllUsage { accounts } => {
-                self.shared.usage_elsewhere.lock().insert(from, accounts);
+                self.shared.quotas.elsewhere.lock().insert(from, accounts);
                 return Bytes::new();
             }
             Question::Congested { account, subject } => {
@@ -338,16 +240,16 @@ impl Engine {
                 limits,
             } => serde_json::to_vec(&api::check_consumers_here(self, &account, &stream, &limits)),
             Question::AwaitsBackup { group } => {
-                let asset = self.asset_of_group(group);
-                serde_json::to_vec(&asset.map(|asset| asset.awaits_backup()))
+                let replica = self.replica_of_group(group);
+                serde_json::to_vec(&replica.map(|replica| replica.awaits_backup()))
             }
             Question::Asker { reply, request } => {
-                serde_json::to_vec(&crate::audit::client_here(self, &reply, &request))
+                serde_json::to_vec(&crate::api::audit::client_here(self, &reply, &request))
             }
-            Question::Request { request } => serde_json::to_vec(&api::take_passed(self, &request)),
+            Question::Request { request } => serde_json::to_vec(&self.router.accept(&request)),
             Question::Message { group, seq } => {
-                let copy = match self.asset_of_group(group) {
-                    Some(asset) => crate::repair::copy(&asset, seq).await,
+                let copy = match self.replica_of_group(group) {
+                    Some(replica) => crate::replica::repair::copy(&replica, seq).await,
                     None => None,
                 };
                 serde_json::to_vec(&copy)
@@ -358,7 +260,7 @@ impl Engine {
 
     /// Tells that the connection to another server came or went.
     pub fn peer_changed(&self, node: NodeId, is_up: bool) {
-        let mut peers_up = self.shared.peers_up.lock();
+        let mut peers_up = self.peers_up.lock();
         match is_up {
             true => peers_up.insert(node),
             false => peers_up.remove(&node),
@@ -366,13 +268,12 @@ impl Engine {
         drop(peers_up);
         if !is_up {
             // Others lead its streams now, and count them.
-            self.shared.usage_elsewhere.lock().remove(&node);
+            self.shared.quotas.elsewhere.lock().remove(&node);
         }
         self.env().consensus.set_reachable(node, is_up);
         formation::peer_changed(self, node, is_up);
         if !is_up {
-            let engine = self.clone();
-            self.spawn(async move { takeover::server_lost(engine, node).await });
+            self.spawn(takeover::server_lost(self.cluster(), node));
         }
     }
 
@@ -381,61 +282,12 @@ impl Engine {
         self.env().consensus.set_ended(node);
     }
 
-    pub fn env(&self) -> &Arc<Env> {
-        &self.shared.env
-    }
-
-    pub fn meta(&self) -> &Arc<MetaGroup> {
-        &self.shared.meta
-    }
-
-    /// The stream replicas of this server.
-    pub fn assets(&self) -> Vec<Arc<Asset>> {
-        self.shared.assets.read().values().cloned().collect()
-    }
-
-    pub fn asset(&self, account: &str, stream: &str) -> Option<Arc<Asset>> {
-        let key = (account.to_owned(), stream.to_owned());
-        self.shared.assets.read().get(&key).cloned()
-    }
-
-    pub(crate) fn asset_of_group(&self, group: u64) -> Option<Arc<Asset>> {
-        let mut assets = self.assets().into_iter();
-        assets.find(|asset| asset.assignment.read().group == group)
-    }
-
-    /// How many requests wait for a worker.
-    pub(crate) fn waiting_requests(&self) -> usize {
-        self.shared.requests.waiting()
-    }
-
-    /// The name of a server of the cluster.
-    pub fn server_name(&self, node: NodeId) -> String {
-        if node == self.shared.env.node() {
-            return self.shared.env.options.server_name.clone();
-        }
-        let known = self
-            .shared
-            .meta
-            .read(|meta| meta.servers().get(&node).map(|s| s.name.clone()));
-        known.unwrap_or_else(|| node.to_string())
-    }
-
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut tasks = self.shared.tasks.lock();
-        // Those that have ended would be kept otherwise.
-        while tasks.try_join_next().is_some() {}
-        // Boxed, or the runtime's part of a task would be compiled for each kind of task.
-        let task: BoxFuture<'static, ()> = Box::pin(task);
-        tasks.spawn(task);
-    }
-
     /// Tells the system account whenever this server begins to lead the meta group.
     async fn tell_when_leading(&self) {
         let mut roles = self.meta().role_changes();
         loop {
             if matches!(*roles.borrow_and_update(), Role::Leader { .. }) {
-                crate::advisory::domain_leader_elected(self);
+                crate::cluster::advisory::domain_leader_elected(self);
             }
             if roles.changed().await.is_err() {
                 return;
@@ -448,9 +300,9 @@ impl Engine {
         clocks::compare(self).await;
         // What was reported so far is in the state that is looked at now.
         while changes.try_recv().is_ok() {}
-        self.shared.reconcile(self).await;
+        changes::reconcile(self).await;
         usage::settle_offer(self);
-        self.shared.ready.send_replace(true);
+        self.ready.send_replace(true);
         let engine = self.clone();
         self.spawn(async move {
             while let Some(change) = changes.recv().await {
@@ -459,27 +311,20 @@ impl Engine {
                 yield_now().await;
             }
         });
-        let engine = self.clone();
-        self.spawn(async move { housekeeping::run(engine).await });
-        let engine = self.clone();
-        self.spawn(async move { clocks::run(engine).await });
+        self.spawn(housekeeping::run(self.clone()));
+        self.spawn(clocks::run(self.cluster()));
         let engine = self.clone();
         self.spawn(async move { engine.tell_when_leading().await });
-        let engine = self.clone();
-        self.spawn(async move { relocation::run(engine).await });
-        let engine = self.clone();
-        self.spawn(async move { mending::run(engine).await });
-        let engine = self.clone();
-        self.spawn(async move { repacking::run(engine).await });
+        self.spawn(relocation::run(self.clone()));
+        self.spawn(mending::run(self.clone()));
+        self.spawn(repacking::run(self.cluster()));
         if self.env().is_clustered() {
-            self.spawn(lead::tell_readers(self.clone()));
+            self.spawn(waiting_pulls::run(self.cluster()));
         }
-        let engine = self.clone();
-        self.spawn(async move { archiving::run(engine).await });
-        let engine = self.clone();
-        self.spawn(async move { copied::run(engine).await });
-        self.spawn(checkpoints::run(self.clone()));
-        self.spawn(upgrade::run(self.clone()));
+        self.spawn(archiving::run(self.cluster()));
+        self.spawn(copied::run(self.clone()));
+        self.spawn(checkpoints::run(self.cluster()));
+        self.spawn(upgrade::run(self.cluster()));
     }
 }
 
@@ -488,90 +333,24 @@ pub struct Start {
     changes: mpsc::UnboundedReceiver<Change>,
 }
 
-impl Shared {
+impl Engine {
     /// This server, as the meta group should know it.
     fn facts(&self) -> ServerFacts {
         let (options, offer) = (&self.env.options, self.env.offer());
         ServerFacts {
             name: options.server_name.clone(),
-            tags: self.tags.read().clone(),
+            tags: self.shared.tags.read().clone(),
             max_file_bytes: offer.max_file_bytes,
             max_memory_bytes: offer.max_memory_bytes,
             start: options.start_id,
         }
     }
 
-    /// On the meta leader: writes down what a server says of itself, if it is new. One that was removed is not
-    /// taken in again by what it says until it is stopped.
-    fn put_facts(&self, node: NodeId, facts: ServerFacts) {
-        let known = self
-            .meta
-            .read(|meta| meta.servers().get(&node) == Some(&facts));
-        let members = self.meta.group().map(|group| group.members());
-        let is_member = members.is_some_and(|members| {
-            members.voters.contains(&node) || members.learners.contains(&node)
-        });
-        if !known && is_member && self.meta.is_leader() {
-            self.meta
-                .propose(&crate::meta::MetaCommand::PutServer { node, facts })
-                .ok();
-        }
-    }
-
-    /// On the meta leader: writes down that a stream's move is over, unless it has another goal now.
-    pub fn finish_move(&self, account: String, name: String, group: u64, replicas: Vec<NodeId>) {
-        let is_due = self.meta.read(|meta| {
-            meta.stream(&account, &name).is_some_and(|stream| {
-                stream.group == group && stream.moving.is_some() && stream.replicas == replicas
-            })
-        });
-        if is_due && self.meta.is_leader() {
-            let command = crate::meta::MetaCommand::FinishMove {
-                account,
-                name,
-                group,
-                replicas,
-            };
-            // The stream's leader reports it again until it is known.
-            self.meta.propose(&command).ok();
-        }
-    }
-
-    /// On the meta leader: removes a stream of which its leader says that its backup will not come.
-    pub fn remove_abandoned(&self, account: String, name: String, group: u64) {
-        let is_meant = self.meta.read(|meta| {
-            let stream = meta.stream(&account, &name);
-            stream.is_some_and(|stream| stream.group == group && stream.is_restored)
-        });
-        if is_meant && self.meta.is_leader() {
-            let command = crate::meta::MetaCommand::RemoveStream {
-                account,
-                name,
-                reply: None,
-            };
-            // The stream's leader says it again until it is gone.
-            self.meta.propose(&command).ok();
-        }
+    fn cluster(&self) -> Arc<Cluster> {
+        Arc::clone(self)
     }
 
     fn rejoins(&self) -> bool {
-        self.rejoins.load(Ordering::Relaxed)
-    }
-
-    /// Whether a follower can hear the leader that it knows: who is left alone goes on knowing who led
-    /// last, itself included.
-    pub fn hears(&self, leader: NodeId) -> bool {
-        leader != self.env.node() && self.env.peers.is_online(leader)
-    }
-
-    /// Who leads the meta group, if known.
-    pub fn meta_leader(&self) -> Option<NodeId> {
-        match *self.meta.role_changes().borrow() {
-            Role::Leader { .. } => Some(self.env.node()),
-            Role::Follower { leader } => {
-                let known = leader.or_else(|| self.meta.group().and_then(|group| group.leader()));
-                known.filter(|leader| !self.env.is_clustered() || self.hears(*leader))
-            }
-        }
+        self.shared.rejoins.load(Ordering::Relaxed)
     }
 }

@@ -11,12 +11,13 @@ use storage::wal::GroupId;
 
 use crate::level::Level;
 
+pub(crate) mod allowance;
 mod assignment;
 mod command;
 mod streams;
 
 pub use assignment::{Assignment, Move, Origin, StreamKey};
-pub use command::{MetaCommand, MetaEvent, ReplyTo};
+pub use command::{Audit, MetaCommand, MetaEvent, ReplyTo};
 pub use streams::{Load, Promised, Promises, Streams};
 
 /// The meta group's own id. Streams get ids from `FIRST_STREAM_GROUP` on and never share one.

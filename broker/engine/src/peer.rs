@@ -1,5 +1,6 @@
 //! What servers ask each other about JetStream, beside consensus.
 
+mod forwarded;
 pub mod frame;
 mod hello;
 
@@ -10,12 +11,11 @@ use consensus::NodeId;
 use jetstream::config::ConsumerLimits;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::allowance::TierUsage;
-use crate::api::PassedRequest;
-use crate::forward::{BatchId, Forwarded};
-use crate::lead::Waiting;
+use crate::meta::allowance::TierUsage;
+
 use crate::meta::ServerFacts;
 
+pub use forwarded::{BatchId, Forwarded, ForwardedRequest, Reader, RequestKey, WaitingPulls};
 pub use hello::Hello;
 
 /// Longest reason in an [`UnsupportedRpc`], in characters; a reason may quote the request.
@@ -97,7 +97,7 @@ pub enum Question {
         limits: ConsumerLimits,
     },
     /// Who waits for messages at consumers that the asking server leads.
-    Readers { told: Vec<Waiting> },
+    Readers { told: Vec<WaitingPulls> },
     /// The asking server leads a stream no more, and has told those who waited.
     ReadersDismissed { group: u64 },
     /// Whether a stream of which the asked server has a replica waits for the backup that it is to be made of.
@@ -108,10 +108,10 @@ pub enum Question {
         reply: String,
         /// Absent from older servers, which are told of nobody.
         #[serde(default)]
-        request: crate::api::RequestKey,
+        request: RequestKey,
     },
     /// To the leader that answers it: a request of the API that came to the asking server when it led no more.
-    Request { request: PassedRequest },
+    Request { request: ForwardedRequest },
     /// Whether clients of the asked server that listen on a subject have too much unread, as a boolean.
     Congested { account: String, subject: String },
     /// A stored message, to repair a damaged copy.
@@ -152,22 +152,4 @@ pub struct AccountReport {
     /// Requests of the API, and those of them that were refused.
     pub api_total: u64,
     pub api_errors: u64,
-}
-
-/// Storage and asset counts of one account on one server.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Usage {
-    pub memory_bytes: u64,
-    pub file_bytes: u64,
-    pub streams: u64,
-    pub consumers: u64,
-}
-
-impl std::ops::AddAssign for Usage {
-    fn add_assign(&mut self, other: Usage) {
-        self.memory_bytes += other.memory_bytes;
-        self.file_bytes += other.file_bytes;
-        self.streams += other.streams;
-        self.consumers += other.consumers;
-    }
 }

@@ -15,8 +15,6 @@ use parking_lot::{Mutex, RwLock};
 use storage::fs::{FileSystem, OpenMode, SimFs};
 use storage::wal::{self, Wal};
 
-#[cfg(test)]
-use crate::api::Job;
 use crate::archive::{self, Archive, ObjectStorage};
 use crate::batches::Batches;
 use crate::bus::{Bus, Handler, Outgoing, SubscriptionId};
@@ -24,6 +22,8 @@ use crate::clock::SteadyClock;
 use crate::env::{Ceilings, Env, Offer, Options, PeerCalls};
 use crate::meta::{Assignment, MetaCommand};
 use crate::random::Random;
+#[cfg(test)]
+use crate::router::Job;
 use crate::{Engine, Start};
 
 pub const ACCOUNT: &str = "A";

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use consensus::{Machine, MachineError};
-use engine::{Asset, testing};
+use engine::{Replica, testing};
 use jetstream::StreamConfig;
 use jetstream::codec::Reader;
 
@@ -48,7 +48,7 @@ fn has_large_placeholder(mut input: &[u8]) -> bool {
 fn is_installed(input: &[u8], step: usize) -> bool {
     let (engine, _start) = testing::lone_server();
     let open = || {
-        Asset::open(
+        Replica::open(
             engine.env().clone(),
             testing::assignment(StreamConfig::default()),
         )

@@ -135,7 +135,8 @@ pub fn account_info(sources: &Sources, name: &str) -> Result<AccountInfo, BadReq
         is_system,
         expired: is_past(&said["exp"], now),
         complete: true,
-        jetstream_enabled: engine.is_some_and(|engine| engine.account_limits(name).is_some()),
+        jetstream_enabled: engine
+            .is_some_and(|engine| engine.accounts().account_limits(name).is_some()),
         leafnode_connections: 0,
         client_connections: snapshot.connections,
         subscriptions: snapshot.subscriptions,

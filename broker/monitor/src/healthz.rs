@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use engine::{Asset, Engine};
+use engine::{Engine, LocalStream};
 use serde::Serialize;
 
 use crate::options::HealthzOptions;
@@ -196,7 +196,7 @@ fn look_at_one(engine: &Engine, options: &HealthzOptions, found: &mut Found) {
         consumer,
         ..
     } = options;
-    if engine.account_limits(account).is_none() {
+    if engine.accounts().account_limits(account).is_none() {
         return found.add(
             NOT_FOUND,
             Problem {
@@ -208,7 +208,7 @@ fn look_at_one(engine: &Engine, options: &HealthzOptions, found: &mut Found) {
         );
     }
     if stream.is_empty() {
-        let keys = engine.assets().into_iter().map(|asset| asset.key());
+        let keys = engine.replicas().into_iter().map(|asset| asset.key());
         for (_, stream) in keys.filter(|key| key.0 == *account) {
             look_at_stream(engine, (account, &stream), UNAVAILABLE, found);
         }
@@ -240,7 +240,7 @@ fn look_at_stream(
     (account, stream): (&str, &str),
     missing: u16,
     found: &mut Found,
-) -> Option<Arc<Asset>> {
+) -> Option<Arc<LocalStream>> {
     let problem = |error: String| Problem {
         kind: ProblemKind::Stream,
         account: account.to_owned(),
@@ -248,7 +248,7 @@ fn look_at_stream(
         error,
         ..Problem::default()
     };
-    let Some(asset) = engine.asset(account, stream) else {
+    let Some(asset) = engine.replica(account, stream) else {
         let mut offline = engine.offline_replicas().into_iter();
         if let Some(offline) = offline.find(|r| r.account == account && r.stream == stream) {
             if offline.is_unsupported {
@@ -272,7 +272,7 @@ fn look_at_stream(
 }
 
 /// Why a replica cannot serve, if it cannot.
-fn trouble(engine: &Engine, asset: &Asset) -> Option<String> {
+fn trouble(engine: &Engine, asset: &LocalStream) -> Option<String> {
     if let Some(failure) = asset.failure() {
         return Some(format!("failed: {failure}"));
     }

@@ -4,7 +4,7 @@ mod account;
 
 use std::sync::Arc;
 
-use engine::{Asset, Engine};
+use engine::{Engine, LocalStream};
 use jetstream::api::PeerInfo;
 use jetstream::config::Storage;
 use jetstream::level::API_LEVEL;
@@ -193,7 +193,7 @@ pub fn jsz(sources: &Sources, options: &JszOptions) -> Result<JsInfo, BadRequest
     let Some(engine) = &engine else {
         return Ok(info);
     };
-    let assets = engine.assets();
+    let assets = engine.replicas();
     count(&mut info, &assets, options);
     info.meta_cluster = meta_cluster(engine);
     info.total = info.stats.accounts;
@@ -205,7 +205,7 @@ pub fn jsz(sources: &Sources, options: &JszOptions) -> Result<JsInfo, BadRequest
 }
 
 /// Leaderships count where the request asks for groups.
-fn count(info: &mut JsInfo, assets: &[Arc<Asset>], options: &JszOptions) {
+fn count(info: &mut JsInfo, assets: &[Arc<LocalStream>], options: &JszOptions) {
     info.streams = assets.len();
     for asset in assets {
         let (state, consumers) =
@@ -223,10 +223,10 @@ fn count(info: &mut JsInfo, assets: &[Arc<Asset>], options: &JszOptions) {
 fn account_details(
     sources: &Sources,
     engine: &Engine,
-    assets: &[Arc<Asset>],
+    assets: &[Arc<LocalStream>],
     options: &JszOptions,
 ) -> Vec<AccountDetail> {
-    let mut names = engine.account_names();
+    let mut names = engine.accounts().account_names();
     if !options.account.is_empty() {
         names.retain(|name| *name == options.account);
     }
@@ -248,11 +248,11 @@ pub fn account_detail(
     if sources.hub.existing_account(name).is_none() {
         return Err(BadRequest::new(format!("account {name:?} not found")));
     }
-    if engine.account_limits(name).is_none() {
+    if engine.accounts().account_limits(name).is_none() {
         let text = format!("account {name:?} not jetstream enabled");
         return Err(BadRequest::new(text));
     }
-    let assets = engine.assets();
+    let assets = engine.replicas();
     Ok(account::detail(sources, &engine, &assets, name, options))
 }
 
@@ -301,19 +301,19 @@ fn limits(sources: &Sources) -> Option<JetStreamLimits> {
 }
 
 fn stats(engine: &Engine) -> JetStreamStats {
-    let assets = engine.assets();
+    let assets = engine.replicas();
     let (memory, storage) = stored_bytes(assets.iter());
     let (reserved_memory, reserved_storage) = engine.reserved_bytes();
     let replicated = assets
         .iter()
         .filter(|asset| asset.assignment.read().replicas.len() > 1);
-    let (total, errors) = engine.api_counts();
+    let (total, errors) = engine.accounts().api_counts();
     JetStreamStats {
         memory,
         storage,
         reserved_memory,
         reserved_storage,
-        accounts: engine.account_names().len(),
+        accounts: engine.accounts().account_names().len(),
         ha_assets: replicated.count() + usize::from(engine.env().is_clustered()),
         api: ApiStats {
             level: API_LEVEL,
@@ -324,7 +324,7 @@ fn stats(engine: &Engine) -> JetStreamStats {
 }
 
 /// Bytes in memory and in files.
-fn stored_bytes<'a>(assets: impl Iterator<Item = &'a Arc<Asset>>) -> (u64, u64) {
+fn stored_bytes<'a>(assets: impl Iterator<Item = &'a Arc<LocalStream>>) -> (u64, u64) {
     let mut stored = (0, 0);
     for asset in assets {
         asset.read(|machine| {

@@ -116,7 +116,7 @@ fn active_accounts(sources: &Sources) -> usize {
     if let Some(engine) = sources.engine() {
         active.extend(
             engine
-                .assets()
+                .replicas()
                 .iter()
                 .map(|asset| asset.account().to_owned()),
         );

@@ -155,7 +155,7 @@ impl Cluster {
     /// The broker that leads a stream in the latest term, as far as the brokers know.
     pub fn leader_of(&self, stream: &str) -> Option<NodeId> {
         let leading = self.brokers.values().filter_map(|broker| {
-            let asset = broker.engine()?.asset(ACCOUNT, stream)?;
+            let asset = broker.engine()?.replica(ACCOUNT, stream)?;
             match asset.group()?.role() {
                 Role::Leader { term } => Some((term, broker.node())),
                 Role::Follower { .. } => None,
@@ -171,10 +171,10 @@ impl Cluster {
             let is_calm = engine.offline_replicas().is_empty()
                 && engine.env().wal.damaged().is_empty()
                 && engine.is_ready();
-            let is_clean = |asset: &Arc<engine::Asset>| {
+            let is_clean = |asset: &Arc<engine::LocalStream>| {
                 asset.read(|machine| machine.store().damaged().is_empty())
             };
-            is_calm && engine.assets().iter().all(is_clean)
+            is_calm && engine.replicas().iter().all(is_clean)
         };
         let engines: Vec<&Engine> = self.brokers.values().filter_map(Broker::engine).collect();
         if engines.len() < count || !engines.iter().all(|engine| has_all(engine)) {

@@ -220,7 +220,7 @@ fn step_down(cluster: &mut Cluster, dice: &mut Dice) {
     };
     let leader = cluster.leader_of(stream);
     let engine = leader.and_then(|leader| cluster.brokers[&leader].engine());
-    let group = engine.and_then(|engine| engine.asset(ACCOUNT, stream)?.group().cloned());
+    let group = engine.and_then(|engine| engine.replica(ACCOUNT, stream)?.group().cloned());
     if let Some(group) = group {
         // It may take long or fail; nobody waits for it.
         tokio::spawn(async move { group.transfer_leader(None).await.ok() });
@@ -264,7 +264,7 @@ fn checkpoint(cluster: &mut Cluster, victim: NodeId) {
     let Some(engine) = cluster.brokers[&victim].engine() else {
         return;
     };
-    for asset in engine.assets() {
+    for asset in engine.replicas() {
         tokio::spawn(async move { asset.checkpoint().await });
     }
 }

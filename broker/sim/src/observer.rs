@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use consensus::NodeId;
 use consensus::formation::Identity;
-use engine::{Asset, Engine};
+use engine::{Engine, LocalStream};
 use messages::{ReadLimits, StoredMessage};
 use parking_lot::Mutex;
 use storage::fs::read_either_copy;
@@ -72,7 +72,7 @@ impl Observer {
         let seen = &mut *self.0.lock();
         let (node, life) = (engine.env().node(), engine.env().options.start_id);
         for stream in STREAMS.into_iter().chain(copying::STREAMS) {
-            let Some(asset) = engine.asset(ACCOUNT, stream) else {
+            let Some(asset) = engine.replica(ACCOUNT, stream) else {
                 continue;
             };
             let next = seen.looked.entry((node, life, stream)).or_insert(0);
@@ -117,7 +117,7 @@ impl Observer {
     }
 }
 
-fn note_floor(sightings: &mut Sightings, node: NodeId, asset: &Asset) {
+fn note_floor(sightings: &mut Sightings, node: NodeId, asset: &LocalStream) {
     let view = asset.read(|machine| {
         let consumer = machine.consumers().get(CONSUMER)?;
         let floor = consumer.state.ack_floor().stream_seq;
@@ -134,7 +134,7 @@ fn note_floor(sightings: &mut Sightings, node: NodeId, asset: &Asset) {
 }
 
 /// All that one replica has of a stream.
-pub fn view(asset: &Asset) -> StreamView {
+pub fn view(asset: &LocalStream) -> StreamView {
     let mut view = asset.read(|machine| {
         let state = machine.store().state();
         let consumer = machine
@@ -161,7 +161,7 @@ pub fn view(asset: &Asset) -> StreamView {
 
 /// Whether no message from `from_seq` on has to come from the archive first; if one has, it is asked for. Moves
 /// `from_seq` behind what is here.
-pub fn is_here(asset: &Asset, from_seq: &mut u64) -> bool {
+pub fn is_here(asset: &LocalStream, from_seq: &mut u64) -> bool {
     let last_seq = asset.read(|machine| machine.store().state().last_seq);
     while *from_seq <= last_seq {
         match read(asset, *from_seq).last() {
@@ -180,10 +180,10 @@ pub fn is_here(asset: &Asset, from_seq: &mut u64) -> bool {
 /// is gone.
 pub fn is_copied(engine: &Engine) -> bool {
     let state = |stream: &str| {
-        let asset = engine.asset(ACCOUNT, stream)?;
+        let asset = engine.replica(ACCOUNT, stream)?;
         Some(asset.read(|machine| machine.store().state()))
     };
-    let is_complete = |copy: &Arc<Asset>| {
+    let is_complete = |copy: &Arc<LocalStream>| {
         let config = copy.config();
         let mut origins = config.mirror.iter().chain(&config.sources);
         origins.all(|origin| {
@@ -192,13 +192,13 @@ pub fn is_copied(engine: &Engine) -> bool {
         })
     };
     state(copying::LETTERS).is_none_or(|letters| letters.messages == 0)
-        && engine.assets().iter().all(is_complete)
+        && engine.replicas().iter().all(is_complete)
 }
 
-fn read(asset: &Asset, from_seq: u64) -> Vec<StoredMessage> {
+fn read(asset: &LocalStream, from_seq: u64) -> Vec<StoredMessage> {
     let batch = asset.read(|machine| machine.store().read_batch(from_seq, EVERYTHING));
     if let Err(messages::Error::Archived { seq }) = batch {
-        engine::archive::request(asset, seq);
+        engine::fetch_archived(asset, seq);
     }
     // What cannot be read yet is looked at next time; in the end it shows as missing.
     batch.unwrap_or_default()

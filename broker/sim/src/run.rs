@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use consensus::{NodeId, Timing};
-use engine::Asset;
+use engine::LocalStream;
 use storage::wal::SyncPolicy;
 
 use crate::broker::{ACCOUNT, Broker};
@@ -267,9 +267,12 @@ async fn settle(cluster: &mut Cluster) -> Option<String> {
             let engines = cluster.brokers.values().filter_map(Broker::engine);
             let assets = engines.flat_map(|engine| {
                 let node = engine.env().node();
-                engine.assets().into_iter().map(move |asset| (node, asset))
+                engine
+                    .replicas()
+                    .into_iter()
+                    .map(move |asset| (node, asset))
             });
-            let is_whole = |asset: &Asset| asset.read(|m| m.store().damaged().is_empty());
+            let is_whole = |asset: &LocalStream| asset.read(|m| m.store().damaged().is_empty());
             // All are asked, so that they fetch what is archived at the same time.
             let unclean = assets.filter(|(node, asset)| {
                 let from_seq = here.entry((*node, asset.key())).or_default();
@@ -298,7 +301,7 @@ fn applied(cluster: &Cluster, stream: &'static str) -> Vec<(&'static str, NodeId
     let of = cluster.brokers.iter().map(|(node, broker)| {
         let asset = broker
             .engine()
-            .and_then(|engine| engine.asset(ACCOUNT, stream));
+            .and_then(|engine| engine.replica(ACCOUNT, stream));
         let index = asset.map(|asset| asset.read(|machine| machine.applied_index()));
         (stream, *node, index)
     });
@@ -308,7 +311,7 @@ fn applied(cluster: &Cluster, stream: &'static str) -> Vec<(&'static str, NodeId
 fn evidence(cluster: &Cluster, history: &Recorder) -> Evidence {
     let views = |stream: &str| -> BTreeMap<NodeId, StreamView> {
         let of = cluster.brokers.iter().filter_map(|(node, broker)| {
-            let asset = broker.engine()?.asset(ACCOUNT, stream)?;
+            let asset = broker.engine()?.replica(ACCOUNT, stream)?;
             Some((*node, observer::view(&asset)))
         });
         of.collect()

@@ -56,7 +56,7 @@ fn a_stream_gets_more_replicas_though_one_of_the_brokers_is_away() {
         assert!(publish(&mut client, "S").await);
         change(&mut client, "STREAM.UPDATE.S", &config(3)).await;
         let voters = |cluster: &Cluster, node: NodeId| {
-            let asset = cluster.brokers[&node].engine()?.asset(ACCOUNT, "S")?;
+            let asset = cluster.brokers[&node].engine()?.replica(ACCOUNT, "S")?;
             let voters = asset.group()?.members().voters.len();
             (asset.read(|machine| machine.store().last_seq()) == 1).then_some(voters)
         };
@@ -96,7 +96,7 @@ fn replicated_streams_are_made_without_a_broker_that_joins_them_later() {
         cluster.start(away);
         let is_whole = |name: &String| {
             let engine = cluster.brokers[&away].engine();
-            let asset = engine.and_then(|engine| engine.asset(ACCOUNT, name));
+            let asset = engine.and_then(|engine| engine.replica(ACCOUNT, name));
             asset.is_some_and(|asset| asset.read(|machine| machine.store().last_seq()) == 1)
         };
         for _ in 0..LOOKS {

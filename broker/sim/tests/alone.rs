@@ -67,7 +67,7 @@ fn the_last_server_goes_on_alone_with_its_replicas_once_a_person_said_so() {
             let engine = cluster.brokers[&node].engine().expect("it runs");
             let members = engine.meta().group().expect("it is open").members().voters;
             assert_eq!(members.len(), if node == last { 1 } else { 3 });
-            assert!(engine.asset(ACCOUNT, "S").is_some(), "{node}");
+            assert!(engine.replica(ACCOUNT, "S").is_some(), "{node}");
         }
     });
 }

@@ -29,7 +29,7 @@ fn a_broker_that_starts_days_ahead_and_then_leads_has_nothing_expire() {
             tokio::time::sleep(PATIENCE).await;
             let leader = cluster.leader_of(STREAM).filter(|leader| *leader != wrong);
             let engine = leader.and_then(|leader| cluster.brokers[&leader].engine());
-            let group = engine.and_then(|engine| engine.asset(ACCOUNT, STREAM)?.group().cloned());
+            let group = engine.and_then(|engine| engine.replica(ACCOUNT, STREAM)?.group().cloned());
             let Some(group) = group else { break };
             group.transfer_leader(Some(wrong)).await.ok();
         }
@@ -37,7 +37,7 @@ fn a_broker_that_starts_days_ahead_and_then_leads_has_nothing_expire() {
 
         publish(&mut client).await;
         let engine = cluster.brokers[&wrong].engine();
-        let asset = engine.and_then(|engine| engine.asset(ACCOUNT, STREAM));
+        let asset = engine.and_then(|engine| engine.replica(ACCOUNT, STREAM));
         let state = asset.map(|asset| asset.read(|machine| machine.store().state()));
         assert_eq!(state.map(|state| state.messages), Some(2));
     });

@@ -265,7 +265,7 @@ fn the_next_leader_completes_an_interrupted_promotion() {
         let leader = cluster.leader_of("M").expect("it has a leader");
         let engine = cluster.brokers[&leader].engine();
         let asset = engine
-            .and_then(|engine| engine.asset(sim::broker::ACCOUNT, "M"))
+            .and_then(|engine| engine.replica(sim::broker::ACCOUNT, "M"))
             .expect("the leader holds it");
         client
             .api("STREAM.UPDATE.M", &promoted, Duration::ZERO)

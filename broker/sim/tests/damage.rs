@@ -68,14 +68,14 @@ fn group_of(cluster: &Cluster) -> u64 {
         .brokers
         .values()
         .filter_map(|broker| broker.engine());
-    let mut assets = engines.filter_map(|engine| engine.asset(ACCOUNT, STREAM));
+    let mut assets = engines.filter_map(|engine| engine.replica(ACCOUNT, STREAM));
     let asset = assets.next().expect("somebody has the stream");
     asset.assignment.read().group
 }
 
 /// The brokers that hold the stream.
 fn holders(cluster: &Cluster) -> Vec<NodeId> {
-    let holds = |node: &NodeId| engine(cluster, *node).asset(ACCOUNT, STREAM).is_some();
+    let holds = |node: &NodeId| engine(cluster, *node).replica(ACCOUNT, STREAM).is_some();
     cluster.nodes().into_iter().filter(holds).collect()
 }
 
@@ -94,7 +94,7 @@ fn files(fs: &SimFs, dir: &Path, end: &str) -> Vec<PathBuf> {
 
 /// Has a broker store the stream's messages in its files, crashes it and flips a bit in the middle of them.
 async fn damage_messages(cluster: &mut Cluster, node: NodeId) {
-    let asset = engine(cluster, node).asset(ACCOUNT, STREAM);
+    let asset = engine(cluster, node).replica(ACCOUNT, STREAM);
     assert!(asset.expect("it holds the stream").checkpoint().await);
     let dir = format!("/store/streams/{:016x}", group_of(cluster));
     cluster.crash(node).await;
@@ -115,7 +115,7 @@ fn last_messages(cluster: &Cluster) -> Option<Vec<(u64, Bytes)>> {
         .values()
         .filter_map(|broker| broker.engine());
     let last = engines.map(|engine| {
-        let asset = engine.asset(ACCOUNT, STREAM)?;
+        let asset = engine.replica(ACCOUNT, STREAM)?;
         let is_working = engine.offline_replicas().is_empty() && asset.failure().is_none();
         let message = asset.read(|machine| machine.store().get(machine.store().last_seq()));
         let message = message.ok().flatten().filter(|_| is_working)?;
@@ -186,7 +186,7 @@ fn a_stream_with_a_damaged_message_can_be_replicated() {
         cluster.start(node);
         until("it is open again", || last_seq(cluster, node) == 3).await;
         // Without a log that goes back to the damaged message, the others get a snapshot.
-        let asset = engine(cluster, node).asset(ACCOUNT, STREAM);
+        let asset = engine(cluster, node).replica(ACCOUNT, STREAM);
         assert!(asset.expect("it is open").checkpoint().await);
         tokio::time::sleep(LOOK).await;
         insist(&mut client, "STREAM.UPDATE.S", &config(3)).await;
@@ -198,7 +198,7 @@ fn a_stream_with_a_damaged_message_can_be_replicated() {
         for node in &nodes {
             let node = *node;
             let asset = engine(cluster, node)
-                .asset(ACCOUNT, STREAM)
+                .replica(ACCOUNT, STREAM)
                 .expect("it is there");
             let is_readable = |seq| asset.read(|machine| machine.store().get(seq)).is_ok();
             assert_eq!([1, 2, 3].map(is_readable), [true, false, true]);
@@ -212,7 +212,7 @@ fn a_stream_with_a_damaged_message_can_be_replicated() {
         .await;
         for node in nodes {
             let asset = engine(cluster, node)
-                .asset(ACCOUNT, STREAM)
+                .replica(ACCOUNT, STREAM)
                 .expect("it is there");
             let (marker, count) = asset.read(|machine| {
                 let store = machine.store();
@@ -225,7 +225,7 @@ fn a_stream_with_a_damaged_message_can_be_replicated() {
 
 /// The last sequence of a broker's replica, 0 if it has none.
 fn last_seq(cluster: &Cluster, node: NodeId) -> u64 {
-    let asset = engine(cluster, node).asset(ACCOUNT, STREAM);
+    let asset = engine(cluster, node).replica(ACCOUNT, STREAM);
     asset.map_or(0, |asset| asset.read(|machine| machine.store().last_seq()))
 }
 

@@ -32,7 +32,7 @@ async fn prepare(cluster: &Cluster, client: &mut Client) -> NodeId {
 fn leader(cluster: &Cluster) -> Option<NodeId> {
     let leads = |node: &NodeId| {
         let engine = cluster.brokers.get(node).and_then(|broker| broker.engine());
-        let asset = engine.and_then(|engine| engine.asset(ACCOUNT, "S"));
+        let asset = engine.and_then(|engine| engine.replica(ACCOUNT, "S"));
         asset.is_some_and(|asset| asset.is_leader())
     };
     cluster.nodes().into_iter().find(leads)
@@ -164,7 +164,7 @@ async fn expiring(cluster: &Cluster, client: &mut Client, mut config: serde_json
 async fn exists_after(cluster: &Cluster, millis: u64) -> bool {
     tokio::time::sleep(Duration::from_millis(millis)).await;
     let engine = leader(cluster).and_then(|node| cluster.brokers[&node].engine());
-    let asset = engine.and_then(|engine| engine.asset(ACCOUNT, "S"));
+    let asset = engine.and_then(|engine| engine.replica(ACCOUNT, "S"));
     asset
         .expect("it has a leader")
         .read(|machine| machine.consumers().contains_key("C"))

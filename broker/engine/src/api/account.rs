@@ -1,5 +1,6 @@
 //! What an account uses and may use.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jetstream::api::Verb;
@@ -9,31 +10,32 @@ use jetstream::level::API_LEVEL;
 use jetstream::{ApiError, StreamConfig};
 
 use super::{Job, Outcome};
-use crate::allowance::{Allowance, TierUsage, add, replicas_of, total};
-use crate::engine::Engine;
+use crate::api::Api;
+use crate::cluster::Cluster;
+use crate::cluster::meta_plan::Plan;
 use crate::meta::Promised;
-use crate::meta_plan::Plan;
+use crate::meta::allowance::{Allowance, TierUsage, add, replicas_of, total};
 use crate::peer::{AccountReport, Question};
 
 /// How long other servers are waited for.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub async fn info(engine: &Engine, job: &Job) -> Outcome {
-    if !engine.meta().is_leader() {
+pub async fn info(api: &Arc<Api>, job: &Job) -> Outcome {
+    if !api.meta().is_leader() {
         return Outcome::Silent;
     }
-    let Some(allowance) = engine.allowance(&job.account) else {
+    let Some(allowance) = api.accounts.allowance(&job.account) else {
         return ApiError::NOT_ENABLED_FOR_ACCOUNT.into();
     };
     let AccountReport {
         usage,
         api_total,
         api_errors,
-    } = report(engine, &job.account).await;
+    } = report(api, &job.account).await;
     let all = |_: u64| true;
     let mut info = AccountInfo {
-        total: tier(engine, job, &usage, all),
-        domain: engine.env().options.domain.clone(),
+        total: tier(api, job, &usage, all),
+        domain: api.env().options.domain.clone(),
         api: ApiStats {
             level: API_LEVEL,
             total: api_total,
@@ -47,7 +49,7 @@ pub async fn info(engine: &Engine, job: &Job) -> Outcome {
         Allowance::Tiered(tiers) => {
             info.total.limits = NO_LIMITS_AT_ALL;
             let shown = tiers.iter().map(|(replicas, limits)| {
-                let mut tier = tier(engine, job, &usage, |of| of == *replicas);
+                let mut tier = tier(api, job, &usage, |of| of == *replicas);
                 tier.limits = limits.clone();
                 (format!("R{replicas}"), tier)
             });
@@ -70,11 +72,16 @@ const NO_LIMITS_AT_ALL: AccountLimits = AccountLimits {
 };
 
 /// What the streams of some numbers of replicas use.
-fn tier(engine: &Engine, job: &Job, usage: &TierUsage, is_meant: impl Fn(u64) -> bool) -> Tier {
+fn tier(
+    cluster: &Arc<Cluster>,
+    job: &Job,
+    usage: &TierUsage,
+    is_meant: impl Fn(u64) -> bool,
+) -> Tier {
     let mut used = usage.clone();
     used.retain(|replicas, _| is_meant(*replicas));
     let used = total(&used);
-    let promises = engine.meta().plan().promises(&job.account);
+    let promises = cluster.meta().plan().promises(&job.account);
     let meant = promises.into_iter().filter(|(of, _)| is_meant(*of));
     let reserved: Promised = meant.map(|(_, promised)| promised).sum();
     let shown = |bytes| u64::try_from(bytes).unwrap_or(u64::MAX);
@@ -90,17 +97,17 @@ fn tier(engine: &Engine, job: &Job, usage: &TierUsage, is_meant: impl Fn(u64) ->
 }
 
 /// What an account uses and has asked for in the whole cluster.
-async fn report(engine: &Engine, account: &str) -> AccountReport {
-    let mut report = engine.account_report(account);
-    let here = engine.env().node();
-    let nodes: Vec<_> = engine
+async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
+    let mut report = api.accounts.account_report(api, account);
+    let here = api.env().node();
+    let nodes: Vec<_> = api
         .meta()
         .read(|meta| meta.servers().keys().copied().collect());
     let question = Question::Usage {
         account: account.to_owned(),
     }
     .encode();
-    let peers = &engine.env().peers;
+    let peers = &api.env().peers;
     for node in nodes
         .into_iter()
         .filter(|node| *node != here && peers.is_online(*node))
@@ -117,8 +124,8 @@ async fn report(engine: &Engine, account: &str) -> AccountReport {
 }
 
 /// Whether the account may have any streams of this one's number of replicas.
-pub fn check_tier(engine: &Engine, account: &str, config: &StreamConfig) -> Result<(), ApiError> {
-    match allowance_of(engine, account).of(replicas_of(config)) {
+pub fn check_tier(api: &Arc<Api>, account: &str, config: &StreamConfig) -> Result<(), ApiError> {
+    match allowance_of(api, account).of(replicas_of(config)) {
         Some(_) => Ok(()),
         None => Err(ApiError::NO_LIMITS),
     }
@@ -126,13 +133,13 @@ pub fn check_tier(engine: &Engine, account: &str, config: &StreamConfig) -> Resu
 
 /// Whether the account may have this stream, new or in place of `old`.
 pub fn check_room_for_stream(
-    engine: &Engine,
+    api: &Arc<Api>,
     plan: &Plan<'_>,
     account: &str,
     config: &StreamConfig,
     old: Option<&StreamConfig>,
 ) -> Result<(), ApiError> {
-    let allowance = allowance_of(engine, account);
+    let allowance = allowance_of(api, account);
     let replicas = replicas_of(config);
     let limits = allowance.of(replicas).ok_or(ApiError::NO_LIMITS)?;
     let mut promises = plan.promises(account);
@@ -158,13 +165,13 @@ pub fn check_room_for_stream(
         Storage::File => (
             others.file_bytes,
             limits.max_storage,
-            engine.env().offer().max_file_bytes,
+            api.env().offer().max_file_bytes,
             ApiError::STORAGE_RESOURCES_EXCEEDED,
         ),
         Storage::Memory => (
             others.memory_bytes,
             limits.max_memory,
-            engine.env().offer().max_memory_bytes,
+            api.env().offer().max_memory_bytes,
             ApiError::MEMORY_RESOURCES_EXCEEDED,
         ),
     };
@@ -172,7 +179,7 @@ pub fn check_room_for_stream(
     if exceeds(all, limit) {
         return Err(full);
     }
-    let alone = !engine.env().is_clustered();
+    let alone = !api.env().is_clustered();
     if alone && all > u128::from(server_limit) {
         return Err(full);
     }
@@ -184,22 +191,22 @@ fn exceeds(value: u128, limit: i64) -> bool {
 }
 
 /// What an account may use; everything if it is not known.
-fn allowance_of(engine: &Engine, account: &str) -> Allowance {
+fn allowance_of(api: &Arc<Api>, account: &str) -> Allowance {
     let unlimited = || Allowance::Flat(AccountLimits::default());
-    engine.allowance(account).unwrap_or_else(unlimited)
+    api.accounts.allowance(account).unwrap_or_else(unlimited)
 }
 
 /// The limits of an account for streams of this number of replicas; none if it is not known.
-pub fn limits_of(engine: &Engine, account: &str, replicas: u64) -> AccountLimits {
-    let allowance = allowance_of(engine, account);
+pub fn limits_of(api: &Arc<Api>, account: &str, replicas: u64) -> AccountLimits {
+    let allowance = allowance_of(api, account);
     allowance.of(replicas).cloned().unwrap_or_default()
 }
 
 /// The limits that a stream's configuration is checked against.
-pub fn config_limits(engine: &Engine, account: &str, replicas: u64) -> Limits {
-    let limits = limits_of(engine, account, replicas);
+pub fn config_limits(api: &Arc<Api>, account: &str, replicas: u64) -> Limits {
+    let limits = limits_of(api, account, replicas);
     Limits {
-        max_duplicate_window_ns: engine.env().offer().ceilings.duplicate_window_ns,
+        max_duplicate_window_ns: api.env().offer().ceilings.duplicate_window_ns,
         max_bytes_required: limits.max_bytes_required,
         memory_max_stream_bytes: limits.memory_max_stream_bytes.max(0),
         store_max_stream_bytes: limits.storage_max_stream_bytes.max(0),

@@ -10,14 +10,14 @@ use jetstream::snapshot::Contents;
 use jetstream::{ApiError, StreamConfig};
 
 use super::{Job, Outcome, account, assignment, changes};
-use crate::advisory::Transfer;
-use crate::asset::Asset;
-use crate::backup;
-use crate::engine::Engine;
+use crate::api::Api;
+use crate::api::backup;
+use crate::cluster::meta_plan::Plan;
+use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaCommand};
-use crate::meta_plan::Plan;
+use crate::replica::advisory::Transfer;
 
-pub fn snapshot(engine: &Engine, asset: &Arc<Asset>, job: &Job) -> Outcome {
+pub fn snapshot(api: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     if jetstream::json::says_nothing(&job.payload) {
         return ApiError::BAD_REQUEST.into();
     }
@@ -28,11 +28,11 @@ pub fn snapshot(engine: &Engine, asset: &Arc<Asset>, job: &Job) -> Outcome {
     if !subject::is_valid_publish(request.deliver_subject.as_bytes()) {
         return ApiError::SNAPSHOT_DELIVER_SUBJECT_INVALID.into();
     }
-    let Ok(slot) = engine.shared.backups.clone().try_acquire_owned() else {
+    let Ok(slot) = api.backups.clone().try_acquire_owned() else {
         return ApiError::stream_snapshot("too many backups at once, try again later").into();
     };
-    let now_ns = engine.env().now_ns();
-    let (config, contents) = asset.read(|machine| {
+    let now_ns = api.env().now_ns();
+    let (config, contents) = replica.read(|machine| {
         let contents = Contents::of(machine, !request.no_consumers, now_ns);
         (machine.config().clone(), contents)
     });
@@ -41,9 +41,9 @@ pub fn snapshot(engine: &Engine, asset: &Arc<Asset>, job: &Job) -> Outcome {
         state: contents.state.clone(),
     };
     let transfer = Transfer::new(now_ns, job.client.clone());
-    let (sending, asset) = (engine.clone(), asset.clone());
+    let (sending, replica) = (api.clone(), replica.clone());
     let work = async move {
-        backup::send::send(sending, asset, request, contents, transfer).await;
+        backup::send::send(Arc::clone(&*sending), replica, request, contents, transfer).await;
         drop(slot);
     };
     Outcome::Begun {
@@ -52,13 +52,13 @@ pub fn snapshot(engine: &Engine, asset: &Arc<Asset>, job: &Job) -> Outcome {
     }
 }
 
-pub async fn restore(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !engine.meta().is_leader() {
+pub async fn restore(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    if !api.meta().is_leader() {
         return Outcome::Silent;
     }
-    changes::wait_for_backup(engine, &job.account, request.stream).await;
-    let mut plan = engine.meta().plan();
-    match prepared(engine, &plan, job, request) {
+    changes::wait_for_backup(api, &job.account, request.stream).await;
+    let mut plan = api.meta().plan();
+    match prepared(api, &plan, job, request) {
         Ok(stream) => {
             let command = MetaCommand::AddStream {
                 stream: Box::new(stream),
@@ -72,12 +72,12 @@ pub async fn restore(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Ou
 
 /// The stream that the backup goes into.
 fn prepared(
-    engine: &Engine,
+    api: &Arc<Api>,
     plan: &Plan<'_>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<Assignment, ApiError> {
-    if engine.account_limits(&job.account).is_none() {
+    if api.accounts.account_limits(&job.account).is_none() {
         return Err(ApiError::NOT_ENABLED_FOR_ACCOUNT);
     }
     if jetstream::json::says_nothing(&job.payload) {
@@ -92,21 +92,21 @@ fn prepared(
         return Err(ApiError::STREAM_MISMATCH);
     }
     level::forget_all(&mut config.metadata);
-    let context = changes::context(engine, plan, &job.account, &config, false);
+    let context = changes::context(api, plan, &job.account, &config, false);
     if plan.stream(&job.account, &config.name).is_some() {
         return Err(ApiError::STREAM_NAME_EXIST_RESTORE_FAILED);
     }
     let config = validate_create(&config, &context)?;
-    check_room(engine, plan, &job.account, &config, body.state.bytes)?;
+    check_room(api, plan, &job.account, &config, body.state.bytes)?;
     Ok(Assignment {
         is_restored: true,
-        ..assignment::assign(engine, &job.account, config)?
+        ..assignment::assign(api, &job.account, config)?
     })
 }
 
 /// The account must have room for all that the backup holds.
 fn check_room(
-    engine: &Engine,
+    api: &Arc<Api>,
     plan: &Plan<'_>,
     account: &str,
     config: &StreamConfig,
@@ -120,5 +120,5 @@ fn check_room(
         max_bytes: config.max_bytes.max(bytes),
         ..config.clone()
     };
-    account::check_room_for_stream(engine, plan, account, &filled, None)
+    account::check_room_for_stream(api, plan, account, &filled, None)
 }

@@ -1,6 +1,7 @@
 //! Requests that create, change and delete streams. The meta leader answers them, on what is planned for
 //! all streams.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jetstream::api::stream::ConfigRequest;
@@ -13,10 +14,11 @@ use jetstream::{ApiError, StreamConfig};
 
 use super::streams::gathered_info;
 use super::{Job, Outcome, account, assignment, offline};
-use crate::allowance::replicas_of;
-use crate::engine::Engine;
+use crate::api::Api;
+use crate::cluster::Cluster;
+use crate::cluster::meta_plan::Plan;
+use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, MetaCommand, Move, Origin};
-use crate::meta_plan::Plan;
 use crate::peer::Question;
 
 /// How long another server may take to look at the consumers of a stream.
@@ -30,15 +32,15 @@ const UPDATE_TRIES: usize = 5;
 /// longer than a client that sends one may be silent. Nanoseconds.
 const RESTORING_MAX_NS: i64 = 4_500_000_000;
 
-pub async fn create(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !engine.meta().is_leader() {
+pub async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    if !api.meta().is_leader() {
         return Outcome::Silent;
     }
-    wait_for_backup(engine, &job.account, request.stream).await;
-    match propose_new(engine, job, request) {
+    wait_for_backup(api, &job.account, request.stream).await;
+    match propose_new(api, job, request) {
         Ok(New::Proposed(outcome)) => outcome,
         Ok(New::Exists { created_ns }) => {
-            info_once_led(engine, &job.account, request.stream, created_ns).await
+            info_once_led(api, &job.account, request.stream, created_ns).await
         }
         Err(error) => error.into(),
     }
@@ -46,24 +48,24 @@ pub async fn create(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Out
 
 /// While a stream of this name waits for a backup: until it is complete, or given up because the client that sent
 /// the backup has gone.
-pub async fn wait_for_backup(engine: &Engine, account: &str, stream: &str) {
-    let until_ns = engine.env().now_ns().saturating_add(RESTORING_MAX_NS);
-    while awaits_backup(engine, account, stream).await && engine.env().now_ns() < until_ns {
+pub async fn wait_for_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) {
+    let until_ns = cluster.env().now_ns().saturating_add(RESTORING_MAX_NS);
+    while awaits_backup(cluster, account, stream).await && cluster.env().now_ns() < until_ns {
         tokio::time::sleep(BEGINNING_POLL).await;
     }
 }
 
-async fn awaits_backup(engine: &Engine, account: &str, stream: &str) -> bool {
-    let planned = engine.meta().plan().stream(account, stream);
+async fn awaits_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) -> bool {
+    let planned = cluster.meta().plan().stream(account, stream);
     let Some(planned) = planned.filter(|planned| planned.is_restored) else {
         return false;
     };
-    if let Some(asset) = engine.asset(account, stream) {
-        return asset.awaits_backup();
+    if let Some(replica) = cluster.replica(account, stream) {
+        return replica.awaits_backup();
     }
     let group = planned.group;
     let question = Question::AwaitsBackup { group }.encode();
-    let peers = &engine.env().peers;
+    let peers = &cluster.env().peers;
     for node in planned.holders().filter(|node| peers.is_online(*node)) {
         let answer = peers.call(node, question.clone(), ASK_TIMEOUT).await;
         if let Some(awaits) = answer.and_then(|answer| serde_json::from_slice(&answer).ok()) {
@@ -82,11 +84,11 @@ enum New {
     },
 }
 
-fn propose_new(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Result<New, ApiError> {
+fn propose_new(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Result<New, ApiError> {
     let (config, pedantic) = checked_config(job, request)?;
-    account::check_tier(engine, &job.account, &config)?;
-    let mut plan = engine.meta().plan();
-    let context = context(engine, &plan, &job.account, &config, pedantic);
+    account::check_tier(api, &job.account, &config)?;
+    let mut plan = api.meta().plan();
+    let context = context(api, &plan, &job.account, &config, pedantic);
     let config = validate_create(&config, &context)?;
     if let Some(existing) = plan.stream(&job.account, &config.name) {
         let created_ns = existing.created_ns;
@@ -95,8 +97,8 @@ fn propose_new(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Result<N
             false => Err(ApiError::STREAM_NAME_EXIST),
         };
     }
-    account::check_room_for_stream(engine, &plan, &job.account, &config, None)?;
-    let stream = assignment::assign(engine, &job.account, config)?;
+    account::check_room_for_stream(api, &plan, &job.account, &config, None)?;
+    let stream = assignment::assign(api, &job.account, config)?;
     let command = MetaCommand::AddStream {
         stream: Box::new(stream),
         reply: Some(job.reply_to()),
@@ -104,16 +106,16 @@ fn propose_new(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Result<N
     Ok(New::Proposed(propose(&mut plan, &command)))
 }
 
-pub async fn update(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !engine.meta().is_leader() {
+pub async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    if !api.meta().is_leader() {
         return Outcome::Silent;
     }
     let mut checked = None;
     for _ in 0..UPDATE_TRIES {
-        match propose_update(engine, job, request, checked.as_ref()) {
+        match propose_update(api, job, request, checked.as_ref()) {
             Ok(Update::Proposed(outcome)) => return outcome,
             Ok(Update::LimitsConsumers(stream, limits)) => {
-                if let Some(refusal) = check_consumers_of(engine, &stream, &limits).await {
+                if let Some(refusal) = check_consumers_of(api, &stream, &limits).await {
                     return refusal.into();
                 }
                 checked = Some(limits);
@@ -133,25 +135,25 @@ enum Update {
 
 /// `checked` are the limits that all consumers of the stream are known to keep.
 fn propose_update(
-    engine: &Engine,
+    api: &Arc<Api>,
     job: &Job,
     request: &ApiRequest<'_>,
     checked: Option<&ConsumerLimits>,
 ) -> Result<Update, ApiError> {
     let (config, pedantic) = checked_config(job, request)?;
-    let mut plan = engine.meta().plan();
+    let mut plan = api.meta().plan();
     let old = plan.stream(&job.account, &config.name);
     let old = old.ok_or(ApiError::STREAM_NOT_FOUND)?;
-    if let Some(reason) = engine.shared.unsupported(&old.key()) {
+    if let Some(reason) = api.unsupported(&old.key()) {
         return Err(ApiError::stream_offline_reason(reason));
     }
-    if offline::is_absent(engine, &old) {
+    if offline::is_absent(api, &old) {
         return Err(ApiError::STREAM_OFFLINE);
     }
-    let context = context(engine, &plan, &job.account, &config, pedantic);
+    let context = context(api, &plan, &job.account, &config, pedantic);
     let config = validate_update(&old.config, &config, &context)?;
     let before = Some(&old.config);
-    account::check_room_for_stream(engine, &plan, &job.account, &config, before)?;
+    account::check_room_for_stream(api, &plan, &job.account, &config, before)?;
     let limits = &config.consumer_limits;
     if *limits != old.config.consumer_limits && checked != Some(limits) {
         return Ok(Update::LimitsConsumers(Box::new(old), limits.clone()));
@@ -160,11 +162,11 @@ fn propose_update(
         config.placement != old.config.placement || config.num_replicas != old.config.num_replicas;
     let replicas = match moves {
         false => old.replicas.clone(),
-        true => assignment::place(engine, &config, &old.replicas)?,
+        true => assignment::place(api, &config, &old.replicas)?,
     };
     let origin = Origin::of(&old);
     let moving = moves.then(|| Move {
-        begun_ns: engine.env().now_ns(),
+        begun_ns: api.env().now_ns(),
         leaving: Vec::new(),
         origin: Some(origin),
     });
@@ -184,13 +186,13 @@ fn propose_update(
 /// Existing consumers must keep within the stream's new limits for them. This server may have no
 /// replica of the stream and has to ask one that does.
 async fn check_consumers_of(
-    engine: &Engine,
+    cluster: &Arc<Cluster>,
     stream: &Assignment,
     limits: &ConsumerLimits,
 ) -> Option<ApiError> {
     let (account, name) = (&stream.account, &stream.config.name);
-    if engine.asset(account, name).is_some() {
-        return check_consumers_here(engine, account, name, limits);
+    if cluster.replica(account, name).is_some() {
+        return check_consumers_here(cluster, account, name, limits);
     }
     let question = Question::ConsumerLimits {
         account: account.clone(),
@@ -198,7 +200,7 @@ async fn check_consumers_of(
         limits: limits.clone(),
     }
     .encode();
-    let peers = &engine.env().peers;
+    let peers = &cluster.env().peers;
     for node in stream.holders().filter(|node| peers.is_online(*node)) {
         let answer = peers.call(node, question.clone(), ASK_TIMEOUT).await;
         if let Some(refusal) = answer.and_then(|answer| serde_json::from_slice(&answer).ok()) {
@@ -210,26 +212,26 @@ async fn check_consumers_of(
 
 /// Why consumers of a stream that has a replica here do not keep within limits.
 pub fn check_consumers_here(
-    engine: &Engine,
+    cluster: &Arc<Cluster>,
     account: &str,
     stream: &str,
     limits: &ConsumerLimits,
 ) -> Option<ApiError> {
-    engine.asset(account, stream)?.read(|machine| {
+    cluster.replica(account, stream)?.read(|machine| {
         let consumers = machine.consumers().iter();
         let configs = consumers.map(|(name, consumer)| (name.as_str(), &consumer.config));
         check_consumers(limits, configs).err()
     })
 }
 
-pub fn delete(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !engine.meta().is_leader() {
+pub fn delete(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    if !cluster.meta().is_leader() {
         return Outcome::Silent;
     }
     if !jetstream::json::says_nothing(&job.payload) {
         return ApiError::NOT_EMPTY_REQUEST.into();
     }
-    let mut plan = engine.meta().plan();
+    let mut plan = cluster.meta().plan();
     let (account, name) = (job.account.clone(), request.stream.to_owned());
     if plan.stream(&account, &name).is_none() {
         return ApiError::STREAM_NOT_FOUND.into();
@@ -256,10 +258,15 @@ pub fn propose(plan: &mut Plan<'_>, command: &MetaCommand) -> Outcome {
 }
 
 /// The info of a stream that was asked for again; one that has just been created may have no leader yet.
-async fn info_once_led(engine: &Engine, account: &str, name: &str, created_ns: i64) -> Outcome {
+async fn info_once_led(
+    cluster: &Arc<Cluster>,
+    account: &str,
+    name: &str,
+    created_ns: i64,
+) -> Outcome {
     loop {
-        let outcome = gathered_info(engine, account, name, Verb::StreamCreate).await;
-        let is_young = engine.env().now_ns() < created_ns.saturating_add(BEGINNING_MAX_NS);
+        let outcome = gathered_info(cluster, account, name, Verb::StreamCreate).await;
+        let is_young = cluster.env().now_ns() < created_ns.saturating_add(BEGINNING_MAX_NS);
         if !is_young || !matches!(outcome, Outcome::Refused(_)) {
             return outcome;
         }
@@ -280,15 +287,15 @@ fn checked_config(job: &Job, request: &ApiRequest<'_>) -> Result<(StreamConfig, 
 }
 
 pub fn context(
-    engine: &Engine,
+    api: &Arc<Api>,
     plan: &Plan<'_>,
     account: &str,
     config: &StreamConfig,
     pedantic: bool,
 ) -> Context {
     Context {
-        limits: account::config_limits(engine, account, replicas_of(config)),
-        clustered: engine.env().is_clustered(),
+        limits: account::config_limits(api, account, replicas_of(config)),
+        clustered: api.env().is_clustered(),
         pedantic,
         streams: plan.neighbours(account, config),
     }

@@ -18,11 +18,13 @@ use jetstream::level;
 use jetstream::timestamp::Timestamp;
 use wire::headers::Builder;
 
-use super::{Job, Outcome, account, leaders};
-use crate::asset::Asset;
+use super::{Job, Outcome, account};
+use crate::api::Api;
 use crate::bus::Outgoing;
-use crate::engine::Engine;
-use crate::lead::ConsumerLock;
+use crate::cluster::Cluster;
+use crate::env::Env;
+use crate::leader::ConsumerLock;
+use crate::leader::LocalStream;
 use crate::random::Random;
 
 /// The header in which streams that copy each other say which stream of a name they mean.
@@ -32,22 +34,22 @@ const NAME_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvw
 const NAME_LENGTH: usize = 8;
 
 pub async fn create(
-    engine: &Engine,
-    asset: &Arc<Asset>,
+    api: &Arc<Api>,
+    replica: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
-    let body = match parse_create(engine, asset, job, request) {
+    let body = match parse_create(api.env(), replica, job, request) {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let Some(lock) = ConsumerLock::acquire(asset, &body.config.name).await else {
+    let Some(lock) = ConsumerLock::acquire(replica, &body.config.name).await else {
         return Outcome::Leaderless;
     };
-    match create_locked(engine, asset, request, body, &lock).await {
+    match create_locked(api, replica, request, body, &lock).await {
         Outcome::Response(response) => {
             let asked = wire::headers::get(&job.headers, IDENTITY);
-            let headers = asked.map_or(Vec::new(), |_| identity_header(asset));
+            let headers = asked.map_or(Vec::new(), |_| identity_header(replica));
             Outcome::Consumer {
                 headers,
                 response,
@@ -59,13 +61,13 @@ pub async fn create(
 }
 
 async fn create_locked(
-    engine: &Engine,
-    asset: &Arc<Asset>,
+    api: &Arc<Api>,
+    replica: &Arc<LocalStream>,
     request: &ApiRequest<'_>,
     body: CreateRequest,
     lock: &ConsumerLock,
 ) -> Outcome {
-    let prepared = match prepare(engine, asset, body, lock) {
+    let prepared = match prepare(api, replica, body, lock) {
         Ok(prepared) => prepared,
         Err(error) => return error.into(),
     };
@@ -74,20 +76,20 @@ async fn create_locked(
     }
     match prepared {
         Prepared::Unchanged(name) => {
-            crate::advisory::consumer_still_paused(asset, &name);
-            respond_info(engine, asset, request.verb, &name)
+            crate::replica::advisory::consumer_still_paused(replica, &name);
+            respond_info(api, replica, request.verb, &name)
         }
         Prepared::Change { name, action } => {
             let is_new = matches!(action, Action::CreateConsumer { .. });
-            match asset.decide(action).await {
+            match replica.decide(action).await {
                 Ok(Ok(_)) => {
                     if is_new {
-                        crate::advisory::consumer_created(asset, &name);
-                        crate::advisory::consumer_led(engine, asset, &name);
+                        crate::replica::advisory::consumer_created(replica, &name);
+                        crate::cluster::advisory::consumer_led(api, replica, &name);
                     } else {
-                        crate::advisory::consumer_still_paused(asset, &name);
+                        crate::replica::advisory::consumer_still_paused(replica, &name);
                     }
-                    respond_info(engine, asset, request.verb, &name)
+                    respond_info(api, replica, request.verb, &name)
                 }
                 Ok(Err(error)) => error.into(),
                 Err(undecided) => undecided.into(),
@@ -98,16 +100,18 @@ async fn create_locked(
             asked,
             action,
         } => {
-            match asset.decide(action).await {
+            match replica.decide(action).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return error.into(),
                 Err(undecided) => return undecided.into(),
             }
-            let Some(live) = asset.live() else {
+            let Some(leadership) = replica.leadership() else {
                 return Outcome::Leaderless;
             };
-            live.with_settled_consumers(asset, |consumers| consumers.resume(asset, &name, &asked));
-            respond_info(engine, asset, request.verb, &name)
+            leadership.with_settled_consumers(replica, |consumers| {
+                consumers.resume(replica, &name, &asked)
+            });
+            respond_info(api, replica, request.verb, &name)
         }
     }
 }
@@ -129,8 +133,8 @@ enum Prepared {
 
 /// Reads a create request and settles the consumer's name.
 fn parse_create(
-    engine: &Engine,
-    asset: &Asset,
+    env: &Arc<Env>,
+    replica: &LocalStream,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<CreateRequest, ApiError> {
@@ -142,32 +146,32 @@ fn parse_create(
     level::forget_all(&mut config.metadata);
     check_names(&config, request)?;
     if config.direct || config.sourcing {
-        check_identity(asset, job)?;
+        check_identity(replica, job)?;
     }
     config.name = if !request.consumer.is_empty() {
         // The subject names the consumer; clients may leave the name out of the body.
         request.consumer.to_owned()
     } else {
         match config.consumer_name() {
-            "" => chosen_name(&engine.env().random),
+            "" => chosen_name(&env.random),
             name => name.to_owned(),
         }
     };
-    config.adapt_to_origin(asset.config().retention, &chosen_name(&engine.env().random));
+    config.adapt_to_origin(replica.config().retention, &chosen_name(&env.random));
     Ok(CreateRequest { config, ..body })
 }
 
 fn prepare(
-    engine: &Engine,
-    asset: &Asset,
+    api: &Arc<Api>,
+    replica: &LocalStream,
     body: CreateRequest,
     lock: &ConsumerLock,
 ) -> Result<Prepared, ApiError> {
     let mut config = body.config;
     let mut in_flight = lock.changes_in_flight();
-    let replicas = asset.read(|machine| config.replicas(machine.config()));
-    let limits = limits(engine, asset, replicas, body.pedantic);
-    asset.read(|machine| {
+    let replicas = replica.read(|machine| config.replicas(machine.config()));
+    let limits = limits(api, replica, replicas, body.pedantic);
+    replica.read(|machine| {
         let name = config.name.clone();
         let existing = machine.consumers().get(&name);
         let others = machine.competing_consumers(&name, &config);
@@ -183,7 +187,7 @@ fn prepare(
                 return Err(ApiError::CONSUMER_DOES_NOT_EXIST);
             }
             let config = rules::validate_create(config, &facts, &limits)?;
-            if asset.env.memory.state.is_overdrawn() {
+            if replica.env.memory.state.is_overdrawn() {
                 return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
             }
             let action = Action::CreateConsumer {
@@ -209,14 +213,14 @@ fn prepare(
             });
         }
         // A server that stands alone compares with what it filled in for whoever named no time.
-        let is_taken_for_another = !engine.env().is_clustered()
+        let is_taken_for_another = !api.env().is_clustered()
             && !existing.config.is_durable()
             && config.inactive_threshold_ns == 0
             && machine.config().consumer_limits.inactive_threshold_ns == 0;
         // Also with a wildcard, which does not count as being bound to the consumer.
-        let (account, deliver_subject) = (asset.account(), &existing.config.deliver_subject);
+        let (account, deliver_subject) = (replica.account(), &existing.config.deliver_subject);
         let bound =
-            existing.config.is_push() && asset.env.bus.has_interest(&account, deliver_subject);
+            existing.config.is_push() && replica.env.bus.has_interest(&account, deliver_subject);
         let updated =
             rules::validate_update(&existing.config, config.clone(), &facts, &limits, bound);
         let is_unchanged = updated.as_ref() == Ok(&existing.config);
@@ -237,17 +241,17 @@ fn prepare(
 }
 
 /// A stream that copies this one says which stream of this name it began with.
-fn check_identity(asset: &Asset, job: &Job) -> Result<(), ApiError> {
+fn check_identity(replica: &LocalStream, job: &Job) -> Result<(), ApiError> {
     let theirs = wire::headers::get(&job.headers, IDENTITY).unwrap_or_default();
-    let ours = asset.read(|machine| machine.identity());
+    let ours = replica.read(|machine| machine.identity());
     match theirs.is_empty() || theirs == ours.as_bytes() {
         true => Ok(()),
         false => Err(ApiError::consumer_stream_identity_mismatch(ours)),
     }
 }
 
-fn identity_header(asset: &Asset) -> Vec<u8> {
-    let identity = asset.read(|machine| machine.identity());
+fn identity_header(replica: &LocalStream) -> Vec<u8> {
+    let identity = replica.read(|machine| machine.identity());
     Builder::new().add(IDENTITY, identity).build()
 }
 
@@ -298,46 +302,55 @@ fn chosen_name(random: &Random) -> String {
 }
 
 /// What a consumer with this number of replicas must keep to.
-pub fn limits(engine: &Engine, asset: &Asset, replicas: u64, pedantic: bool) -> CreateLimits {
-    let of_account = account::limits_of(engine, &asset.account(), replicas);
-    let of_server = engine.env().offer().ceilings;
+pub fn limits(
+    api: &Arc<Api>,
+    replica: &LocalStream,
+    replicas: u64,
+    pedantic: bool,
+) -> CreateLimits {
+    let of_account = account::limits_of(api, &replica.account(), replicas);
+    let of_server = api.env().offer().ceilings;
     CreateLimits {
         server_max_ack_pending: of_server.max_ack_pending,
         account_max_ack_pending: of_account.max_ack_pending.max(0),
         max_request_batch: of_server.max_request_batch,
         account_max_consumers: of_account.max_consumers.max(0),
         default_max_consumers: of_server.max_consumers,
-        clustered: engine.env().is_clustered(),
+        clustered: api.env().is_clustered(),
         pedantic,
     }
 }
 
-pub fn names(asset: &Arc<Asset>, job: &Job) -> Outcome {
+pub fn names(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let (paged, consumers) = public_names(asset, &request, NAMES_PAGE);
+    let (paged, consumers) = public_names(replica, &request, NAMES_PAGE);
     Outcome::respond(Verb::ConsumerNames, &NamesResponse { paged, consumers })
 }
 
-fn public_names(asset: &Asset, request: &ListRequest, limit: usize) -> (Paged, Vec<String>) {
-    asset.read(|machine| {
+fn public_names(
+    replica: &LocalStream,
+    request: &ListRequest,
+    limit: usize,
+) -> (Paged, Vec<String>) {
+    replica.read(|machine| {
         let names: Vec<&String> = machine.public_consumers().map(|(name, _)| name).collect();
         let (paged, page) = Paged::slice(&names, request.offset, limit);
         (paged, page.iter().copied().cloned().collect())
     })
 }
 
-pub fn list(engine: &Engine, asset: &Arc<Asset>, job: &Job) -> Outcome {
+pub fn list(cluster: &Arc<Cluster>, replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let (paged, page) = public_names(asset, &request, LIST_PAGE);
+    let (paged, page) = public_names(replica, &request, LIST_PAGE);
     let consumers = page
         .iter()
-        .filter_map(|name| consumer_info(engine, asset, name))
+        .filter_map(|name| consumer_info(cluster, replica, name))
         .collect();
     Outcome::respond(
         Verb::ConsumerList,
@@ -349,21 +362,26 @@ pub fn list(engine: &Engine, asset: &Arc<Asset>, job: &Job) -> Outcome {
     )
 }
 
-pub fn info(engine: &Engine, asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub fn info(
+    cluster: &Arc<Cluster>,
+    replica: &Arc<LocalStream>,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Outcome {
     if !jetstream::json::says_nothing(&job.payload) {
         return ApiError::NOT_EMPTY_REQUEST.into();
     }
-    respond_info(engine, asset, request.verb, request.consumer)
+    respond_info(cluster, replica, request.verb, request.consumer)
 }
 
-pub async fn delete(asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub async fn delete(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     if !jetstream::json::says_nothing(&job.payload) {
         return ApiError::NOT_EMPTY_REQUEST.into();
     }
     let name = request.consumer.to_owned();
-    match asset.decide(Action::DeleteConsumer { name }).await {
+    match replica.decide(Action::DeleteConsumer { name }).await {
         Ok(Ok(_)) => {
-            tell_events(asset);
+            tell_events(replica);
             Outcome::respond(request.verb, &SUCCESS)
         }
         Ok(Err(error)) => error.into(),
@@ -371,16 +389,16 @@ pub async fn delete(asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> 
     }
 }
 
-pub async fn pause(asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub async fn pause(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     let body: PauseRequest = match job.read_if_any() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
     let name = request.consumer.to_owned();
-    let Some(_lock) = ConsumerLock::acquire(asset, &name).await else {
+    let Some(_lock) = ConsumerLock::acquire(replica, &name).await else {
         return Outcome::Leaderless;
     };
-    let config = asset.read(|machine| {
+    let config = replica.read(|machine| {
         machine
             .consumers()
             .get(&name)
@@ -389,10 +407,10 @@ pub async fn pause(asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> O
     let Some(mut config) = config else {
         return ApiError::CONSUMER_NOT_FOUND.into();
     };
-    let now_ns = asset.env.now_ns();
+    let now_ns = replica.env.now_ns();
     config.pause_until = body.pause_until.filter(|until| !until.is_unset());
     let until = body.pause_until.unwrap_or_default();
-    match asset
+    match replica
         .decide(Action::UpdateConsumer {
             name: name.clone(),
             config: Box::new(config),
@@ -405,7 +423,7 @@ pub async fn pause(asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> O
                 pause_until: until,
                 pause_remaining_ns: until.0.saturating_sub(now_ns).max(0),
             };
-            tell_events(asset);
+            tell_events(replica);
             Outcome::respond(request.verb, &response)
         }
         Ok(Err(error)) => error.into(),
@@ -414,15 +432,20 @@ pub async fn pause(asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> O
 }
 
 /// Has the events that a change brings sent before its answer.
-fn tell_events(asset: &Asset) {
-    if let Some(live) = asset.live() {
-        live.with_consumers(asset, |_| ());
+fn tell_events(replica: &LocalStream) {
+    if let Some(leadership) = replica.leadership() {
+        leadership.with_consumers(replica, |_| ());
     }
 }
 
 /// Starts a consumer again at another message. The answer comes when the log has it, so that no
 /// new leader of the stream goes back on it.
-pub fn reset(engine: &Engine, asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub fn reset(
+    cluster: &Arc<Cluster>,
+    replica: &Arc<LocalStream>,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Outcome {
     let body = match jetstream::json::says_nothing(&job.payload) {
         true => Ok(ResetRequest::default()),
         false => job.read(jetstream::json::parse_document),
@@ -431,21 +454,22 @@ pub fn reset(engine: &Engine, asset: &Arc<Asset>, job: &Job, request: &ApiReques
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if let Err(error) = check_identity(asset, job) {
+    if let Err(error) = check_identity(replica, job) {
         return error.into();
     }
-    let Some(live) = asset.live() else {
+    let Some(leadership) = replica.leadership() else {
         return Outcome::Silent;
     };
     let name = request.consumer;
-    let started =
-        live.with_settled_consumers(asset, |consumers| consumers.reset(asset, name, body.seq));
+    let started = leadership.with_settled_consumers(replica, |consumers| {
+        consumers.reset(replica, name, body.seq)
+    });
     let reset_seq = match started {
         Some(Ok(reset_seq)) => reset_seq,
         Some(Err(error)) => return error.into(),
         None => return ApiError::CONSUMER_NOT_FOUND.into(),
     };
-    let Some(info) = consumer_info(engine, asset, name) else {
+    let Some(info) = consumer_info(cluster, replica, name) else {
         return ApiError::CONSUMER_NOT_FOUND.into();
     };
     let response = respond(
@@ -453,20 +477,20 @@ pub fn reset(engine: &Engine, asset: &Arc<Asset>, job: &Job, request: &ApiReques
         &ResetResponse { info, reset_seq },
     );
     let headers = match wire::headers::get(&job.headers, IDENTITY) {
-        Some(_) => identity_header(asset),
+        Some(_) => identity_header(replica),
         None => Vec::new(),
     };
     let message = Outgoing {
         headers: headers.into(),
         ..Outgoing::new(job.reply.clone(), response)
     };
-    live.with_consumers(asset, |consumers| consumers.confirm(message));
-    live.inbox.wake.notify_one();
+    leadership.with_consumers(replica, |consumers| consumers.confirm(message));
+    leadership.inbox.wake.notify_one();
     Outcome::Silent
 }
 
 /// Lets another client of a priority group be served.
-pub fn unpin(asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub fn unpin(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     let body: UnpinRequest = match job.read(jetstream::json::parse_document) {
         Ok(body) => body,
         Err(error) => return error.into(),
@@ -477,14 +501,14 @@ pub fn unpin(asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> Outcome
     if let Err(error) = rules::check_group(&body.group) {
         return error.into();
     }
-    let Some(live) = asset.live() else {
+    let Some(leadership) = replica.leadership() else {
         return Outcome::Silent;
     };
     let mut out = Vec::new();
-    let known = live.with_settled_consumers(asset, |consumers| {
-        consumers.unpin(asset, request.consumer, &body.group, &mut out)
+    let known = leadership.with_settled_consumers(replica, |consumers| {
+        consumers.unpin(replica, request.consumer, &body.group, &mut out)
     });
-    asset.env.bus.publish(&asset.account(), &out);
+    replica.env.bus.publish(&replica.account(), &out);
     match known {
         Some(true) => Outcome::respond(request.verb, &serde_json::Map::new()),
         Some(false) => ApiError::CONSUMER_INVALID_PRIORITY_GROUP.into(),
@@ -492,8 +516,8 @@ pub fn unpin(asset: &Arc<Asset>, job: &Job, request: &ApiRequest<'_>) -> Outcome
     }
 }
 
-fn respond_info(engine: &Engine, asset: &Asset, verb: Verb, name: &str) -> Outcome {
-    match consumer_info(engine, asset, name) {
+fn respond_info(cluster: &Arc<Cluster>, replica: &LocalStream, verb: Verb, name: &str) -> Outcome {
+    match consumer_info(cluster, replica, name) {
         Some(info) => Outcome::respond(verb, &info),
         None => ApiError::CONSUMER_NOT_FOUND.into(),
     }
@@ -501,14 +525,14 @@ fn respond_info(engine: &Engine, asset: &Asset, verb: Verb, name: &str) -> Outco
 
 /// Everything the API tells about a consumer of a stream led here.
 pub fn consumer_info(
-    engine: &Engine,
-    asset: &Asset,
+    cluster: &Arc<Cluster>,
+    replica: &LocalStream,
     name: &str,
 ) -> Option<ConsumerInfo<ClusterInfo>> {
-    let cluster = leaders::cluster_info(engine, asset);
-    let now_ns = engine.env().now_ns();
+    let group = crate::cluster::info::cluster_info(cluster, replica);
+    let now_ns = cluster.env().now_ns();
     let describe = |delivery: Option<&Delivery>| {
-        asset.read(|machine| {
+        replica.read(|machine| {
             let consumer = machine.consumers().get(name)?;
             let names = (machine.config().name.as_str(), name);
             let created = Timestamp(consumer.created_ns);
@@ -524,14 +548,14 @@ pub fn consumer_info(
             if let Some(config) = &mut info.config {
                 level::add_server(&mut config.metadata);
             }
-            info.cluster = cluster;
+            info.cluster = group;
             Some(info)
         })
     };
-    match asset.live() {
-        Some(live) => {
-            live.with_settled_consumers(asset, |consumers| describe(consumers.inspect(asset, name)))
-        }
+    match replica.leadership() {
+        Some(leadership) => leadership.with_settled_consumers(replica, |consumers| {
+            describe(consumers.inspect(replica, name))
+        }),
         None => describe(None),
     }
 }

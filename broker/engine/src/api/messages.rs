@@ -11,18 +11,19 @@ use serde::de::DeserializeOwned;
 
 use super::{Job, Outcome};
 use crate::archive::ArchiveError;
-use crate::asset::Asset;
+use crate::leader::LocalStream;
+use crate::replica::repair::repair_if_damaged;
 
-pub async fn get(asset: &Arc<Asset>, job: &Job) -> Outcome {
+pub async fn get(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     let request: MsgGetRequest = match stated(job) {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
     // Another server may lead by now and have taken messages that this one has not heard of.
-    if !asset.confirm_leader().await {
+    if !replica.confirm_leader().await {
         return Outcome::Leaderless;
     }
-    let found = asset.read_archived(|machine| match read::msg_get(machine.store(), &request) {
+    let found = replica.read_archived(|machine| match read::msg_get(machine.store(), &request) {
         Ok(message) => Ok(Ok(message)),
         Err(ReadError::Api(error)) => Ok(Err(error)),
         Err(ReadError::Store(error)) => Err(error),
@@ -32,14 +33,14 @@ pub async fn get(asset: &Arc<Asset>, job: &Job) -> Outcome {
         Ok(Err(error)) => error.into(),
         Err(error) => {
             if let ArchiveError::Store(error) = &error {
-                repair_if_damaged(asset, error);
+                repair_if_damaged(replica, error);
             }
             ApiError::stream_general_error(error).into()
         }
     }
 }
 
-pub async fn delete(asset: &Arc<Asset>, job: &Job) -> Outcome {
+pub async fn delete(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     let request: MsgDeleteRequest = match stated(job) {
         Ok(request) => request,
         Err(error) => return error.into(),
@@ -48,7 +49,7 @@ pub async fn delete(asset: &Arc<Asset>, job: &Job) -> Outcome {
         seq: request.seq,
         no_erase: request.no_erase,
     };
-    match asset.decide(action).await {
+    match replica.decide(action).await {
         Ok(Ok(_)) => Outcome::respond(Verb::StreamMsgDelete, &SUCCESS),
         Ok(Err(error)) => error.into(),
         Err(undecided) => undecided.into(),
@@ -60,14 +61,5 @@ fn stated<T: DeserializeOwned>(job: &Job) -> Result<T, ApiError> {
     match jetstream::json::says_nothing(&job.payload) {
         true => Err(ApiError::BAD_REQUEST),
         false => job.read(jetstream::json::parse),
-    }
-}
-
-pub(super) fn repair_if_damaged(asset: &Asset, error: &messages::Error) {
-    if let messages::Error::Damaged { seq } = error {
-        crate::repair::request(asset, *seq);
-    } else {
-        let (account, stream) = asset.key();
-        tracing::error!(account, stream, %error, "message store cannot be read");
     }
 }

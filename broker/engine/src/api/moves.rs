@@ -6,20 +6,22 @@
 use consensus::NodeId;
 use jetstream::ApiError;
 use jetstream::api::{ApiRequest, PeerRequest, SUCCESS, StreamMoveRequest, Verb};
+use std::sync::Arc;
 
 use super::{Job, Outcome, assignment, changes, streams};
-use crate::asset::Asset;
-use crate::engine::Engine;
+use crate::api::Api;
+use crate::cluster::Cluster;
+use crate::cluster::meta_plan::Plan;
+use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaCommand, Origin};
-use crate::meta_plan::Plan;
 
 /// Takes a server out of one stream and puts another in its place. Removing and evacuating are the
 /// same here: the replica goes once the stream has another.
-pub fn remove_peer(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !engine.meta().is_leader() {
+pub fn remove_peer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    if !cluster.meta().is_leader() {
         return Outcome::Silent;
     }
-    let mut plan = engine.meta().plan();
+    let mut plan = cluster.meta().plan();
     let peer = match named_peer(job) {
         Ok(body) => body.peer,
         Err(error) => return error.into(),
@@ -27,10 +29,10 @@ pub fn remove_peer(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outc
     let Some(stream) = plan.stream(&job.account, request.stream) else {
         return ApiError::STREAM_NOT_FOUND.into();
     };
-    let Some(leaving) = holder(engine, &stream, &peer) else {
+    let Some(leaving) = holder(cluster, &stream, &peer) else {
         return ApiError::CLUSTER_PEER_NOT_MEMBER.into();
     };
-    match without(engine, &stream, leaving) {
+    match without(cluster, &stream, leaving) {
         Ok(moved) => propose(&mut plan, moved, request.verb),
         Err(_) => ApiError::PEER_REMAP.into(),
     }
@@ -38,8 +40,8 @@ pub fn remove_peer(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outc
 
 /// Consumers live on the servers of their stream and cannot leave one of them alone.
 pub fn remove_consumer_peer(
-    engine: &Engine,
-    asset: &Asset,
+    cluster: &Arc<Cluster>,
+    replica: &LocalStream,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
@@ -47,32 +49,32 @@ pub fn remove_consumer_peer(
         Ok(body) => body.peer,
         Err(error) => return error.into(),
     };
-    if !asset.read(|machine| machine.consumers().contains_key(request.consumer)) {
+    if !replica.read(|machine| machine.consumers().contains_key(request.consumer)) {
         return ApiError::CONSUMER_NOT_FOUND.into();
     }
-    match holder(engine, &asset.assignment.read(), &peer) {
+    match holder(cluster, &replica.assignment.read(), &peer) {
         None => ApiError::CLUSTER_PEER_NOT_MEMBER.into(),
         Some(_) => ApiError::PEER_REMAP.into(),
     }
 }
 
 /// Moves one replica of a stream off a server, or all that lack the tags; for the system account.
-pub fn move_stream(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !engine.meta().is_leader() {
+pub fn move_stream(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    if !api.meta().is_leader() {
         return Outcome::Silent;
     }
-    let mut plan = engine.meta().plan();
+    let mut plan = api.meta().plan();
     let body: StreamMoveRequest = match job.read(jetstream::json::parse) {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if !engine.knows_account(request.rest) {
+    if !api.accounts.knows_account(request.rest) {
         return ApiError::NO_ACCOUNT.into();
     }
     let Some(stream) = plan.stream(request.rest, request.stream) else {
         return ApiError::STREAM_NOT_FOUND.into();
     };
-    match moved(engine, &stream, &body) {
+    match moved(api, &stream, &body) {
         Ok(moved) => {
             let command = MetaCommand::UpdateStream {
                 stream: Box::new(moved),
@@ -85,7 +87,7 @@ pub fn move_stream(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outc
 }
 
 fn moved(
-    engine: &Engine,
+    cluster: &Arc<Cluster>,
     stream: &Assignment,
     body: &StreamMoveRequest,
 ) -> Result<Assignment, ApiError> {
@@ -95,9 +97,9 @@ fn moved(
     let leaving = match body.server.as_str() {
         "" => None,
         name => {
-            let here = engine.cluster_name();
+            let here = cluster.cluster_name();
             let is_here = body.cluster.is_empty() || Some(&body.cluster) == here.as_ref();
-            let node = engine.meta().read(|meta| meta.server_named(name));
+            let node = cluster.meta().read(|meta| meta.server_named(name));
             let node = node.filter(|_| is_here);
             let node = node.ok_or(ApiError::CLUSTER_SERVER_NOT_MEMBER)?;
             if !stream.replicas.contains(&node) {
@@ -110,34 +112,34 @@ fn moved(
         // Somebody has to go: the one named, or the last, which is rarely the leader.
         let leaving = leaving.or(stream.replicas.last().copied());
         let staying = others(stream, leaving);
-        assignment::place_without(engine, &wanted, &staying, leaving)?
+        assignment::place_without(cluster, &wanted, &staying, leaving)?
     } else {
-        assignment::place_without(engine, &wanted, &others(stream, leaving), leaving)?
+        assignment::place_without(cluster, &wanted, &others(stream, leaving), leaving)?
     };
     if stream.moving.is_some() {
         return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
     }
     Ok(stream
         .clone()
-        .moved_to(replicas, engine.env().now_ns(), Some(Origin::of(stream))))
+        .moved_to(replicas, cluster.env().now_ns(), Some(Origin::of(stream))))
 }
 
 /// Takes a move back that is under way. `account` is that of the stream.
-pub async fn cancel_move(engine: &Engine, account: &str, request: &ApiRequest<'_>) -> Outcome {
-    if !engine.meta().is_leader() {
+pub async fn cancel_move(api: &Arc<Api>, account: &str, request: &ApiRequest<'_>) -> Outcome {
+    if !api.meta().is_leader() {
         return Outcome::Silent;
     }
-    match take_back(engine, account, request.stream) {
-        Ok(()) => streams::gathered_info(engine, account, request.stream, request.verb).await,
+    match take_back(api, account, request.stream) {
+        Ok(()) => streams::gathered_info(api, account, request.stream, request.verb).await,
         Err(error) => error.into(),
     }
 }
 
-fn take_back(engine: &Engine, account: &str, name: &str) -> Result<(), ApiError> {
-    if !engine.knows_account(account) {
+fn take_back(api: &Arc<Api>, account: &str, name: &str) -> Result<(), ApiError> {
+    if !api.accounts.knows_account(account) {
         return Err(ApiError::NO_ACCOUNT);
     }
-    let mut plan = engine.meta().plan();
+    let mut plan = api.meta().plan();
     let mut stream = plan
         .stream(account, name)
         .ok_or(ApiError::STREAM_NOT_FOUND)?;
@@ -159,13 +161,13 @@ fn take_back(engine: &Engine, account: &str, name: &str) -> Result<(), ApiError>
 
 /// The same stream on other servers than `leaving`, which may have left the cluster.
 pub fn without(
-    engine: &Engine,
+    cluster: &Arc<Cluster>,
     stream: &Assignment,
     leaving: NodeId,
 ) -> Result<Assignment, ApiError> {
     let staying = others(stream, Some(leaving));
-    let replicas = assignment::place_without(engine, &stream.config, &staying, Some(leaving))?;
-    let now_ns = engine.env().now_ns();
+    let replicas = assignment::place_without(cluster, &stream.config, &staying, Some(leaving))?;
+    let now_ns = cluster.env().now_ns();
     Ok(stream.clone().moved_to(replicas, now_ns, None))
 }
 
@@ -187,10 +189,10 @@ pub fn named_peer(job: &Job) -> Result<PeerRequest, ApiError> {
 }
 
 /// The server of this name or id, if it holds the stream.
-fn holder(engine: &Engine, stream: &Assignment, peer: &str) -> Option<NodeId> {
+fn holder(cluster: &Arc<Cluster>, stream: &Assignment, peer: &str) -> Option<NodeId> {
     stream
         .holders()
-        .find(|node| engine.server_name(*node) == peer || node.to_string() == peer)
+        .find(|node| cluster.server_name(*node) == peer || node.to_string() == peer)
 }
 
 fn propose(plan: &mut Plan<'_>, stream: Assignment, verb: Verb) -> Outcome {

@@ -1,5 +1,6 @@
 //! What clients are told of streams that are out of service.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jetstream::ApiError;
@@ -8,8 +9,9 @@ use jetstream::api::{self, ApiRequest, ClusterInfo, PeerInfo, Verb};
 use jetstream::level;
 use jetstream::timestamp::Timestamp;
 
-use super::{Job, Outcome, leaders};
-use crate::engine::{Engine, answer};
+use super::{Job, Outcome, answer};
+use crate::api::Api;
+use crate::cluster::Cluster;
 use crate::meta::Assignment;
 
 /// Requests that wait to be refused. More are not answered.
@@ -27,47 +29,46 @@ pub fn refusal(verb: Verb, reason: &str) -> ApiError {
 
 /// Why a stream is out of service, if this server is to tell: it has the only replica, or the first of several that
 /// are all of a newer server.
-pub fn reason(engine: &Engine, job: &Job, stream: &str) -> Option<String> {
-    let shared = &engine.shared;
+pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String> {
     let key = (job.account.clone(), stream.to_owned());
-    let assignment = shared
+    let assignment = cluster
         .meta
         .read(|meta| meta.stream(&key.0, &key.1).cloned())?;
-    let here = shared.env.node();
-    if !shared.env.is_clustered() && !assignment.is_held_by(here) {
+    let here = cluster.env.node();
+    if !cluster.env.is_clustered() && !assignment.is_held_by(here) {
         return Some("it was on other servers of the cluster that this one left".to_owned());
     }
-    let reason = shared.troubles.reason(&key)?;
+    let reason = cluster.offline.reason(&key)?;
     let mut replicas = assignment.replicas.into_iter();
     let first = match reason.is_unsupported {
-        true => replicas.find(|node| engine.is_online(*node)),
+        true => replicas.find(|node| cluster.is_online(*node)),
         false => replicas.next().filter(|_| replicas.len() == 0),
     };
     (first == Some(here)).then_some(reason.text)
 }
 
 /// Whether all servers that have the stream are away.
-pub fn is_absent(engine: &Engine, stream: &Assignment) -> bool {
-    stream.holders().all(|node| !engine.is_online(node))
+pub fn is_absent(cluster: &Arc<Cluster>, stream: &Assignment) -> bool {
+    stream.holders().all(|node| !cluster.is_online(node))
 }
 
 /// The stream, if all servers that have it are away and this one is to tell.
-fn absent(engine: &Engine, account: &str, stream: &str) -> Option<Assignment> {
-    let stream = engine
+fn absent(cluster: &Arc<Cluster>, account: &str, stream: &str) -> Option<Assignment> {
+    let stream = cluster
         .meta()
         .read(|meta| meta.stream(account, stream).cloned())?;
-    let is_told = engine.meta().is_leader() && is_absent(engine, &stream);
+    let is_told = cluster.meta().is_leader() && is_absent(cluster, &stream);
     is_told.then_some(stream)
 }
 
 /// Answers a request that only servers could answer that are away.
-pub fn refuse_absent(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    let waiting = engine.shared.refusals.clone().try_acquire_owned();
-    let (Some(stream), Ok(waits)) = (absent(engine, &job.account, request.stream), waiting) else {
+pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    let waiting = api.refusals.clone().try_acquire_owned();
+    let (Some(stream), Ok(waits)) = (absent(api, &job.account, request.stream), waiting) else {
         return Outcome::Silent;
     };
-    let (verb, reply, own) = (request.verb, job.reply_to(), engine.clone());
-    engine.spawn(async move {
+    let (verb, reply, own) = (request.verb, job.reply_to(), api.clone());
+    api.spawn(async move {
         let _waits = waits;
         tokio::time::sleep(PATIENCE).await;
         let (account, name) = stream.key();
@@ -78,25 +79,25 @@ pub fn refuse_absent(engine: &Engine, job: &Job, request: &ApiRequest<'_>) -> Ou
             Verb::ConsumerInfo => ApiError::CONSUMER_OFFLINE,
             _ => ApiError::STREAM_OFFLINE,
         };
-        own.count_request(&account, true);
+        own.accounts.count_request(&account, true);
         let response = api::refuse(verb.response_name(), &error);
-        answer(&own, Some(reply), response);
+        answer(own.env(), Some(reply), response);
     });
     Outcome::Silent
 }
 
 /// What lists tell of a stream if all servers that have it are away.
-pub fn absent_info(engine: &Engine, account: &str, stream: &str) -> Option<StreamInfo> {
-    let stream = absent(engine, account, stream)?;
+pub fn absent_info(cluster: &Arc<Cluster>, account: &str, stream: &str) -> Option<StreamInfo> {
+    let stream = absent(cluster, account, stream)?;
     let replicas = stream.holders().map(|node| PeerInfo {
-        name: engine.server_name(node),
+        name: cluster.server_name(node),
         offline: true,
         peer: node.to_string(),
         ..PeerInfo::default()
     });
-    let cluster = ClusterInfo {
-        name: engine.cluster_name().unwrap_or_default(),
-        raft_group: leaders::raft_group_name(stream.group),
+    let info = ClusterInfo {
+        name: cluster.cluster_name().unwrap_or_default(),
+        raft_group: crate::cluster::info::raft_group_name(stream.group),
         replicas: replicas.collect(),
         ..ClusterInfo::default()
     };
@@ -105,8 +106,8 @@ pub fn absent_info(engine: &Engine, account: &str, stream: &str) -> Option<Strea
     Some(StreamInfo {
         config,
         created: Timestamp(stream.created_ns),
-        cluster: Some(cluster),
-        ts: Timestamp(engine.env().now_ns()),
+        cluster: Some(info),
+        ts: Timestamp(cluster.env().now_ns()),
         ..StreamInfo::default()
     })
 }

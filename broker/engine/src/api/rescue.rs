@@ -1,29 +1,31 @@
 //! The call for servers that have lost most of the others for good. Every server answers it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use consensus::{Group, NodeId};
 use jetstream::ApiError;
 use jetstream::api::{RescueRequest, RescueResponse, Verb};
 
 use super::{Job, Outcome};
-use crate::engine::{Engine, permit_alone};
+use crate::cluster::Cluster;
+use crate::cluster::membership::permit_standalone;
 
 /// Tells why this server does not go on in its cluster without a majority, and lets it go on alone.
-pub async fn rescue(engine: &Engine, job: &Job) -> Outcome {
-    let Some(group) = engine.meta().group() else {
+pub async fn rescue(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+    let Some(group) = cluster.meta().group() else {
         return Outcome::Silent;
     };
-    let options = &engine.env().options;
+    let options = &cluster.env().options;
     let response = RescueResponse {
-        error: refusal(engine, job, &group).await,
+        error: refusal(cluster, job, &group).await,
         server: options.server_name.clone(),
         server_id: options.server_id.clone(),
     };
     Outcome::respond(Verb::MetaRescue, &response)
 }
 
-async fn refusal(engine: &Engine, job: &Job, group: &Group) -> ApiError {
+async fn refusal(cluster: &Arc<Cluster>, job: &Job, group: &Group) -> ApiError {
     if jetstream::json::says_nothing(&job.payload) {
         return ApiError::BAD_REQUEST;
     }
@@ -33,16 +35,16 @@ async fn refusal(engine: &Engine, job: &Job, group: &Group) -> ApiError {
     };
     let voters = group.members().voters;
     // Who is left alone goes on knowing who led last.
-    let has_leader = engine.shared.meta_leader().is_some();
-    if let Some(reason) = reason(&request, &voters, has_leader, engine.env().node()) {
+    let has_leader = cluster.meta_leader().is_some();
+    if let Some(reason) = reason(&request, &voters, has_leader, cluster.env().node()) {
         return ApiError::cluster_rescue(reason);
     }
-    let missing = voters.iter().filter(|node| !engine.is_online(**node));
-    let missing: Vec<String> = missing.map(|node| engine.server_name(*node)).collect();
+    let missing = voters.iter().filter(|node| !cluster.is_online(**node));
+    let missing: Vec<String> = missing.map(|node| cluster.server_name(*node)).collect();
     if voters.len() - missing.len() >= quorum(voters.len()) {
         return ApiError::cluster_rescue("a majority is connected and elects a leader by itself");
     }
-    match permit_alone(engine.env()).await {
+    match permit_standalone(cluster.env()).await {
         Ok(()) => ApiError::cluster_rescue(advice(voters.len(), &missing)),
         Err(error) => ApiError::cluster_rescue(error),
     }

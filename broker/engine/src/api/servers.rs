@@ -3,29 +3,30 @@
 use consensus::{ChangeError, NodeId};
 use jetstream::ApiError;
 use jetstream::api::{ApiRequest, EvacuateRequest, Initiated, PeerRequest, SUCCESS, Verb};
+use std::sync::Arc;
 
 use super::{Job, Outcome, moves};
-use crate::candidates::Candidates;
-use crate::engine::Engine;
+use crate::cluster::Cluster;
+use crate::cluster::candidates::Candidates;
 use crate::meta::MetaCommand;
 
 /// Takes a server that is gone for good out of the cluster.
-pub async fn remove(engine: &Engine, job: &Job) -> Outcome {
-    if !engine.meta().is_leader() {
+pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+    if !cluster.meta().is_leader() {
         return Outcome::Silent;
     }
-    let named = moves::named_peer(job).and_then(|body| member(engine, &body));
+    let named = moves::named_peer(job).and_then(|body| member(cluster, &body));
     let node = match named {
         Ok(node) => node,
         Err(error) => return error.into(),
     };
-    if node == engine.env().node() {
+    if node == cluster.env().node() {
         // Who leads cannot remove itself; whoever asks again reaches the next leader.
-        crate::engine::hand_over_meta(engine).await;
+        crate::cluster::succession::hand_over_meta(cluster).await;
         return ApiError::CLUSTER_NOT_AVAIL.into();
     }
-    crate::engine::removed(engine, node);
-    let changed = engine.meta().change_members(|voters| {
+    crate::cluster::membership::removed(cluster, node);
+    let changed = cluster.meta().change_members(|voters| {
         voters.remove(&node);
     });
     match changed.await {
@@ -35,11 +36,11 @@ pub async fn remove(engine: &Engine, job: &Job) -> Outcome {
         }
         Err(error) => return ApiError::raft_general(error).into(),
     }
-    crate::engine::replace_everywhere(engine, node, None);
-    let name = engine.server_name(node);
-    match engine.meta().propose(&MetaCommand::RemoveServer { node }) {
+    crate::cluster::membership::replace_everywhere(cluster, node, None);
+    let name = cluster.server_name(node);
+    match cluster.meta().propose(&MetaCommand::RemoveServer { node }) {
         Ok(()) => {
-            crate::advisory::server_removed(engine, name, node);
+            crate::cluster::advisory::server_removed(cluster, name, node);
             Outcome::respond(Verb::ServerRemove, &SUCCESS)
         }
         Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
@@ -48,8 +49,8 @@ pub async fn remove(engine: &Engine, job: &Job) -> Outcome {
 
 /// Has every replica and leadership leave a server, which then gets no new ones until it starts
 /// again or the evacuation is cancelled. Refused when the others cannot hold all of it.
-pub fn evacuate(engine: &Engine, job: &Job) -> Outcome {
-    if !engine.meta().is_leader() {
+pub fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+    if !cluster.meta().is_leader() {
         return Outcome::Silent;
     }
     if jetstream::json::says_nothing(&job.payload) {
@@ -66,12 +67,12 @@ pub fn evacuate(engine: &Engine, job: &Job) -> Outcome {
     if peer.peer.is_empty() && peer.peer_id.is_empty() {
         return ApiError::BAD_REQUEST.into();
     }
-    let node = match member(engine, &peer) {
+    let node = match member(cluster, &peer) {
         Ok(node) => node,
         Err(error) => return error.into(),
     };
     if !body.cancel
-        && let Err(error) = check_evacuation(engine, node)
+        && let Err(error) = check_evacuation(cluster, node)
     {
         return error.into();
     }
@@ -79,23 +80,23 @@ pub fn evacuate(engine: &Engine, job: &Job) -> Outcome {
         node,
         evacuating: !body.cancel,
     };
-    match engine.meta().propose(&command) {
+    match cluster.meta().propose(&command) {
         Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
         Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
     }
 }
 
 /// Whether the other servers can hold everything that this one holds.
-fn check_evacuation(engine: &Engine, node: NodeId) -> Result<(), ApiError> {
-    let name = engine.server_name(node);
-    let mut candidates = Candidates::new(engine);
+fn check_evacuation(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ApiError> {
+    let name = cluster.server_name(node);
+    let mut candidates = Candidates::new(cluster);
     candidates.exclude(node);
     let others = candidates.servers();
     if others == 0 {
         let text = format!("server {name:?} is the only one that could hold anything");
         return Err(ApiError::cluster_no_peers(text));
     }
-    let held: Vec<_> = engine.meta().read(|meta| {
+    let held: Vec<_> = cluster.meta().read(|meta| {
         let held = meta
             .streams()
             .iter()
@@ -122,8 +123,8 @@ fn check_evacuation(engine: &Engine, node: NodeId) -> Result<(), ApiError> {
 }
 
 /// Deletes all streams of an account.
-pub fn purge_account(engine: &Engine, request: &ApiRequest<'_>) -> Outcome {
-    if !engine.meta().is_leader() {
+pub fn purge_account(cluster: &Arc<Cluster>, request: &ApiRequest<'_>) -> Outcome {
+    if !cluster.meta().is_leader() {
         return Outcome::Silent;
     }
     let account = request.rest;
@@ -131,7 +132,7 @@ pub fn purge_account(engine: &Engine, request: &ApiRequest<'_>) -> Outcome {
         let text = "account name can not contain path separators";
         return ApiError::stream_general_error(text).into();
     }
-    let names: Vec<String> = engine.meta().read(|meta| {
+    let names: Vec<String> = cluster.meta().read(|meta| {
         let streams = meta.streams().of(account);
         streams.map(|stream| stream.config.name.clone()).collect()
     });
@@ -141,7 +142,7 @@ pub fn purge_account(engine: &Engine, request: &ApiRequest<'_>) -> Outcome {
             name,
             reply: None,
         };
-        if engine.meta().propose(&command).is_err() {
+        if cluster.meta().propose(&command).is_err() {
             return ApiError::CLUSTER_NOT_AVAIL.into();
         }
     }
@@ -149,8 +150,8 @@ pub fn purge_account(engine: &Engine, request: &ApiRequest<'_>) -> Outcome {
 }
 
 /// The server that a request names; its id counts more than its name.
-fn member(engine: &Engine, body: &PeerRequest) -> Result<NodeId, ApiError> {
-    let node = engine.meta().read(|meta| match body.peer_id.as_str() {
+fn member(cluster: &Arc<Cluster>, body: &PeerRequest) -> Result<NodeId, ApiError> {
+    let node = cluster.meta().read(|meta| match body.peer_id.as_str() {
         "" => meta.server_named(&body.peer),
         id => {
             let mut servers = meta.servers().keys().copied();

@@ -17,10 +17,11 @@ use jetstream::{ApiError, StreamConfig};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Job, Outcome, leaders, offline};
-use crate::asset::Asset;
+use super::{Job, Outcome, offline};
+use crate::api::Api;
 use crate::bus::Outgoing;
-use crate::engine::Engine;
+use crate::cluster::Cluster;
+use crate::leader::LocalStream;
 use crate::peer::Question;
 
 /// How long other servers are waited for when a list is put together.
@@ -30,15 +31,15 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 /// announced by an earlier leader.
 const AWAITED_NS: i64 = 10_000_000_000;
 
-pub fn names(engine: &Engine, job: &Job) -> Outcome {
-    if !engine.meta().is_leader() {
+pub fn names(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+    if !cluster.meta().is_leader() {
         return Outcome::Silent;
     }
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = names_matching(engine, &job.account, &request.subject);
+    let names = names_matching(cluster, &job.account, &request.subject);
     let (paged, streams) = Paged::slice(&names, request.offset, NAMES_PAGE);
     Outcome::respond(
         Verb::StreamNames,
@@ -61,15 +62,15 @@ struct List {
     offline: BTreeMap<String, String>,
 }
 
-pub async fn list(engine: &Engine, job: &Job) -> Outcome {
-    if !engine.meta().is_leader() {
+pub async fn list(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+    if !cluster.meta().is_leader() {
         return Outcome::Silent;
     }
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = names_matching(engine, &job.account, &request.subject);
+    let names = names_matching(cluster, &job.account, &request.subject);
     let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
     if page.is_empty() {
         let empty = List {
@@ -80,19 +81,19 @@ pub async fn list(engine: &Engine, job: &Job) -> Outcome {
         };
         return Outcome::respond(Verb::StreamList, &empty);
     }
-    let mut streams = gather_infos(engine, &job.account, page).await;
+    let mut streams = gather_infos(cluster, &job.account, page).await;
     let found: Vec<&str> = streams.iter().filter_map(name_of).collect();
     let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
     let missing: Vec<String> = missing.cloned().collect();
     let absent = missing
         .iter()
-        .filter_map(|name| offline::absent_info(engine, &job.account, name))
+        .filter_map(|name| offline::absent_info(cluster, &job.account, name))
         .filter_map(|info| serde_json::to_value(info).ok());
     streams.extend(absent);
     streams.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
     let offline = missing.iter().filter_map(|name| {
         let key = (job.account.clone(), name.clone());
-        let reason = engine.shared.unsupported(&key)?;
+        let reason = cluster.unsupported(&key)?;
         Some((key.1, reason))
     });
     let offline = offline.collect();
@@ -107,34 +108,34 @@ pub async fn list(engine: &Engine, job: &Job) -> Outcome {
     )
 }
 
-pub fn info(engine: &Engine, asset: &Arc<Asset>, job: &Job) -> Outcome {
+pub fn info(cluster: &Arc<Cluster>, replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     let request: InfoRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let (paged, state) = asset.read(|machine| machine.info_state(&request));
-    let mut info = stream_info(engine, asset);
+    let (paged, state) = replica.read(|machine| machine.info_state(&request));
+    let mut info = stream_info(cluster, replica);
     info.state = state;
-    if let Some(cluster) = &info.cluster {
-        info.alternates = alternates(engine, asset, &cluster.name);
+    if let Some(group) = &info.cluster {
+        info.alternates = alternates(cluster, replica, &group.name);
     }
     // Who asks a server of its own learns its name this way, too.
     info.cluster.get_or_insert_with(|| ClusterInfo {
-        leader: engine.env().options.server_name.clone(),
+        leader: cluster.env().options.server_name.clone(),
         ..ClusterInfo::default()
     });
     Outcome::respond(Verb::StreamInfo, &InfoResponse { paged, info })
 }
 
 /// A stream of a cluster and its mirrors there; nothing if it has none.
-fn alternates(engine: &Engine, asset: &Asset, cluster: &str) -> Vec<Alternate> {
-    let (account, name) = asset.key();
+fn alternates(cluster: &Arc<Cluster>, replica: &LocalStream, cluster_name: &str) -> Vec<Alternate> {
+    let (account, name) = replica.key();
     let alternate = |config: &StreamConfig| Alternate {
         name: config.name.clone(),
-        domain: engine.env().options.domain.clone(),
-        cluster: cluster.to_owned(),
+        domain: cluster.env().options.domain.clone(),
+        cluster: cluster_name.to_owned(),
     };
-    let found: Vec<Alternate> = engine.meta().read(|meta| {
+    let found: Vec<Alternate> = cluster.meta().read(|meta| {
         let streams = meta.streams().of(&account).map(|stream| &stream.config);
         let same = streams.filter(|config| {
             let origin = config.mirror.as_ref().map(|mirror| &mirror.name);
@@ -145,13 +146,13 @@ fn alternates(engine: &Engine, asset: &Asset, cluster: &str) -> Vec<Alternate> {
     if found.len() > 1 { found } else { Vec::new() }
 }
 
-pub async fn purge(asset: &Arc<Asset>, job: &Job) -> Outcome {
+pub async fn purge(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     let request: Result<PurgeRequest, ApiError> = job.read_if_any();
     let purge = match request.and_then(PurgeRequest::command) {
         Ok(purge) => purge,
         Err(error) => return error.into(),
     };
-    match asset.decide(Action::Purge(purge)).await {
+    match replica.decide(Action::Purge(purge)).await {
         Ok(Ok(Answer::Purged { purged })) => Outcome::respond(
             Verb::StreamPurge,
             &PurgeResponse {
@@ -166,21 +167,21 @@ pub async fn purge(asset: &Arc<Asset>, job: &Job) -> Outcome {
 }
 
 /// Everything the API tells about a stream led here.
-pub fn stream_info(engine: &Engine, asset: &Asset) -> StreamInfo {
-    let cluster = leaders::cluster_info(engine, asset);
-    let origins = asset
-        .live()
-        .map(|live| live.copying.lock().infos(asset))
+pub fn stream_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> StreamInfo {
+    let group = crate::cluster::info::cluster_info(cluster, replica);
+    let origins = replica
+        .leadership()
+        .map(|leadership| leadership.copying.lock().infos(replica))
         .unwrap_or_default();
-    asset.read(|machine| {
+    replica.read(|machine| {
         let mut config = machine.config().clone();
         level::add_server(&mut config.metadata);
         StreamInfo {
             config,
             created: Timestamp(machine.created_ns()),
             state: machine.info_state(&InfoRequest::default()).1,
-            domain: engine.env().options.domain.clone(),
-            cluster,
+            domain: cluster.env().options.domain.clone(),
+            cluster: group,
             mirror: machine
                 .config()
                 .mirror
@@ -191,23 +192,23 @@ pub fn stream_info(engine: &Engine, asset: &Asset) -> StreamInfo {
                 None => origins,
             },
             alternates: Vec::new(),
-            ts: Timestamp(engine.env().now_ns()),
+            ts: Timestamp(cluster.env().now_ns()),
         }
     })
 }
 
 /// Answers the requests that created the stream, now that it has a leader.
-pub fn announce(engine: &Engine, asset: &Arc<Asset>) {
-    let replies = asset.take_announcements();
-    let (account, stream) = asset.key();
-    crate::advisory::leader_elected(engine, asset);
+pub fn announce(api: &Arc<Api>, replica: &Arc<LocalStream>) {
+    let replies = replica.take_announcements();
+    let (account, stream) = replica.key();
+    crate::cluster::advisory::leader_elected(api, replica);
     // Whoever led before answered before it did anything else.
-    let is_first = asset.read(|machine| machine.applied_index() == 0);
-    let age_ns = engine.env().now_ns() - asset.read(|machine| machine.created_ns());
+    let is_first = replica.read(|machine| machine.applied_index() == 0);
+    let age_ns = api.env().now_ns() - replica.read(|machine| machine.created_ns());
     if replies.is_empty() || !is_first || age_ns > AWAITED_NS {
         return;
     }
-    let info = stream_info(engine, asset);
+    let info = stream_info(api, replica);
     let response = respond(
         Verb::StreamCreate.response_name(),
         &CreateResponse {
@@ -216,13 +217,13 @@ pub fn announce(engine: &Engine, asset: &Arc<Asset>) {
         },
     );
     for reply in replies {
-        engine.count_request(&account, false);
+        api.accounts.count_request(&account, false);
         let message = Outgoing::new(reply.subject.clone(), response.clone());
-        engine.env().bus.publish(&reply.account, &[message]);
-        crate::audit::tell_late(engine, &reply, &response);
+        api.env().bus.publish(&reply.account, &[message]);
+        crate::api::audit::tell_late(api.env(), &reply, &response);
     }
-    crate::advisory::stream_action(
-        engine,
+    crate::replica::advisory::stream_action(
+        api.env(),
         &account,
         &stream,
         jetstream::api::advisory::ActionKind::Create,
@@ -231,21 +232,21 @@ pub fn announce(engine: &Engine, asset: &Arc<Asset>) {
 
 /// The infos of those of an account's streams that this server leads; all of them if `names` is
 /// empty.
-pub fn local_stream_infos(engine: &Engine, account: &str, names: &[String]) -> Vec<Value> {
-    let wanted = engine.assets().into_iter().filter(|asset| {
-        let (theirs, name) = asset.key();
-        theirs == account && asset.is_leader() && (names.is_empty() || names.contains(&name))
+pub fn local_stream_infos(cluster: &Arc<Cluster>, account: &str, names: &[String]) -> Vec<Value> {
+    let wanted = cluster.replicas().into_iter().filter(|replica| {
+        let (theirs, name) = replica.key();
+        theirs == account && replica.is_leader() && (names.is_empty() || names.contains(&name))
     });
     wanted
-        .filter_map(|asset| serde_json::to_value(stream_info(engine, &asset)).ok())
+        .filter_map(|replica| serde_json::to_value(stream_info(cluster, &replica)).ok())
         .collect()
 }
 
 /// The infos of streams led anywhere in the cluster, in the order of their names.
-async fn gather_infos(engine: &Engine, account: &str, names: &[String]) -> Vec<Value> {
-    let mut infos = local_stream_infos(engine, account, names);
-    let here = engine.env().node();
-    let others: Vec<_> = engine.meta().read(|meta| {
+async fn gather_infos(cluster: &Arc<Cluster>, account: &str, names: &[String]) -> Vec<Value> {
+    let mut infos = local_stream_infos(cluster, account, names);
+    let here = cluster.env().node();
+    let others: Vec<_> = cluster.meta().read(|meta| {
         meta.servers()
             .keys()
             .copied()
@@ -257,7 +258,7 @@ async fn gather_infos(engine: &Engine, account: &str, names: &[String]) -> Vec<V
         names: names.to_vec(),
     }
     .encode();
-    let peers = &engine.env().peers;
+    let peers = &cluster.env().peers;
     let calls: Vec<_> = others
         .into_iter()
         .filter(|node| peers.is_online(*node))
@@ -276,8 +277,13 @@ async fn gather_infos(engine: &Engine, account: &str, names: &[String]) -> Vec<V
 }
 
 /// The info of a stream, whoever leads it.
-pub async fn gathered_info(engine: &Engine, account: &str, name: &str, verb: Verb) -> Outcome {
-    let infos = gather_infos(engine, account, &[name.to_owned()]).await;
+pub async fn gathered_info(
+    cluster: &Arc<Cluster>,
+    account: &str,
+    name: &str,
+    verb: Verb,
+) -> Outcome {
+    let infos = gather_infos(cluster, account, &[name.to_owned()]).await;
     match infos.first() {
         Some(info) => Outcome::respond(verb, info),
         None => ApiError::CLUSTER_NOT_AVAIL.into(),
@@ -288,8 +294,8 @@ fn name_of(info: &Value) -> Option<&str> {
     info.pointer("/config/name")?.as_str()
 }
 
-fn names_matching(engine: &Engine, account: &str, filter: &str) -> Vec<String> {
-    engine.meta().read(|meta| {
+fn names_matching(cluster: &Arc<Cluster>, account: &str, filter: &str) -> Vec<String> {
+    cluster.meta().read(|meta| {
         let streams = meta.streams().of(account).filter(|stream| {
             let subjects = &stream.config.subjects;
             filter.is_empty()

@@ -1,64 +1,125 @@
-//! Who handles requests.
+//! Runs the handlers of requests.
 //!
-//! One task does, a few of them at the same time, and lets others have their turn after each, so that a flood of requests
-//! leaves the server time for messages. What waits for others, such as a change of a stream most of whose replicas are
-//! away, goes on without it.
+//! Requests leave the queue one at a time, so that a flood leaves the server time for messages. Each stream with requests
+//! has a task of its own, and each account one for the rest: a stream that is busy or has no quorum delays nobody else.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tokio::sync::Semaphore;
+use jetstream::api::ApiRequest;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::task::yield_now;
 
-use super::{Job, serve};
-use crate::engine::Engine;
+use super::{Api, Job, serve};
+use crate::budget::Holding;
+use crate::meta::StreamKey;
 
-/// Requests handled at the same time.
-const BEGUN_MAX: usize = 16;
-/// How long a request may be one of them.
-const TURN: Duration = Duration::from_millis(100);
-/// Most requests that go on by themselves. More stay among those.
-const LINGERING_MAX: usize = 1000;
+/// Requests of one lane that are handled at the same time. They begin in their order.
+const BEGUN_MAX: usize = 64;
 
-/// Handles requests until the engine stops.
-pub fn start(engine: &Engine) {
-    engine.spawn(work(engine.clone()));
+type Lanes = Arc<Mutex<BTreeMap<StreamKey, Lane>>>;
+
+struct Lane {
+    jobs: VecDeque<Job>,
+    memory: Holding,
+    arrived: Arc<Notify>,
 }
 
-async fn work(engine: Engine) {
-    let lingering = Arc::new(Semaphore::new(LINGERING_MAX));
+/// Handles requests until JetStream stops.
+pub fn start(api: &Arc<Api>) {
+    api.spawn(dispatch(api.clone()));
+}
+
+async fn dispatch(api: Arc<Api>) {
+    let (router, lanes) = (&api.router, Lanes::default());
+    loop {
+        let overflow = enqueue(&api, &lanes, router.queue.next().await);
+        let dropped = router.queue.take_dropped() + u64::from(overflow.is_some());
+        if dropped > 0 {
+            crate::replica::advisory::api_limit_reached(api.env(), dropped);
+            router
+                .queue
+                .take_shed()
+                .iter()
+                .chain(&overflow)
+                .for_each(|job| router.shed(job));
+        }
+        if router.queue.waiting() > 0 {
+            yield_now().await;
+        }
+    }
+}
+
+/// Returns a request that its lane has no space for.
+fn enqueue(api: &Arc<Api>, lanes: &Lanes, job: Job) -> Option<Job> {
+    let stream = ApiRequest::parse(&job.subject)?.stream;
+    let exists = api
+        .meta()
+        .read(|meta| meta.stream(&job.account, stream).is_some());
+    let key = (
+        job.account.clone(),
+        if exists { stream } else { "" }.to_owned(),
+    );
+    let mut all = lanes.lock();
+    let lane = all.entry(key).or_insert_with_key(|key| {
+        let arrived = Arc::<Notify>::default();
+        api.spawn(work(
+            api.clone(),
+            lanes.clone(),
+            key.clone(),
+            arrived.clone(),
+        ));
+        Lane {
+            jobs: VecDeque::new(),
+            memory: Holding::new(&api.env().memory.queues),
+            arrived,
+        }
+    });
+    // One always fits, so that the API works while publishes hold all of the memory.
+    if lane.jobs.is_empty() {
+        lane.memory.set(job.size() as u64);
+    } else if lane.jobs.len() >= api.env().offer().ceilings.max_waiting_requests
+        || !lane.memory.try_add(job.size() as u64)
+    {
+        return Some(job);
+    }
+    lane.jobs.push_back(job);
+    lane.arrived.notify_one();
+    None
+}
+
+/// Ends when the lane is idle.
+async fn work(api: Arc<Api>, lanes: Lanes, key: StreamKey, arrived: Arc<Notify>) {
     let mut begun = FuturesUnordered::new();
     loop {
+        let has_more = {
+            let mut all = lanes.lock();
+            let Some(lane) = all.get_mut(&key) else {
+                return;
+            };
+            if let Some(job) = lane.jobs.pop_front_if(|_| begun.len() < BEGUN_MAX) {
+                lane.memory.release(job.size() as u64);
+                begun.push(serve(&api, job));
+            }
+            if begun.is_empty() {
+                all.remove(&key);
+                return;
+            }
+            !lane.jobs.is_empty() && begun.len() < BEGUN_MAX
+        };
         tokio::select! {
             // Else the simulation would not play the same way twice.
             biased;
-            Some(()) = begun.next() => {}
-            job = engine.shared.requests.next(), if begun.len() < BEGUN_MAX => {
-                begun.push(handle(&engine, job, lingering.clone()));
-            }
+            _ = begun.next() => {}
+            () = std::future::ready(()), if has_more => {}
+            () = arrived.notified() => {}
         }
-        // As long as there are requests nothing else makes this task wait.
-        yield_now().await;
-    }
-}
-
-async fn handle(engine: &Engine, job: Job, lingering: Arc<Semaphore>) {
-    let serving = engine.clone();
-    let mut request = Box::pin(async move { serve(&serving, job).await });
-    if tokio::time::timeout(TURN, &mut request).await.is_err() {
-        match lingering.try_acquire_owned() {
-            Ok(place) => engine.spawn(async move {
-                request.await;
-                drop(place);
-            }),
-            Err(_) => request.await,
+        if has_more {
+            yield_now().await;
         }
-    }
-    let dropped = engine.shared.requests.take_dropped();
-    if dropped > 0 {
-        crate::advisory::api_limit_reached(engine, dropped);
     }
 }
 
@@ -71,7 +132,7 @@ mod tests {
     async fn others_have_their_turn_while_requests_wait() {
         let (engine, _start) = testing::lone_server();
         start(&engine);
-        let requests = &engine.shared.requests;
+        let requests = &engine.router.queue;
         for _ in 0..10 * BEGUN_MAX {
             requests.add(testing::job("INFO"));
         }

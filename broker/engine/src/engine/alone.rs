@@ -5,41 +5,27 @@
 //! has a replica, for itself. It never becomes a member again, and no lost server that comes back meets it: there are not
 //! two clusters of one name.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{GroupId, Machine, MachineError, NodeId, OpenError, StorageError};
-use storage::fs::write_file_atomic;
+use consensus::{GroupId, Machine, NodeId, OpenError, StorageError};
 
-use super::Engine;
-use super::mending::Reason;
-use crate::asset::{Asset, is_volatile};
+use crate::cluster::Cluster;
+use crate::cluster::membership::permit_file;
+use crate::cluster::offline::Reason;
 use crate::env::Env;
 use crate::meta::{Assignment, MetaCommand};
+use crate::replica::{Replica, is_volatile};
 
-const FILE: &str = "others-are-lost";
 /// Streams that are made this server's own at a time.
 const BATCH: usize = 64;
 /// How long they may take until it is looked at what is left.
 const LOOK: Duration = Duration::from_millis(100);
 
-fn file(env: &Env) -> PathBuf {
-    env.options.store_dir.join(FILE)
-}
-
-/// Writes down that a person says that the other servers are lost for good.
-pub(crate) async fn permit(env: &Arc<Env>) -> Result<(), MachineError> {
-    let files = env.clone();
-    let write =
-        move || write_file_atomic(&*files.fs, &file(&files), b"").map_err(MachineError::new);
-    env.consensus.blocking(write).await
-}
-
 /// Whoever starts the server in its cluster again has other plans.
 pub(super) fn revoke(env: &Env) {
-    let is_permitted = env.fs.exists(&file(env)).unwrap_or(false);
-    if is_permitted && let Err(error) = env.fs.remove_file(&file(env)) {
+    let is_permitted = env.fs.exists(&permit_file(env)).unwrap_or(false);
+    if is_permitted && let Err(error) = env.fs.remove_file(&permit_file(env)) {
         tracing::warn!(%error, "this server may still be started without its cluster");
     }
 }
@@ -57,7 +43,7 @@ pub(super) async fn leave_others(
     if !env.consensus.is_replica(group) {
         return Ok(());
     }
-    if !env.fs.exists(&file(env)).unwrap_or(false) {
+    if !env.fs.exists(&permit_file(env)).unwrap_or(false) {
         let reason = "this server is a member of a jetstream cluster, and is started without one. If the others are lost \
                       for good, start it with them once more and ask for $JS.API.META.RESCUE; it tells what to do"
             .to_owned();
@@ -73,25 +59,25 @@ pub(super) async fn keep_stream(env: &Arc<Env>, assignment: &Assignment) -> Resu
     if env.is_clustered() || is_volatile(env, assignment) || !env.consensus.is_replica(group) {
         return Ok(());
     }
-    let asset = Asset::open(env.clone(), assignment.clone())?;
-    let left = leave_others(env, group, asset).await;
+    let replica = Replica::open(env.clone(), assignment.clone())?;
+    let left = leave_others(env, group, replica).await;
     left.map_err(|error| Reason::from(error.to_string()))
 }
 
 /// Has the state of the cluster say what is true now: there are no other servers, and this one has the only replicas.
 /// Streams that only others had stay known, to be deleted by who knows that they are lost.
-pub(super) async fn forget_others(engine: Engine) {
-    let here = engine.env().node();
-    let gone: Vec<NodeId> = engine
+pub(super) async fn forget_others(cluster: Arc<Cluster>) {
+    let here = cluster.env().node();
+    let gone: Vec<NodeId> = cluster
         .meta()
         .read(|meta| meta.servers().keys().copied().collect());
     for node in gone {
         // Who is listed does no harm to a server that asks nobody.
         let command = MetaCommand::RemoveServer { node };
-        engine.meta().propose(&command).ok();
+        cluster.meta().propose(&command).ok();
     }
     loop {
-        let shared: Vec<Assignment> = engine.meta().read(|meta| {
+        let shared: Vec<Assignment> = cluster.meta().read(|meta| {
             let held = meta
                 .streams()
                 .iter()
@@ -105,7 +91,7 @@ pub(super) async fn forget_others(engine: Engine) {
         for stream in shared {
             for command in keep_alone(stream, here) {
                 // What is not taken now is in the next batch.
-                engine.meta().propose(&command).ok();
+                cluster.meta().propose(&command).ok();
             }
         }
         tokio::time::sleep(LOOK).await;

@@ -1,14 +1,16 @@
 //! Sees to it that old segments get into the archive, and that nothing stays there for nothing.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::Engine;
-use crate::archive::{Archive, ArchiveError, deleted_dir};
-use crate::asset::Asset;
+use crate::archive::{Archive, ArchiveError};
+use crate::cluster::Cluster;
+use crate::leader::LocalStream;
+use crate::replica::archive::deleted_dir;
 
 /// Time between two looks at the streams: a part of the age at which segments are archived, within these.
 const LOOK_MIN: Duration = Duration::from_secs(1);
@@ -21,10 +23,10 @@ const REST: Duration = Duration::from_secs(30);
 /// Time between two searches for objects that crashes left.
 const SEARCH: Duration = Duration::from_secs(24 * 3600);
 
-pub(super) async fn run(engine: Engine) {
-    let Some(archive) = engine.env().archive.clone() else {
+pub(super) async fn run(cluster: Arc<Cluster>) {
+    let Some(archive) = cluster.env().archive.clone() else {
         tokio::time::sleep(LOOK_MAX).await;
-        return complain(&engine);
+        return complain(&cluster);
     };
     let mut resting: BTreeMap<u64, Instant> = BTreeMap::new();
     let mut next_search = Instant::now();
@@ -34,23 +36,23 @@ pub(super) async fn run(engine: Engine) {
         let now = Instant::now();
         resting.retain(|_, until| *until > now);
         if next_search <= now {
-            next_search = now + search(&engine, &archive).await;
+            next_search = now + search(&cluster, &archive).await;
         }
         let mut working = JoinSet::new();
-        for asset in engine.assets() {
-            let group = asset.assignment.read().group;
-            if resting.contains_key(&group) || !asset.is_attached() {
+        for replica in cluster.replicas() {
+            let group = replica.assignment.read().group;
+            if resting.contains_key(&group) || !replica.is_attached() {
                 continue;
             }
             if working.len() >= AT_ONCE {
                 note(working.join_next().await, &mut resting);
             }
-            working.spawn(async move { (group, tend(&asset).await) });
+            working.spawn(async move { (group, tend(&replica).await) });
         }
         while !working.is_empty() {
             note(working.join_next().await, &mut resting);
         }
-        delete_abandoned(&engine).await;
+        delete_abandoned(&cluster).await;
     }
 }
 
@@ -63,11 +65,11 @@ fn note(tended: Tended, resting: &mut BTreeMap<u64, Instant>) {
 }
 
 /// Tells of streams that nobody can read any more as a whole.
-fn complain(engine: &Engine) {
-    for asset in engine.assets() {
-        let (_, segments) = asset.read(|machine| machine.store().archived());
+fn complain(cluster: &Arc<Cluster>) {
+    for replica in cluster.replicas() {
+        let (_, segments) = replica.read(|machine| machine.store().archived());
         if segments > 0 {
-            let (account, stream) = asset.key();
+            let (account, stream) = replica.key();
             tracing::error!(
                 account,
                 stream,
@@ -79,13 +81,13 @@ fn complain(engine: &Engine) {
 }
 
 /// Deletes what crashes left in the archive. Returns when to do it again.
-async fn search(engine: &Engine, archive: &Archive) -> Duration {
+async fn search(cluster: &Arc<Cluster>, archive: &Archive) -> Duration {
     let searched = async {
         let stored = archive.list_all().await?;
-        for asset in engine.assets() {
-            let group = asset.assignment.read().group;
+        for replica in cluster.replicas() {
+            let group = replica.assignment.read().group;
             if let Some(stored) = stored.get(&group) {
-                asset.delete_strays(stored).await?;
+                replica.delete_strays(stored).await?;
             }
         }
         Ok::<(), ArchiveError>(())
@@ -100,11 +102,11 @@ async fn search(engine: &Engine, archive: &Archive) -> Duration {
 }
 
 /// Does what is to do for one stream; false if it cannot be done now.
-async fn tend(asset: &Asset) -> bool {
-    match asset.archive().await {
+async fn tend(replica: &LocalStream) -> bool {
+    match replica.archive().await {
         Ok(()) | Err(ArchiveError::Closed) => true,
         Err(error) => {
-            let (account, stream) = asset.key();
+            let (account, stream) = replica.key();
             tracing::warn!(account, stream, %error, "cannot archive the stream now");
             false
         }
@@ -112,8 +114,8 @@ async fn tend(asset: &Asset) -> bool {
 }
 
 /// Deletes the objects of replicas that were deleted here.
-async fn delete_abandoned(engine: &Engine) {
-    let env = engine.env();
+async fn delete_abandoned(cluster: &Arc<Cluster>) {
+    let env = cluster.env();
     let dir = deleted_dir(env);
     let Some(archive) = env.archive.as_deref() else {
         return;
@@ -122,13 +124,13 @@ async fn delete_abandoned(engine: &Engine) {
         let Ok(group) = u64::from_str_radix(&entry.name, 16) else {
             continue;
         };
-        let deleted = match engine.asset_of_group(group) {
+        let deleted = match cluster.replica_of_group(group) {
             // It was built anew, and has objects again.
-            Some(asset) => match archive.list(group).await {
-                Ok(stored) => asset.delete_strays(&stored).await,
+            Some(replica) => match archive.list(group).await {
+                Ok(stored) => replica.delete_strays(&stored).await,
                 Err(error) => Err(error),
             },
-            None if crate::asset::has_files(env, group) => continue,
+            None if crate::replica::has_files(env, group) => continue,
             None => delete_all(archive, group).await,
         };
         match deleted {

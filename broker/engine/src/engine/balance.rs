@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use consensus::{Group, NodeId};
 
-use super::{Engine, succession};
-use crate::asset::Asset;
-use crate::lead::Live;
+use crate::cluster::Cluster;
+use crate::cluster::succession;
+use crate::leader::Leadership;
+use crate::leader::LocalStream;
 
 /// How many more leaderships than another a server may have, at least and in parts of its own.
 const SURPLUS_MIN: usize = 2;
@@ -21,25 +22,27 @@ const SETTLED_NS: i64 = 60_000_000_000;
 const HAND_OVERS_MAX: usize = 16;
 
 /// Hands over some of what this server leads beyond others.
-pub(super) async fn spread_leaderships(engine: &Engine) {
-    if !engine.env().is_clustered() || engine.is_evacuating() {
+pub(super) async fn spread_leaderships(cluster: &Arc<Cluster>) {
+    if !cluster.env().is_clustered() || cluster.is_evacuating() {
         return;
     }
-    let here = engine.env().node();
-    let assets = engine.assets();
-    let groups = assets.iter().filter_map(|asset| {
-        let replicas = asset.assignment.read().replicas.clone();
-        Some((asset.leader()?, replicas))
+    let here = cluster.env().node();
+    let replicas = cluster.replicas();
+    let groups = replicas.iter().filter_map(|replica| {
+        let replicas = replica.assignment.read().replicas.clone();
+        Some((replica.leader()?, replicas))
     });
     let mut led = compare(here, groups);
     let mut handed_over = 0;
-    for asset in assets.iter().filter(|asset| is_at_rest(asset)) {
-        let Some(group) = asset.group() else { continue };
-        let Some(next) = relieved_by(engine, group, &led) else {
+    for replica in replicas.iter().filter(|replica| is_at_rest(replica)) {
+        let Some(group) = replica.group() else {
+            continue;
+        };
+        let Some(next) = relieved_by(cluster, group, &led) else {
             continue;
         };
         if group.transfer_leader(Some(next)).await.is_ok() {
-            let replicas = asset.assignment.read().replicas.clone();
+            let replicas = replica.assignment.read().replicas.clone();
             for (node, (own, theirs)) in &mut led {
                 *own = own.saturating_sub(usize::from(replicas.contains(node)));
                 *theirs += usize::from(*node == next);
@@ -53,10 +56,10 @@ pub(super) async fn spread_leaderships(engine: &Engine) {
 }
 
 /// Whether nobody minds another leader. Who has just created a stream is using it.
-fn is_at_rest(asset: &Arc<Asset>) -> bool {
-    let now_ns = asset.env.now_ns();
-    let is_settled = |live: Arc<Live>| now_ns - live.since_ns >= SETTLED_NS;
-    asset.live().is_some_and(is_settled) && asset.assignment.read().moving.is_none()
+fn is_at_rest(replica: &Arc<LocalStream>) -> bool {
+    let now_ns = replica.env.now_ns();
+    let is_settled = |leadership: Arc<Leadership>| now_ns - leadership.since_ns >= SETTLED_NS;
+    replica.leadership().is_some_and(is_settled) && replica.assignment.read().moving.is_none()
 }
 
 /// How many groups this server leads and how many another one does, of those that both take part in.
@@ -77,7 +80,7 @@ fn compare(here: NodeId, groups: impl Iterator<Item = (NodeId, Vec<NodeId>)>) ->
 }
 
 /// The replica with the fewest leaderships, if this server has too many more.
-fn relieved_by(engine: &Engine, group: &Group, led: &Led) -> Option<NodeId> {
+fn relieved_by(cluster: &Arc<Cluster>, group: &Group, led: &Led) -> Option<NodeId> {
     let replicas = group.replicas().into_iter();
     let others = replicas
         .filter(|replica| replica.current)
@@ -89,7 +92,7 @@ fn relieved_by(engine: &Engine, group: &Group, led: &Led) -> Option<NodeId> {
     if !has_surplus(own, theirs) {
         return None;
     }
-    succession::successor(engine, group, |node| node == fewest)
+    succession::successor(cluster, group, |node| node == fewest)
 }
 
 fn has_surplus(own: usize, theirs: usize) -> bool {

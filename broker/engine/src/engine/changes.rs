@@ -4,23 +4,25 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use consensus::{ChangeError, Group, NodeId, Start};
 use jetstream::api::advisory::ActionKind;
 use jetstream::api::{SUCCESS, refuse, respond};
 use jetstream::command::Action;
 use jetstream::config::Retention;
 
-use super::mending::Reason;
-use super::{Engine, Shared, alone, company, copied, formation, succession};
-use crate::api::{self, Job};
-use crate::asset::{Asset, is_volatile};
-use crate::bus::Outgoing;
+use super::{Engine, alone, company, copied, supervisor};
+use crate::api::Api;
+use crate::api::{self, answer};
+use crate::cluster::Cluster;
+use crate::cluster::meta_group::Change;
+use crate::cluster::offline::Reason;
+use crate::cluster::succession;
 use crate::env::Env;
-use crate::lead;
+use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaCommand, MetaEvent, ReplyTo, StreamKey};
-use crate::meta_group::Change;
 use crate::peer::Question;
+use crate::replica::{Replica, is_volatile};
+use crate::router::Job;
 
 /// How long the meta leader may take to hear that a move is over; it is told again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,59 +30,64 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Follows one change of the meta state.
 pub async fn follow(engine: &Engine, change: Change) {
     match change {
-        Change::Replaced => engine.shared.reconcile(engine).await,
+        Change::Replaced => reconcile(engine).await,
         Change::Applied(event) => applied(engine, event).await,
         Change::Refused(command) => refused(engine, &command),
     }
 }
 
 /// Has the next leader do what this one could not.
-fn refused(engine: &Engine, command: &[u8]) {
+fn refused(api: &Arc<Api>, command: &[u8]) {
     let command = MetaCommand::decode(command).ok();
     let reply = command.as_ref().and_then(MetaCommand::reply);
-    if let Some(job) = reply.and_then(|reply| proposed(engine, reply)) {
-        api::ask_next_leader(engine, job);
+    if let Some(job) = reply.and_then(|reply| proposed(api, reply)) {
+        api.router.forward(job);
     }
 }
 
 /// What was asked for here with this reply subject, if it has not been answered.
-fn proposed(engine: &Engine, reply: &ReplyTo) -> Option<Job> {
-    let proposed = &engine.shared.proposed;
+fn proposed(api: &Arc<Api>, reply: &ReplyTo) -> Option<Job> {
+    let proposed = &api.router.proposed;
     proposed.take(&reply.account, &reply.subject)
 }
 
 /// Whether this server tells what became of a change: the leader does, also one that has just ceased to be it.
-fn answers(engine: &Engine, reply: &Option<ReplyTo>) -> bool {
-    let was_asked = reply.as_ref().and_then(|reply| proposed(engine, reply));
-    was_asked.is_some() || engine.meta().is_leader()
+fn answers(api: &Arc<Api>, reply: &Option<ReplyTo>) -> bool {
+    let was_asked = reply.as_ref().and_then(|reply| proposed(api, reply));
+    was_asked.is_some() || api.meta().is_leader()
 }
 
 async fn applied(engine: &Engine, event: MetaEvent) {
-    let shared = &engine.shared;
     if matches!(event, MetaEvent::Removed { .. } | MetaEvent::Updated { .. }) {
-        shared.streams_changed.notify_one();
+        engine.shared.streams_changed.notify_one();
     }
     match event {
         MetaEvent::ServerChanged => {}
-        MetaEvent::ServerRemoved(node) => formation::removed(engine, node),
+        MetaEvent::ServerRemoved(node) => crate::cluster::membership::removed(engine, node),
         MetaEvent::Added { key, group, reply } => added(engine, &key, group, reply).await,
         MetaEvent::Updated { key, group, reply } => updated(engine, &key, group, reply).await,
-        MetaEvent::Moved { key, group, left } => moved(shared, &key, group, &left).await,
+        MetaEvent::Moved { key, group, left } => moved(engine, &key, group, &left).await,
         MetaEvent::Removed { stream, reply } => {
-            let asset = shared.asset_of(&stream).filter(|asset| asset.is_leader());
-            if let Some(asset) = &asset {
-                crate::advisory::consumers_deleted(asset);
+            let replica = engine
+                .replica_of_group(stream.group)
+                .filter(|replica| replica.is_leader());
+            if let Some(replica) = &replica {
+                crate::replica::advisory::consumers_deleted(replica);
             }
-            let live = asset.and_then(|asset| asset.live());
-            remove(shared, &stream).await;
+            let leadership = replica.and_then(|replica| replica.leadership());
+            remove(engine, &stream).await;
             // Who is told that the stream is gone, and publishes to it, waits for no answer.
-            if let Some(live) = live {
-                live.over().await;
+            if let Some(leadership) = leadership {
+                leadership.over().await;
             }
             if answers(engine, &reply) {
-                answer(engine, reply, respond("stream_delete_response", &SUCCESS));
-                crate::advisory::stream_action(
-                    engine,
+                answer(
+                    engine.env(),
+                    reply,
+                    respond("stream_delete_response", &SUCCESS),
+                );
+                crate::replica::advisory::stream_action(
+                    engine.env(),
                     &stream.account,
                     &stream.config.name,
                     ActionKind::Delete,
@@ -89,46 +96,53 @@ async fn applied(engine: &Engine, event: MetaEvent) {
         }
         MetaEvent::AddRefused { reply, .. } if answers(engine, &reply) => {
             let refusal = jetstream::ApiError::STREAM_NAME_EXIST;
-            answer(engine, reply, refuse("stream_create_response", &refusal));
+            answer(
+                engine.env(),
+                reply,
+                refuse("stream_create_response", &refusal),
+            );
         }
         MetaEvent::Missing { reply, .. } if answers(engine, &reply) => {
             let refusal = jetstream::ApiError::STREAM_NOT_FOUND;
-            answer(engine, reply, refuse("stream_update_response", &refusal));
+            answer(
+                engine.env(),
+                reply,
+                refuse("stream_update_response", &refusal),
+            );
         }
         MetaEvent::AddRefused { .. } | MetaEvent::Missing { .. } => {}
     }
 }
 
 async fn added(engine: &Engine, key: &StreamKey, group: u64, reply: Option<ReplyTo>) {
-    let Some(assignment) = still_assigned(&engine.shared, key, group) else {
+    let Some(assignment) = still_assigned(engine, key, group) else {
         return;
     };
-    if !assignment.is_held_by(engine.shared.env.node()) {
+    if !assignment.is_held_by(engine.env.node()) {
         return;
     }
     open(engine, assignment, Opening::Founding, reply).await;
 }
 
 async fn updated(engine: &Engine, key: &StreamKey, group: u64, reply: Option<ReplyTo>) {
-    let shared = &engine.shared;
-    let Some(assignment) = still_assigned(shared, key, group) else {
+    let Some(assignment) = still_assigned(engine, key, group) else {
         return;
     };
-    let is_ours = assignment.is_held_by(shared.env.node());
-    let asset = engine.asset(&key.0, &key.1);
-    match asset {
+    let is_ours = assignment.is_held_by(engine.env.node());
+    let replica = engine.replica(&key.0, &key.1);
+    match replica {
         // A newer server leads the cluster. What is here stays as it is.
-        Some(asset) if assignment.unsupported().is_some() => {
-            shared.assets.write().remove(key);
-            asset.close().await;
+        Some(replica) if assignment.unsupported().is_some() => {
+            engine.unregister(key);
+            replica.close().await;
             open(engine, assignment, Opening::Joining, None).await;
         }
-        Some(asset) => {
-            asset.reassign(assignment);
-            if asset.is_leader() {
+        Some(replica) => {
+            replica.reassign(assignment);
+            if replica.is_leader() {
                 let engine = engine.clone();
                 let leading = engine.clone();
-                engine.spawn(async move { lead_update(&leading, asset, reply).await });
+                engine.spawn(async move { lead_update(&leading, replica, reply).await });
             }
         }
         None if is_ours => open(engine, assignment, Opening::Joining, None).await,
@@ -137,40 +151,40 @@ async fn updated(engine: &Engine, key: &StreamKey, group: u64, reply: Option<Rep
 }
 
 /// The stream's move is over: whoever does not hold it any more deletes what it has.
-async fn moved(shared: &Shared, key: &StreamKey, group: u64, left: &[NodeId]) {
-    let Some(assignment) = still_assigned(shared, key, group) else {
+async fn moved(cluster: &Arc<Cluster>, key: &StreamKey, group: u64, left: &[NodeId]) {
+    let Some(assignment) = still_assigned(cluster, key, group) else {
         return;
     };
-    let here = shared.env.node();
+    let here = cluster.env.node();
     if left.contains(&here) && !assignment.is_held_by(here) {
         tracing::info!(account = key.0, stream = key.1, "stream moved away");
-        remove(shared, &assignment).await;
+        remove(cluster, &assignment).await;
         return;
     }
-    let asset = shared.assets.read().get(key).cloned();
-    if let Some(asset) = asset {
-        asset.reassign(assignment);
+    let replica = cluster.replica(&key.0, &key.1);
+    if let Some(replica) = replica {
+        replica.reassign(assignment);
     }
 }
 
 /// The leader applies the new configuration and answers, then brings the members in line.
-async fn lead_update(engine: &Engine, asset: Arc<Asset>, reply: Option<ReplyTo>) {
-    conform_config(engine, &asset).await;
+async fn lead_update(api: &Arc<Api>, replica: Arc<LocalStream>, reply: Option<ReplyTo>) {
+    conform_config(api, &replica).await;
     // Who is told of the change may publish to the new subjects at once.
-    if let Some(live) = asset.live() {
-        live.follows_config(&asset).await;
+    if let Some(leadership) = replica.leadership() {
+        leadership.follows_config(&replica).await;
     }
-    let info = api::stream_info(engine, &asset);
-    answer(engine, reply, respond("stream_update_response", &info));
-    let (account, stream) = asset.key();
-    crate::advisory::stream_action(engine, &account, &stream, ActionKind::Modify);
-    conform(engine, &asset).await;
+    let info = api::stream_info(api, &replica);
+    answer(api.env(), reply, respond("stream_update_response", &info));
+    let (account, stream) = replica.key();
+    crate::replica::advisory::stream_action(api.env(), &account, &stream, ActionKind::Modify);
+    conform(api, &replica).await;
 }
 
 /// Whether the group is what the assignment says; else its leader has something to do.
-pub fn conforms(asset: &Asset) -> bool {
-    let assignment = asset.assignment.read();
-    let has_members = asset.group().is_none_or(|group| {
+pub fn conforms(replica: &LocalStream) -> bool {
+    let assignment = replica.assignment.read();
+    let has_members = replica.group().is_none_or(|group| {
         let members = group.members();
         members.learners.is_empty()
             && members.voters.len() == assignment.replicas.len()
@@ -179,68 +193,70 @@ pub fn conforms(asset: &Asset) -> bool {
                 .iter()
                 .all(|node| members.voters.contains(node))
     });
-    let has_config = || asset.read(|machine| *machine.config() == assignment.config);
+    let has_config = || replica.read(|machine| *machine.config() == assignment.config);
     assignment.moving.is_none() && has_members && has_config()
 }
 
 /// On the leader: makes the group's configuration and members those of the assignment.
-pub async fn conform(engine: &Engine, asset: &Asset) {
+pub async fn conform(api: &Arc<Api>, replica: &LocalStream) {
     // A change of members takes as long as a new replica needs to catch up; one at a time.
-    let Ok(_turn) = asset.conforming.try_lock() else {
+    let Ok(_turn) = replica.conforming.try_lock() else {
         return;
     };
-    conform_config(engine, asset).await;
-    if let Some(group) = asset.group()
-        && asset.env.is_clustered()
-        && conform_members(engine, asset, group).await
+    conform_config(api, replica).await;
+    if let Some(group) = replica.group()
+        && replica.env.is_clustered()
+        && conform_members(api, replica, group).await
     {
-        report_moved(engine, asset).await;
+        report_moved(api, replica).await;
     }
 }
 
-async fn conform_config(engine: &Engine, asset: &Asset) {
-    if crate::promotion::prepare(asset).await.is_none() {
+async fn conform_config(api: &Arc<Api>, replica: &LocalStream) {
+    if crate::replica::promotion::prepare(replica).await.is_none() {
         return;
     }
-    let config = asset.assignment.read().config.clone();
-    if asset.config() != config {
+    let config = replica.assignment.read().config.clone();
+    if replica.config() != config {
         if config.retention != Retention::Limits {
-            copied::keep_for_copies(engine, asset).await;
+            copied::keep_for_copies(api, replica).await;
         }
-        asset.request(Action::UpdateConfig(Box::new(config))).await;
+        replica
+            .request(Action::UpdateConfig(Box::new(config)))
+            .await;
     }
 }
 
 /// True once the members are those assigned.
-async fn conform_members(engine: &Engine, asset: &Asset, group: &Group) -> bool {
-    let wanted: BTreeSet<NodeId> = asset.assignment.read().replicas.iter().copied().collect();
-    let here = asset.env.node();
+async fn conform_members(cluster: &Arc<Cluster>, replica: &LocalStream, group: &Group) -> bool {
+    let wanted: BTreeSet<NodeId> = replica.assignment.read().replicas.iter().copied().collect();
+    let here = replica.env.node();
     let mut with_leader = wanted.clone();
     with_leader.insert(here);
     let members = group.members();
     if members.voters != with_leader || !members.learners.is_empty() {
-        let away = wanted.iter().filter(|node| !engine.is_online(**node));
+        let away = wanted.iter().filter(|node| !cluster.is_online(**node));
         let away = away.copied().collect();
         if let Err(error) = group.change_members_without(with_leader, &away).await {
-            return not_yet(asset, &error);
+            return not_yet(replica, &error);
         }
     }
     if wanted.contains(&here) {
         return true;
     }
     // Who leaves hands over first, so that nobody waits for an election; the next leader goes on.
-    let next = succession::successor(engine, group, |node| wanted.contains(&node));
+    let next = succession::successor(cluster, group, |node| wanted.contains(&node));
     let Some(next) = next else {
-        return not_yet(asset, &ChangeError::NoTarget);
+        return not_yet(replica, &ChangeError::NoTarget);
     };
     match group.transfer_leader(Some(next)).await {
         Ok(_) => false,
-        Err(error) => not_yet(asset, &error),
+        Err(error) => not_yet(replica, &error),
     }
 }
 
-fn not_yet(asset: &Asset, error: &ChangeError) -> bool {
-    let (account, stream) = asset.key();
+fn not_yet(replica: &LocalStream, error: &ChangeError) -> bool {
+    let (account, stream) = replica.key();
     match error {
         // It takes as long as they are away, and the stream's info tells who they are.
         ChangeError::Away(_) => {
@@ -252,8 +268,8 @@ fn not_yet(asset: &Asset, error: &ChangeError) -> bool {
 }
 
 /// Has the meta leader write down that the move is over, if there is one.
-async fn report_moved(engine: &Engine, asset: &Asset) {
-    let assignment = asset.assignment.read().clone();
+async fn report_moved(cluster: &Arc<Cluster>, replica: &LocalStream) {
+    let assignment = replica.assignment.read().clone();
     if assignment.moving.is_none() {
         return;
     }
@@ -265,16 +281,16 @@ async fn report_moved(engine: &Engine, asset: &Asset) {
         ..
     } = assignment;
     let name = config.name;
-    if engine.meta().is_leader() {
-        engine.shared.finish_move(account, name, group, replicas);
-    } else if let Some(leader) = engine.shared.meta_leader() {
+    if cluster.meta().is_leader() {
+        cluster.finish_move(account, name, group, replicas);
+    } else if let Some(leader) = cluster.meta_leader() {
         let question = Question::Moved {
             account,
             name,
             group,
             replicas,
         };
-        let peers = &engine.env().peers;
+        let peers = &cluster.env().peers;
         peers.call(leader, question.encode(), REPORT_TIMEOUT).await;
     }
 }
@@ -303,58 +319,58 @@ pub(super) async fn suit(env: &Arc<Env>, assignment: &Assignment) -> Result<(), 
 }
 
 async fn open(engine: &Engine, assignment: Assignment, opening: Opening, reply: Option<ReplyTo>) {
-    let shared = &engine.shared;
     let key = assignment.key();
-    if shared.assets.read().contains_key(&key) || shared.troubles.reason(&key).is_some() {
+    if engine.replica(&key.0, &key.1).is_some() || engine.offline.reason(&key).is_some() {
         return;
     }
     let group_id = assignment.group_id();
     let start = opening.start(&assignment);
-    let volatile = is_volatile(&shared.env, &assignment);
-    if let Err(reason) = suit(&shared.env, &assignment).await {
-        return shared.troubles.note(&key, group_id.0, reason);
+    let volatile = is_volatile(&engine.env, &assignment);
+    if let Err(reason) = suit(&engine.env, &assignment).await {
+        return engine.offline.note(&key, group_id.0, reason);
     }
-    let asset = match Asset::open(shared.env.clone(), assignment) {
-        Ok(asset) => asset,
-        Err(error) => return shared.troubles.note(&key, group_id.0, error),
+    let replica = match Replica::open(engine.env.clone(), assignment) {
+        Ok(replica) => replica,
+        Err(error) => return engine.offline.note(&key, group_id.0, error),
     };
     if let Some(reply) = reply {
-        asset.announce(reply);
+        replica.announce(reply);
     }
-    shared.assets.write().insert(key.clone(), asset.clone());
-    let consensus = &shared.env.consensus;
+    let local = LocalStream::new(replica.clone());
+    engine.register(&local);
+    let consensus = &engine.env.consensus;
     let group = if volatile {
-        asset.attach_volatile();
+        replica.attach_volatile();
         None
-    } else if shared.env.is_clustered() {
-        Some(consensus.replicated(group_id, start, asset.clone()).await)
+    } else if engine.env.is_clustered() {
+        Some(consensus.replicated(group_id, start, replica.clone()).await)
     } else {
-        Some(consensus.local(group_id, asset.clone()).await)
+        Some(consensus.local(group_id, replica.clone()).await)
     };
     match group {
-        Some(Ok(group)) => asset.attach(group),
+        Some(Ok(group)) => replica.attach(group),
         Some(Err(error)) => {
-            return shared.troubles.note(&key, group_id.0, error.to_string());
+            return engine.offline.note(&key, group_id.0, error.to_string());
         }
         None => {}
     }
-    super::usage::share_room(engine, &asset);
-    engine.spawn(lead::supervise(engine.clone(), asset));
+    super::usage::share_room(engine, &local);
+    engine.spawn(supervisor::run(Arc::clone(engine), local));
 }
 
 /// Stops and deletes a replica, also one that is out of service. A later stream of the same name stays.
-async fn remove(shared: &Shared, stream: &Assignment) {
+async fn remove(cluster: &Arc<Cluster>, stream: &Assignment) {
     let key = stream.key();
-    let was_in_trouble = shared.troubles.forget(&key, stream.group);
-    if let Some(asset) = shared.asset_of(stream) {
-        shared.assets.write().remove(&key);
-        return asset.remove().await;
+    let was_in_trouble = cluster.offline.forget(&key, stream.group);
+    if let Some(replica) = cluster.replica_of_group(stream.group) {
+        cluster.unregister(&key);
+        return replica.remove().await;
     }
     if !was_in_trouble {
         return;
     }
-    let deleted = Asset::discard(&shared.env, stream).await;
-    let removed = shared.env.consensus.remove(stream.group_id());
+    let deleted = Replica::discard(&cluster.env, stream).await;
+    let removed = cluster.env.consensus.remove(stream.group_id());
     let error = removed
         .err()
         .map(|error| error.to_string())
@@ -366,78 +382,45 @@ async fn remove(shared: &Shared, stream: &Assignment) {
 }
 
 /// What is assigned, unless the stream that had this group is gone.
-fn still_assigned(shared: &Shared, key: &StreamKey, group: u64) -> Option<Assignment> {
-    assignment(shared, key).filter(|assignment| assignment.group == group)
+fn still_assigned(cluster: &Arc<Cluster>, key: &StreamKey, group: u64) -> Option<Assignment> {
+    cluster
+        .assignment(key)
+        .filter(|assignment| assignment.group == group)
 }
 
-pub(super) fn assignment(shared: &Shared, key: &StreamKey) -> Option<Assignment> {
-    shared
-        .meta
-        .read(|meta| meta.stream(&key.0, &key.1).cloned())
-}
-
-/// Sends an API answer to where it was asked for.
-pub fn answer(engine: &Engine, reply: Option<ReplyTo>, response: Vec<u8>) {
-    if let Some(reply) = reply {
-        let response = Bytes::from(response);
-        let message = Outgoing::new(reply.subject.clone(), response.clone());
-        engine.env().bus.publish(&reply.account, &[message]);
-        crate::audit::tell_late(engine, &reply, &response);
-    }
-}
-
-impl Shared {
-    /// Opens what is assigned and not open, removes what is open and not assigned any more.
-    pub(super) async fn reconcile(&self, engine: &Engine) {
-        let node = self.env.node();
-        let assigned: Vec<Assignment> = self.meta.read(|meta| {
-            meta.streams()
-                .iter()
-                .filter(|stream| stream.is_held_by(node))
-                .cloned()
-                .collect()
-        });
-        let groups: BTreeSet<u64> = assigned.iter().map(|stream| stream.group).collect();
-        let open_now: Vec<Arc<Asset>> = self.assets.read().values().cloned().collect();
-        for asset in open_now {
-            let stream = asset.assignment.read().clone();
-            if !groups.contains(&stream.group) {
-                remove(self, &stream).await;
-            }
-        }
-        for assignment in assigned {
-            let opening = self.opening_of(&assignment);
-            open(engine, assignment, opening, None).await;
+/// Opens what is assigned and not open, removes what is open and not assigned any more.
+pub(super) async fn reconcile(engine: &Engine) {
+    let node = engine.env.node();
+    let assigned: Vec<Assignment> = engine.meta.read(|meta| {
+        meta.streams()
+            .iter()
+            .filter(|stream| stream.is_held_by(node))
+            .cloned()
+            .collect()
+    });
+    let groups: BTreeSet<u64> = assigned.iter().map(|stream| stream.group).collect();
+    let open_now: Vec<Arc<LocalStream>> = engine.replicas();
+    for replica in open_now {
+        let stream = replica.assignment.read().clone();
+        if !groups.contains(&stream.group) {
+            remove(engine, &stream).await;
         }
     }
-
-    /// Every replica of a new stream is a founder; one that is added later has no say in that.
-    /// Both look alike after a restart before the first entry, where founding again is harmless:
-    /// the members given are those the group was founded with.
-    pub(super) fn was_founded_here(&self, assignment: &Assignment) -> bool {
-        assignment.founders.contains(&self.env.node())
-    }
-
-    /// The open replica of exactly this stream.
-    fn asset_of(&self, stream: &Assignment) -> Option<Arc<Asset>> {
-        let assets = self.assets.read();
-        let asset = assets.get(&stream.key())?;
-        (asset.assignment.read().group == stream.group).then(|| asset.clone())
+    for assignment in assigned {
+        let opening = opening_of(engine.env(), &assignment);
+        open(engine, assignment, opening, None).await;
     }
 }
 
-impl Shared {
-    /// Why this server cannot serve a stream that a newer one created or changed.
-    pub(crate) fn unsupported(&self, key: &StreamKey) -> Option<String> {
-        let here = self.troubles.reason(key);
-        let here = here.filter(|reason| reason.is_unsupported);
-        match here {
-            Some(reason) => Some(reason.text),
-            None => assignment(self, key)?.unsupported(),
-        }
+/// Every replica of a new stream is a founder; one that is added later has no say in that.
+/// Both look alike after a restart before the first entry, where founding again is harmless:
+/// the members given are those the group was founded with.
+pub(super) fn opening_of(env: &Env, assignment: &Assignment) -> Opening {
+    match assignment.founders.contains(&env.node()) {
+        true => Opening::Founding,
+        false => Opening::Joining,
     }
 }
-
 #[cfg(test)]
 mod tests {
     use consensus::Machine;
@@ -467,14 +450,14 @@ mod tests {
         for (index, command) in (1..).zip([&add, &remove, &add]) {
             engine.meta().apply(index, command.encode());
         }
-        engine.shared.reconcile(&engine).await;
-        let asset = engine.asset(testing::ACCOUNT, "S").expect("it is open");
+        reconcile(&engine).await;
+        let replica = engine.replica(testing::ACCOUNT, "S").expect("it is open");
         while let Ok(change) = start.changes.try_recv() {
             follow(&engine, change).await;
         }
-        let after = engine.asset(testing::ACCOUNT, "S");
-        assert!(after.is_some_and(|after| Arc::ptr_eq(&after, &asset)));
-        assert!(!asset.has_ended());
+        let after = engine.replica(testing::ACCOUNT, "S");
+        assert!(after.is_some_and(|after| Arc::ptr_eq(&after, &replica)));
+        assert!(!replica.has_ended());
     }
 
     #[tokio::test]
@@ -489,8 +472,8 @@ mod tests {
         let add = MetaCommand::AddStream { stream, reply };
         engine.meta().apply(1, add.encode());
         engine.meta().apply(2, testing::add_newer_stream("NEWER"));
-        engine.shared.reconcile(&engine).await;
-        assert!(engine.asset(testing::ACCOUNT, "S").is_some());
+        reconcile(&engine).await;
+        assert!(engine.replica(testing::ACCOUNT, "S").is_some());
         let offline = engine.offline_replicas();
         assert_eq!(offline.len(), 1);
         assert_eq!(
@@ -507,8 +490,8 @@ mod tests {
         assert_eq!(config["colour"], "red", "a newer server will want it");
 
         let key = (testing::ACCOUNT.to_owned(), "NEWER".to_owned());
-        let stream = assignment(&engine.shared, &key).expect("it is assigned");
-        remove(&engine.shared, &stream).await;
+        let stream = engine.assignment(&key).expect("it is assigned");
+        remove(&engine, &stream).await;
         assert_eq!(engine.offline_replicas(), []);
     }
 }

@@ -10,9 +10,10 @@ use consensus::{GroupId, MachineError};
 use futures::StreamExt;
 use tokio::time::Instant;
 
-use super::Engine;
 use super::mending::stopped;
-use crate::asset::Asset;
+use crate::cluster::Cluster;
+use crate::env::Env;
+use crate::leader::LocalStream;
 use crate::level::Level;
 use crate::meta::META_GROUP;
 use quiet::Quiet;
@@ -41,38 +42,38 @@ const SLOW_LOG_BYTES: u64 = 4 << 20;
 /// and, unless it is idle, if that frees this much for each checkpoint.
 const FREED_PER_GROUP_BYTES: u64 = 256 << 10;
 
-pub(super) async fn run(engine: Engine) {
-    futures::join!(bound_log(&engine), sweep(&engine));
+pub(super) async fn run(cluster: Arc<Cluster>) {
+    futures::join!(bound_log(&cluster), sweep(&cluster));
 }
 
-async fn bound_log(engine: &Engine) {
-    let wal = &engine.env().wal;
+async fn bound_log(cluster: &Arc<Cluster>) {
+    let wal = &cluster.env().wal;
     let (mut quiet, mut next_tick, mut next_retry) =
         (Quiet::default(), Instant::now(), Instant::now());
     let mut written = 0;
     loop {
         let mut due = wal.groups_to_checkpoint();
         let is_pressed = !due.is_empty();
-        if !engine.env().is_clustered() && Instant::now() >= next_tick {
+        if !cluster.env().is_clustered() && Instant::now() >= next_tick {
             next_tick = Instant::now() + TICK;
-            due.extend(due_when_standalone(engine, &mut quiet));
+            due.extend(due_when_standalone(cluster, &mut quiet));
         }
         if Instant::now() >= next_retry {
             next_retry = Instant::now() + RETRY_INTERVAL;
             // Publishes are refused for their sake, so nothing else would make them write.
-            let full = engine
-                .assets()
+            let full = cluster
+                .replicas()
                 .into_iter()
-                .filter(|asset| asset.read(|machine| machine.store().is_full()));
-            due.extend(full.map(|asset| asset.assignment.read().group_id()));
+                .filter(|replica| replica.read(|machine| machine.store().is_full()));
+            due.extend(full.map(|replica| replica.assignment.read().group_id()));
         }
         let firsts: BTreeMap<GroupId, u64> = due
             .into_iter()
             .map(|group| (group, wal.log(group).first_index()))
             .collect();
-        checkpoint_all(engine, firsts.keys().copied().collect()).await;
+        checkpoint_all(cluster, firsts.keys().copied().collect()).await;
         if wal.is_full() {
-            sync_purges(engine).await;
+            sync_purges(cluster.env()).await;
         }
         wal.reviewed();
         if is_pressed {
@@ -102,14 +103,14 @@ async fn bound_log(engine: &Engine) {
     }
 }
 
-fn due_when_standalone(engine: &Engine, quiet: &mut Quiet) -> Vec<GroupId> {
-    let wal = &engine.env().wal;
+fn due_when_standalone(cluster: &Arc<Cluster>, quiet: &mut Quiet) -> Vec<GroupId> {
+    let wal = &cluster.env().wal;
     let logs = wal.groups_above(IDLE_BYTES_MAX).into_iter();
     let mut due = quiet.look(logs.map(|group| (group, wal.log(group).next_index())));
     due.extend(wal.groups_above(LOCAL_LOG_BYTES_MAX));
     due.retain(|group| {
-        serving(engine, *group).is_some_and(|asset| {
-            wal.log(*group).size_bytes() >= LOG_PER_STATE * asset.checkpoint_bytes()
+        serving(cluster, *group).is_some_and(|replica| {
+            wal.log(*group).size_bytes() >= LOG_PER_STATE * replica.checkpoint_bytes()
         })
     });
     let oldest = wal.groups_in_oldest_segment(LOCAL_SEGMENTS_BYTES_MAX);
@@ -120,8 +121,8 @@ fn due_when_standalone(engine: &Engine, quiet: &mut Quiet) -> Vec<GroupId> {
 }
 
 /// Frees the space of a log that has gone quiet, and that of removed messages.
-async fn sweep(engine: &Engine) {
-    let (env, mut written) = (engine.env(), 0);
+async fn sweep(cluster: &Arc<Cluster>) {
+    let (env, mut written) = (cluster.env(), 0);
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         let (stats, groups) = (env.wal.stats(), env.wal.groups_in_sealed_segments());
@@ -134,26 +135,26 @@ async fn sweep(engine: &Engine) {
             continue;
         }
         if is_worth_it {
-            checkpoint_all(engine, groups).await;
+            checkpoint_all(cluster, groups).await;
         }
-        for asset in engine.assets() {
-            asset.expire_staging();
-            collect_garbage(&asset).await;
+        for replica in cluster.replicas() {
+            replica.expire_staging();
+            collect_garbage(&replica).await;
         }
-        sync_purges(engine).await;
+        sync_purges(cluster.env()).await;
     }
 }
 
 /// Each checkpoint rewrites a bounded amount, and the one after it deletes what was replaced.
-async fn collect_garbage(asset: &Asset) {
+async fn collect_garbage(replica: &LocalStream) {
     let (mut before, deadline) = ([u64::MAX; 2], Instant::now() + SWEEP_INTERVAL);
     loop {
-        let bytes = asset.reclaimable_bytes();
-        if bytes <= IDLE_BYTES_MAX.max(asset.checkpoint_bytes())
+        let bytes = replica.reclaimable_bytes();
+        if bytes <= IDLE_BYTES_MAX.max(replica.checkpoint_bytes())
             || before.iter().all(|earlier| bytes >= *earlier)
             || Instant::now() >= deadline
-            || stopped(asset).is_some()
-            || !asset.checkpoint().await
+            || stopped(replica).is_some()
+            || !replica.checkpoint().await
         {
             return;
         }
@@ -161,11 +162,9 @@ async fn collect_garbage(asset: &Asset) {
     }
 }
 
-async fn sync_purges(engine: &Engine) {
-    let wal = engine.env().wal.clone();
-    engine
-        .env()
-        .consensus
+async fn sync_purges(env: &Arc<Env>) {
+    let wal = env.wal.clone();
+    env.consensus
         .blocking(move || {
             wal.sync_purges();
             Ok(())
@@ -174,21 +173,21 @@ async fn sync_purges(engine: &Engine) {
         .ok();
 }
 
-fn serving(engine: &Engine, group: GroupId) -> Option<Arc<Asset>> {
-    engine
-        .asset_of_group(group.0)
-        .filter(|asset| stopped(asset).is_none())
+fn serving(cluster: &Arc<Cluster>, group: GroupId) -> Option<Arc<LocalStream>> {
+    cluster
+        .replica_of_group(group.0)
+        .filter(|replica| stopped(replica).is_none())
 }
 
-async fn checkpoint_all(engine: &Engine, groups: Vec<GroupId>) {
+async fn checkpoint_all(cluster: &Arc<Cluster>, groups: Vec<GroupId>) {
     futures::stream::iter(groups)
-        .for_each_concurrent(CONCURRENCY, |group| checkpoint(engine, group))
+        .for_each_concurrent(CONCURRENCY, |group| checkpoint(cluster, group))
         .await;
 }
 
-async fn checkpoint(engine: &Engine, group: GroupId) {
+async fn checkpoint(cluster: &Arc<Cluster>, group: GroupId) {
     if group == META_GROUP {
-        if let Some(meta) = engine.meta().group()
+        if let Some(meta) = cluster.meta().group()
             && let Err(error) = meta.checkpoint().await
         {
             tracing::warn!(%error, "checkpoint of the meta group failed");
@@ -196,20 +195,20 @@ async fn checkpoint(engine: &Engine, group: GroupId) {
         return;
     }
     // Installing a snapshot takes long and ends with a checkpoint.
-    let is_done = match serving(engine, group) {
-        Some(asset) => asset.is_merging() || asset.checkpoint().await,
+    let is_done = match serving(cluster, group) {
+        Some(replica) => replica.is_merging() || replica.checkpoint().await,
         None => false,
     };
     if !is_done {
-        make_way(engine, group).await;
+        make_way(cluster.env(), group).await;
     }
 }
 
 /// Moves what a group has in the oldest segment that cannot let go of it, so that the log does not grow for all.
-async fn make_way(engine: &Engine, group: GroupId) {
-    let wal = engine.env().wal.clone();
+async fn make_way(env: &Arc<Env>, group: GroupId) {
+    let wal = env.wal.clone();
     let moved = move || wal.move_entries(group).map_err(MachineError::new);
-    if let Err(error) = engine.env().consensus.blocking(moved).await {
+    if let Err(error) = env.consensus.blocking(moved).await {
         tracing::warn!(%group, %error, "the log cannot be relieved of a group that writes no checkpoint");
     }
 }

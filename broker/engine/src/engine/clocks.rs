@@ -4,6 +4,7 @@
 //! comes to lead. So before it opens any, it compares its time with theirs.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{MachineError, NodeId};
@@ -12,8 +13,8 @@ use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::Engine;
 use crate::clock::JUMP_MAX;
+use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::format::json_version;
 use crate::peer::Question;
@@ -46,8 +47,8 @@ pub(super) fn resume(env: &Env) {
 }
 
 /// Compares the clock with those of other servers, before streams are opened. Who was away for a moment needs not.
-pub(super) async fn compare(engine: &Engine) {
-    let env = engine.env();
+pub(super) async fn compare(cluster: &Arc<Cluster>) {
+    let env = cluster.env();
     let recorded_ns = recorded_ns(env);
     let away = |since_ns| Duration::from_nanos(env.now_ns().abs_diff(since_ns));
     let was_here = recorded_ns.is_some_and(|ns| away(ns) <= RECORD_EVERY + JUMP_MAX);
@@ -56,7 +57,7 @@ pub(super) async fn compare(engine: &Engine) {
     }
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {
-        if let Some(others_ns) = ask(engine).await {
+        if let Some(others_ns) = ask(cluster).await {
             // It is later than when this server ran last, whatever they tell.
             return env
                 .clock
@@ -67,30 +68,30 @@ pub(super) async fn compare(engine: &Engine) {
 }
 
 /// Writes the time down now and then, and has others decide about a clock that is doubted.
-pub(super) async fn run(engine: Engine) {
+pub(super) async fn run(cluster: Arc<Cluster>) {
     let mut ticks = tokio::time::interval(LOOK);
     let mut next_record = Instant::now();
     loop {
         ticks.tick().await;
         if Instant::now() >= next_record {
-            record(engine.env()).await;
+            record(cluster.env()).await;
             next_record = Instant::now() + RECORD_EVERY;
         }
-        if engine.env().clock.is_doubted()
-            && let Some(others_ns) = ask(&engine).await
+        if cluster.env().clock.is_doubted()
+            && let Some(others_ns) = ask(&cluster).await
         {
-            engine.env().clock.hear(others_ns);
+            cluster.env().clock.hear(others_ns);
         }
     }
 }
 
 /// What most other servers that can be reached vouch for: of their times the one in the middle.
-async fn ask(engine: &Engine) -> Option<i64> {
-    let peers: Vec<NodeId> = engine.shared.peers_up.lock().iter().copied().collect();
+async fn ask(cluster: &Arc<Cluster>) -> Option<i64> {
+    let peers: Vec<NodeId> = cluster.peers_up.lock().iter().copied().collect();
     let question = Question::Time.encode();
     let mut calls = JoinSet::new();
     for peer in peers {
-        let peers = &engine.env().peers;
+        let peers = &cluster.env().peers;
         calls.spawn(peers.call(peer, question.clone(), ASK_TIMEOUT));
     }
     let mut times: Vec<i64> = Vec::new();

@@ -9,24 +9,24 @@ use std::time::Duration;
 
 use consensus::formation::{ClusterId, Identity, Membership};
 
-use super::Engine;
 use super::identity::store_identity;
-use super::mending::Reason;
-use crate::asset::{Asset, is_volatile};
+use crate::cluster::Cluster;
+use crate::cluster::offline::Reason;
 use crate::env::Env;
 use crate::meta::{Assignment, META_GROUP};
+use crate::replica::{Replica, is_volatile};
 
 /// Until the next try, when the disk refused what has to be written.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Who this server is in its cluster, given what it stored alone. `cluster` is the id of a cluster that it brings.
+/// Who this server is in its cluster, given what it stored alone. `id` is that of a cluster that it brings.
 pub(super) async fn bring_streams(
-    engine: &Engine,
-    cluster: ClusterId,
+    cluster: &Arc<Cluster>,
+    id: ClusterId,
     identity: Identity,
 ) -> Identity {
     loop {
-        match try_bring(engine, cluster, identity.clone()).await {
+        match try_bring(cluster, id, identity.clone()).await {
             Ok(identity) => return identity,
             Err(error) => tracing::error!(
                 error,
@@ -38,11 +38,11 @@ pub(super) async fn bring_streams(
 }
 
 async fn try_bring(
-    engine: &Engine,
-    cluster: ClusterId,
+    cluster: &Arc<Cluster>,
+    id: ClusterId,
     mut identity: Identity,
 ) -> Result<Identity, String> {
-    let (env, meta) = (engine.env(), engine.meta());
+    let (env, meta) = (cluster.env(), cluster.meta());
     if !env.consensus.is_local(META_GROUP) {
         return Ok(identity);
     }
@@ -61,7 +61,7 @@ async fn try_bring(
             .map_err(|error| error.to_string());
     }
     identity.cluster = Some(Membership {
-        cluster,
+        cluster: id,
         founders: [env.node()].into(),
     });
     identity.grant = None;
@@ -82,7 +82,7 @@ pub(super) async fn bring_stream(env: &Arc<Env>, assignment: &Assignment) -> Res
     if !env.is_clustered() || is_volatile(env, assignment) || !env.consensus.is_local(group) {
         return Ok(());
     }
-    let asset = Asset::open(env.clone(), assignment.clone())?;
-    let admitted = env.consensus.admit_others(group, asset).await;
+    let replica = Replica::open(env.clone(), assignment.clone())?;
+    let admitted = env.consensus.admit_others(group, replica).await;
     admitted.map_err(|error| Reason::from(error.to_string()))
 }

@@ -15,14 +15,16 @@ use jetstream::copier::Setup;
 
 use super::Engine;
 use super::catching_up::CatchingUp;
-use crate::asset::Asset;
+use crate::api::Api;
+use crate::cluster::Cluster;
+use crate::leader::LocalStream;
 
 /// How often to look without a reason: what was due may have been missed while another server led.
 const LOOK: Duration = Duration::from_secs(10);
 
 /// A consumer for a stream that does not copy this one any more.
 struct Abandoned {
-    asset: Arc<Asset>,
+    replica: Arc<LocalStream>,
     name: String,
     /// Whoever asks for the consumer again has it deliver elsewhere.
     deliver_subject: String,
@@ -39,9 +41,9 @@ pub(super) async fn run(engine: Engine) {
 }
 
 /// Keeps what mirrors and sources have not stored, if they read this stream with consumers that end by themselves.
-pub(super) async fn keep_for_copies(engine: &Engine, asset: &Asset) {
-    let limits = crate::api::consumer_limits(engine, asset, 1, false);
-    let kept: Vec<ConsumerConfig> = asset.read(|machine| {
+pub(super) async fn keep_for_copies(api: &Arc<Api>, replica: &LocalStream) {
+    let limits = crate::api::consumer_limits(api, replica, 1, false);
+    let kept: Vec<ConsumerConfig> = replica.read(|machine| {
         let facts = StreamFacts {
             config: machine.config(),
             consumer_count: 0,
@@ -55,67 +57,69 @@ pub(super) async fn keep_for_copies(engine: &Engine, asset: &Asset) {
     });
     for config in kept {
         let (name, config) = (config.name.clone(), Box::new(config));
-        asset.request(Action::CreateConsumer { name, config }).await;
+        replica
+            .request(Action::CreateConsumer { name, config })
+            .await;
     }
 }
 
 /// Has mirrors and sources that go on with a consumer from before the stream removed what was read ask for the one
 /// that is kept: they do when they hear nothing more.
-async fn end_short_lived(engine: &Engine) {
-    for asset in engine.assets() {
-        if !asset.is_leader() || asset.config().retention == Retention::Limits {
+async fn end_short_lived(api: &Arc<Api>) {
+    for replica in api.replicas() {
+        if !replica.is_leader() || replica.config().retention == Retention::Limits {
             continue;
         }
-        let short_lived: Vec<String> = asset.read(|machine| {
+        let short_lived: Vec<String> = replica.read(|machine| {
             let consumers = machine.consumers().copying();
             let short_lived = consumers.filter(|(_, one)| one.config.kept_successor().is_some());
             short_lived.map(|(name, _)| name.clone()).collect()
         });
         if !short_lived.is_empty() {
-            keep_for_copies(engine, &asset).await;
+            keep_for_copies(api, &replica).await;
         }
         for name in short_lived {
-            asset.request(Action::DeleteConsumer { name }).await;
+            replica.request(Action::DeleteConsumer { name }).await;
         }
     }
 }
 
-async fn end_abandoned(engine: &Engine) {
-    let seen = abandoned(engine);
-    if seen.is_empty() || !CatchingUp::default().is_done(engine).await {
+async fn end_abandoned(cluster: &Arc<Cluster>) {
+    let seen = abandoned(cluster);
+    if seen.is_empty() || !CatchingUp::default().is_done(cluster).await {
         return;
     }
     for Abandoned {
-        asset,
+        replica,
         name,
         deliver_subject,
-    } in abandoned(engine)
+    } in abandoned(cluster)
     {
         let is_same = |seen: &Abandoned| {
-            Arc::ptr_eq(&seen.asset, &asset)
+            Arc::ptr_eq(&seen.replica, &replica)
                 && (&seen.name, &seen.deliver_subject) == (&name, &deliver_subject)
         };
         if seen.iter().any(is_same) {
-            let (account, stream) = asset.key();
+            let (account, stream) = replica.key();
             tracing::info!(
                 account,
                 stream,
                 name,
                 "nobody copies with this consumer any more"
             );
-            asset.request(Action::DeleteConsumer { name }).await;
+            replica.request(Action::DeleteConsumer { name }).await;
         }
     }
 }
 
 /// As far as this server knows.
-fn abandoned(engine: &Engine) -> Vec<Abandoned> {
+fn abandoned(cluster: &Arc<Cluster>) -> Vec<Abandoned> {
     let mut found = Vec::new();
-    for asset in engine.assets() {
-        if !asset.is_leader() {
+    for replica in cluster.replicas() {
+        if !replica.is_leader() {
             continue;
         }
-        let kept: Vec<ConsumerConfig> = asset.read(|machine| {
+        let kept: Vec<ConsumerConfig> = replica.read(|machine| {
             let configs = machine
                 .consumers()
                 .copying()
@@ -126,10 +130,10 @@ fn abandoned(engine: &Engine) -> Vec<Abandoned> {
         });
         for consumer in kept
             .iter()
-            .filter(|one| !is_in_use(engine, &asset, one, &kept))
+            .filter(|one| !is_in_use(cluster, &replica, one, &kept))
         {
             found.push(Abandoned {
-                asset: asset.clone(),
+                replica: replica.clone(),
                 name: consumer.name.clone(),
                 deliver_subject: consumer.deliver_subject.clone(),
             });
@@ -141,24 +145,24 @@ fn abandoned(engine: &Engine) -> Vec<Abandoned> {
 /// Whether the stream for which the consumer is kept copies this one. If it asks for consumers of other names
 /// now, this one stays until they are there.
 fn is_in_use(
-    engine: &Engine,
-    asset: &Asset,
+    cluster: &Arc<Cluster>,
+    replica: &LocalStream,
     consumer: &ConsumerConfig,
     kept: &[ConsumerConfig],
 ) -> bool {
-    let domain = &engine.env().options.domain;
+    let domain = &cluster.env().options.domain;
     let Some(reader) = consumer.copying_stream() else {
         return true;
     };
     if !reader.domain.is_empty() && reader.domain != domain {
         return true;
     }
-    let config = engine.meta().read(|meta| {
+    let config = cluster.meta().read(|meta| {
         let stream = meta.stream(reader.account, reader.stream);
         stream.map(|stream| stream.config.clone())
     });
     let setups = config.map(|config| Setup::all(reader.account, domain, &config));
-    let (_, origin) = asset.key();
+    let (_, origin) = replica.key();
     let wanted = setups.into_iter().flatten();
     let wanted =
         wanted.filter(|setup| setup.source.name == origin && setup.source.consumer.is_none());

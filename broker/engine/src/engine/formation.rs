@@ -1,6 +1,7 @@
 //! Joins the rules of `consensus::formation` to this server: its disk, its peers, its meta group.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::formation::{
@@ -10,9 +11,10 @@ use consensus::{ChangeError, NodeId, Start as GroupStart};
 use tokio::sync::mpsc;
 
 use super::{Engine, company, identity::store_identity, mending};
-use crate::candidates::Candidates;
-use crate::meta::{Assignment, MetaCommand};
-use crate::meta_group::Change;
+use crate::cluster::Cluster;
+use crate::cluster::membership::{replace_everywhere, tell};
+use crate::cluster::meta_group::Change;
+use crate::meta::MetaCommand;
 use crate::peer::Question;
 
 /// Time between two looks at what is missing.
@@ -27,8 +29,8 @@ const MAX_WAITING: usize = 1024;
 /// How this server's cluster is founded, and the way to the task that does it.
 pub struct Founding {
     settings: Settings,
-    events: mpsc::Sender<Event>,
-    waiting: Option<mpsc::Receiver<Event>>,
+    pub(super) events: mpsc::Sender<Event>,
+    waiting: mpsc::Receiver<Event>,
 }
 
 impl Founding {
@@ -46,20 +48,20 @@ impl Founding {
         Founding {
             settings,
             events,
-            waiting: Some(waiting),
+            waiting,
         }
     }
 }
 
-pub(super) fn receive(engine: &Engine, from: NodeId, message: &[u8]) {
+pub(super) fn receive(cluster: &Arc<Cluster>, from: NodeId, message: &[u8]) {
     if let Some(message) = Message::decode(message) {
-        tell(engine, Event::Received(from, message));
+        tell(cluster, Event::Received(from, message));
     }
 }
 
-pub(super) fn peer_changed(engine: &Engine, node: NodeId, is_up: bool) {
+pub(super) fn peer_changed(cluster: &Arc<Cluster>, node: NodeId, is_up: bool) {
     tell(
-        engine,
+        cluster,
         if is_up {
             Event::Connected(node)
         } else {
@@ -68,29 +70,18 @@ pub(super) fn peer_changed(engine: &Engine, node: NodeId, is_up: bool) {
     );
 }
 
-/// A server is being removed from the cluster, and is not to come back by itself.
-pub fn removed(engine: &Engine, node: NodeId) {
-    tell(engine, Event::Removed(node));
-}
-
-fn tell(engine: &Engine, event: Event) {
-    if let Some(founding) = &*engine.shared.founding.lock() {
-        founding.events.try_send(event).ok();
-    }
-}
-
 /// Founds or joins the cluster, and keeps its membership in order from then on.
-pub(super) async fn run(engine: Engine, changes: mpsc::UnboundedReceiver<Change>) {
-    let taken = engine
-        .shared
-        .founding
-        .lock()
-        .as_mut()
-        .and_then(|founding| Some((founding.settings.clone(), founding.waiting.take()?)));
-    let identity = engine.shared.identity.lock().take();
-    let (Some((settings, mut events)), Some(identity)) = (taken, identity) else {
-        return;
-    };
+pub(super) async fn run(
+    engine: Engine,
+    founding: Founding,
+    identity: Identity,
+    changes: mpsc::UnboundedReceiver<Change>,
+) {
+    let Founding {
+        settings,
+        waiting: mut events,
+        ..
+    } = founding;
     let identity = company::bring_streams(&engine, settings.cluster, identity).await;
     let mut driver = Driver {
         formation: Formation::new(settings, identity),
@@ -172,7 +163,7 @@ impl Driver {
                     // Only with its replica open can it catch up.
                     self.send(node, &Message::Welcome(membership));
                     self.engine
-                        .spawn(async move { admit(engine, node, name, replaces).await });
+                        .spawn(async move { admit(engine.cluster(), node, name, replaces).await });
                 }
             }
             Action::Refuse(node, refusal) => {
@@ -184,7 +175,7 @@ impl Driver {
                     "another server took this one's name and place while it was away; jetstream \
                      stays off here: empty the store directory and choose another server_name"
                 );
-                self.engine.shared.ready.send_replace(false);
+                self.engine.ready.send_replace(false);
             }
         }
     }
@@ -248,7 +239,7 @@ impl Driver {
         // A replica that joins anew has to be let in like a new server. It may not know any members
         // yet; one that was removed from them for good does.
         let joins_anew = members.voters.is_empty() || members.learners.contains(&here);
-        if joins_anew || !members.voters.contains(&here) && self.engine.shared.rejoins() {
+        if joins_anew || !members.voters.contains(&here) && self.engine.rejoins() {
             self.handle(Event::JoinsAnew);
         }
         let roster: Roster = self.engine.meta().read(|meta| {
@@ -262,7 +253,7 @@ impl Driver {
             self.roster = roster.clone();
             self.handle(Event::Roster(roster));
         }
-        let facts = self.engine.shared.facts();
+        let facts = self.engine.facts();
         let known = self
             .engine
             .meta()
@@ -271,8 +262,8 @@ impl Driver {
             return;
         }
         if self.engine.meta().is_leader() {
-            self.engine.shared.put_facts(here, facts);
-        } else if let Some(leader) = self.engine.shared.meta_leader() {
+            self.engine.put_facts(here, facts);
+        } else if let Some(leader) = self.engine.meta_leader() {
             let question = Question::Facts { node: here, facts }.encode();
             let call = self.engine.env().peers.call(leader, question, SEND_TIMEOUT);
             self.engine.spawn(async move {
@@ -294,11 +285,11 @@ impl Driver {
 }
 
 /// On the meta leader: lets a server in, in place of an earlier holder of its name if there was one.
-async fn admit(engine: Engine, node: NodeId, name: String, replaces: Option<NodeId>) {
-    if !engine.meta().is_leader() {
+async fn admit(cluster: Arc<Cluster>, node: NodeId, name: String, replaces: Option<NodeId>) {
+    if !cluster.meta().is_leader() {
         return;
     }
-    let changed = engine.meta().change_members(|voters| {
+    let changed = cluster.meta().change_members(|voters| {
         if let Some(old) = replaces {
             voters.remove(&old);
         }
@@ -314,57 +305,11 @@ async fn admit(engine: Engine, node: NodeId, name: String, replaces: Option<Node
         }
     }
     if let Some(old) = replaces {
-        replace_everywhere(&engine, old, Some(node));
-        engine
+        replace_everywhere(&cluster, old, Some(node));
+        cluster
             .meta()
             .propose(&MetaCommand::RemoveServer { node: old })
             .ok();
     }
     tracing::info!(server = name, "server admitted to the jetstream cluster");
-}
-
-/// Moves all replicas of a server that is gone to `new`, or wherever there is room. A stream that
-/// had its only replica there stays assigned to it: there is nothing it could be rebuilt from.
-pub fn replace_everywhere(engine: &Engine, old: NodeId, new: Option<NodeId>) {
-    let affected: Vec<_> = engine.meta().read(|meta| {
-        let held = meta
-            .streams()
-            .iter()
-            .filter(|stream| stream.replicas.contains(&old));
-        held.map(Assignment::key).collect()
-    });
-    let now_ns = engine.env().now_ns();
-    let mut candidates = Candidates::new(engine);
-    candidates.exclude(old);
-    for (account, name) in affected {
-        let mut plan = engine.meta().plan();
-        let Some(stream) = plan.stream(&account, &name) else {
-            continue;
-        };
-        let staying: Vec<NodeId> = stream
-            .replicas
-            .iter()
-            .copied()
-            .filter(|node| *node != old)
-            .collect();
-        let replicas = match new {
-            Some(new) => staying.into_iter().chain([new]).collect(),
-            None if staying.is_empty() && !engine.is_online(old) => {
-                tracing::error!(stream = name, "the only replica of a stream is gone");
-                continue;
-            }
-            None => match candidates.place(&stream.config, &staying) {
-                Ok(replicas) => replicas,
-                Err(error) => {
-                    tracing::warn!(stream = name, %error, "no server for a replica that was lost");
-                    continue;
-                }
-            },
-        };
-        let command = MetaCommand::UpdateStream {
-            stream: Box::new(stream.moved_to(replicas, now_ns, None)),
-            reply: None,
-        };
-        plan.propose(&command).ok();
-    }
 }

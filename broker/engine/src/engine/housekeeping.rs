@@ -1,10 +1,12 @@
 //! Periodic checks: usage, stalled groups, and groups that differ from their assignment.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::stalls::Stalls;
 use super::usage::Watch;
 use super::{Engine, changes};
+use crate::api::Api;
 
 const TICK: Duration = Duration::from_millis(250);
 const TICKS_PER_CONFORMING: u32 = 8;
@@ -22,19 +24,19 @@ pub(super) async fn run(engine: Engine) {
         if tick.is_multiple_of(TICKS_PER_SECOND) {
             stalls.look(&engine);
             engine
-                .assets()
+                .replicas()
                 .iter()
-                .for_each(|asset| asset.update_memory());
+                .for_each(|replica| replica.update_memory());
         }
     }
 }
 
 /// Tries again what a change of leader or a missing server kept from being done.
-fn conform(engine: &Engine) {
-    for asset in engine.assets() {
-        if asset.is_leader() && !changes::conforms(&asset) {
-            let leading = engine.clone();
-            engine.spawn(async move { changes::conform(&leading, &asset).await });
+fn conform(api: &Arc<Api>) {
+    for replica in api.replicas() {
+        if replica.is_leader() && !changes::conforms(&replica) {
+            let leading = api.clone();
+            api.spawn(async move { changes::conform(&leading, &replica).await });
         }
     }
 }

@@ -7,9 +7,10 @@ use consensus::NodeId;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::{Engine, succession};
+use super::Engine;
+use crate::cluster::meta_group::MetaGroup;
+use crate::cluster::succession;
 use crate::env::Env;
-use crate::meta_group::MetaGroup;
 use crate::peer::Question;
 
 /// Groups that are handed over at the same time.
@@ -30,12 +31,16 @@ impl Engine {
         succession::hand_over_meta(self).await;
         let slots = Arc::new(Semaphore::new(HAND_OVERS_AT_ONCE));
         let mut handing = JoinSet::new();
-        for asset in self.assets().into_iter().filter(|asset| asset.is_leader()) {
+        for replica in self
+            .replicas()
+            .into_iter()
+            .filter(|replica| replica.is_leader())
+        {
             let (engine, slots) = (self.clone(), slots.clone());
             handing.spawn(async move {
                 // The semaphore is never closed.
                 let _slot = slots.acquire().await.ok();
-                if let Some(group) = asset.group() {
+                if let Some(group) = replica.group() {
                     succession::hand_over(&engine, group).await;
                 }
             });
@@ -56,31 +61,31 @@ impl Engine {
         // What has nobody to lead it hears no more, so that who publishes is told so and does not wait in vain.
         self.env().bus.stop_listening();
         let settled = async {
-            for asset in self.assets() {
-                while !asset.is_settled() {
+            for replica in self.replicas() {
+                while !replica.is_drained() {
                     tokio::time::sleep(SETTLE_POLL).await;
                 }
             }
         };
         tokio::time::timeout(SETTLE_MAX, settled).await.ok();
         self.end_tasks().await;
-        for asset in self.assets() {
-            crate::lead::say_goodbye(&asset);
+        for replica in self.replicas() {
+            replica.end_leadership(jetstream::consumer::End::ServerShutdown);
             // What still waits for the archive must not touch the files of the next start.
-            asset.end();
-            asset.checkpoint().await;
+            replica.end();
+            replica.checkpoint().await;
         }
-        self.shared.env.consensus.shutdown().await;
+        self.env.consensus.shutdown().await;
     }
 
     /// Ends all tasks, at a moment when none of them has somebody else write files.
     async fn end_tasks(&self) {
-        let assets = self.assets();
+        let replicas = self.replicas();
         let mut paused = Vec::new();
-        for asset in &assets {
-            paused.push(asset.pause_repacking().await);
+        for replica in &replicas {
+            paused.push(replica.pause_repacking().await);
         }
-        let mut tasks = std::mem::take(&mut *self.shared.tasks.lock());
+        let mut tasks = std::mem::take(&mut *self.tasks.lock());
         tasks.shutdown().await;
     }
 
@@ -95,7 +100,7 @@ impl Engine {
     /// Tells the other servers that this one stops, so that servers that stop together do not wait
     /// for each other to take their leaderships.
     async fn say_leaving(&self) {
-        let peers: Vec<NodeId> = self.shared.peers_up.lock().iter().copied().collect();
+        let peers: Vec<NodeId> = self.peers_up.lock().iter().copied().collect();
         let question = Question::Leaving.encode();
         let calls: Vec<_> = peers
             .into_iter()
@@ -111,10 +116,10 @@ impl Engine {
 
     /// Stops at once, without handing over or storing anything, as if the server had died.
     pub async fn halt(&self) {
-        self.shared.tasks.lock().abort_all();
+        self.tasks.lock().abort_all();
         // What still waits for the archive must not touch the files of the next start.
-        self.assets().iter().for_each(|asset| asset.end());
-        self.shared.env.consensus.halt().await;
+        self.replicas().iter().for_each(|replica| replica.end());
+        self.env.consensus.halt().await;
     }
 }
 

@@ -2,25 +2,29 @@
 //! applied, and is not told again.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use consensus::GroupId;
 
-use super::Engine;
-use crate::asset::{Asset, groups_with_files};
+use crate::cluster::Cluster;
+use crate::replica::{Replica, groups_with_files};
 
 /// To be called once everything is applied that was committed when the server started.
-pub(super) async fn delete(engine: &Engine) {
-    let env = engine.env();
+pub(super) async fn delete(cluster: &Arc<Cluster>) {
+    let env = cluster.env();
     let logs = env.wal.groups().into_iter().map(|group| group.0);
     let stored: BTreeSet<u64> = logs.chain(groups_with_files(env)).collect();
     for group in stored {
-        let is_left = engine.meta().read(|meta| meta.has_left(group, env.node()));
+        let is_left = cluster.meta().read(|meta| meta.has_left(group, env.node()));
         let id = GroupId(group);
-        if !is_left || engine.asset_of_group(group).is_some() || env.consensus.group(id).is_some() {
+        if !is_left
+            || cluster.replica_of_group(group).is_some()
+            || env.consensus.group(id).is_some()
+        {
             continue;
         }
         tracing::warn!(group, "deleting what was left of a stream that was removed");
-        let deleted = Asset::discard_group(env, id)
+        let deleted = Replica::discard_group(env, id)
             .await
             .map_err(|error| error.to_string());
         let removed = env.consensus.remove(id).map_err(|error| error.to_string());

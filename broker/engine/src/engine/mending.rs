@@ -1,184 +1,31 @@
 //! Replicas that cannot work: those whose log or files are damaged are rebuilt from other replicas,
 //! the rest is opened again after a while.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::{GroupId, NodeId, OpenError, Release, Start};
-use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use super::catching_up::CatchingUp;
-use super::changes::{self, Opening};
-use super::{Engine, Shared, leftovers};
-use crate::asset::{self, Asset};
-use crate::lead;
+use super::changes::{self};
+use super::{Engine, leftovers, supervisor};
+use crate::api::Api;
+use crate::cluster::Cluster;
+use crate::cluster::meta_group::MetaGroup;
+use crate::cluster::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
+use crate::leader::LocalStream;
 use crate::meta::{Assignment, META_GROUP, StreamKey};
-use crate::meta_group::MetaGroup;
 use crate::peer::Question;
-use crate::repair;
+use crate::replica::repair;
+use crate::replica::{self, Replica};
 
 /// Time between two looks at the replicas.
 const LOOK: Duration = Duration::from_millis(500);
 /// Looks between two searches for damaged messages.
 const LOOKS_PER_REPAIR: u32 = 8;
-/// Waits before a replica is opened again: doubled from the first to the longest.
-const FIRST_WAIT: Duration = Duration::from_secs(1);
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
 /// How long a leader may take to release a replica.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Replicas of this server that are out of service, by stream.
-#[derive(Default)]
-pub(crate) struct Troubles(Mutex<BTreeMap<StreamKey, Trouble>>);
-
-struct Trouble {
-    group: u64,
-    reason: Reason,
-    attempts: u32,
-    next_try: Instant,
-    is_tried_now: bool,
-}
-
-/// Why a replica is out of service.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Reason {
-    pub text: String,
-    /// A newer server wrote what this one does not know: no fault of this one, and nothing to be mended.
-    pub is_unsupported: bool,
-}
-
-impl From<String> for Reason {
-    fn from(text: String) -> Self {
-        let is_unsupported = false;
-        Reason {
-            text,
-            is_unsupported,
-        }
-    }
-}
-
-impl From<&str> for Reason {
-    fn from(text: &str) -> Self {
-        Reason::from(text.to_owned())
-    }
-}
-
-impl From<asset::OpenError> for Reason {
-    fn from(error: asset::OpenError) -> Self {
-        Reason {
-            text: error.to_string(),
-            is_unsupported: matches!(error, asset::OpenError::Unsupported(_)),
-        }
-    }
-}
-
-/// A replica of this server that is out of service, for monitoring.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OfflineReplica {
-    pub account: String,
-    pub stream: String,
-    pub group: u64,
-    /// Why, as of the last attempt to open it.
-    pub reason: String,
-    /// Only a newer server can serve it.
-    pub is_unsupported: bool,
-}
-
-impl Troubles {
-    /// Notes that a replica does not work; it will be opened again.
-    pub(super) fn note(&self, key: &StreamKey, group: u64, reason: impl Into<Reason>) {
-        let reason = reason.into();
-        let mut troubles = self.0.lock();
-        let trouble = troubles.entry(key.clone()).or_insert_with(|| Trouble {
-            group,
-            reason: Reason::default(),
-            attempts: 0,
-            next_try: Instant::now(),
-            is_tried_now: false,
-        });
-        let wait = FIRST_WAIT * 2u32.saturating_pow(trouble.attempts.min(16));
-        trouble.attempts += 1;
-        trouble.next_try = Instant::now() + wait.min(LONGEST_WAIT);
-        trouble.is_tried_now = false;
-        if trouble.reason != reason {
-            let (account, stream) = key;
-            let text = reason.text.as_str();
-            tracing::error!(
-                account,
-                stream,
-                reason = text,
-                "stream replica is out of service"
-            );
-            trouble.reason = reason;
-        }
-    }
-
-    pub(super) fn over(&self, key: &StreamKey) {
-        self.0.lock().remove(key);
-    }
-
-    /// The stream of this group is gone; whether its replica was out of service.
-    pub(super) fn forget(&self, key: &StreamKey, group: u64) -> bool {
-        let mut troubles = self.0.lock();
-        let trouble = troubles.get(key);
-        let is_meant = trouble.is_some_and(|trouble| trouble.group == group);
-        if is_meant {
-            troubles.remove(key);
-        }
-        is_meant
-    }
-
-    fn is_known(&self, key: &StreamKey) -> bool {
-        self.0.lock().contains_key(key)
-    }
-
-    /// Those it is time to open again; each is named once until the next note.
-    fn take_due(&self) -> Vec<StreamKey> {
-        let mut troubles = self.0.lock();
-        let now = Instant::now();
-        let due = troubles
-            .iter_mut()
-            .filter(|(_, trouble)| !trouble.is_tried_now && trouble.next_try <= now);
-        due.map(|(key, trouble)| {
-            trouble.is_tried_now = true;
-            key.clone()
-        })
-        .collect()
-    }
-
-    pub(crate) fn reason(&self, key: &StreamKey) -> Option<Reason> {
-        let troubles = self.0.lock();
-        troubles.get(key).map(|trouble| trouble.reason.clone())
-    }
-
-    fn list(&self) -> Vec<OfflineReplica> {
-        let troubles = self.0.lock();
-        let offline = troubles.iter().map(|((account, stream), trouble)| {
-            let Reason {
-                text: reason,
-                is_unsupported,
-            } = trouble.reason.clone();
-            OfflineReplica {
-                account: account.clone(),
-                stream: stream.clone(),
-                group: trouble.group,
-                reason,
-                is_unsupported,
-            }
-        });
-        offline.collect()
-    }
-}
-
-impl Engine {
-    /// The replicas of this server that are out of service, by account and stream.
-    pub fn offline_replicas(&self) -> Vec<OfflineReplica> {
-        self.shared.troubles.list()
-    }
-}
 
 /// Looks after the replicas as long as the server runs.
 pub(super) async fn run(engine: Engine) {
@@ -195,15 +42,15 @@ pub(super) async fn run(engine: Engine) {
         if looks.is_multiple_of(LOOKS_PER_REPAIR) {
             repair_messages(&engine);
         }
-        for asset in engine.assets() {
-            if let Some(reason) = stopped(&asset)
-                && !engine.shared.troubles.is_known(&asset.key())
+        for replica in engine.replicas() {
+            if let Some(reason) = stopped(&replica)
+                && !engine.offline.is_known(&replica.key())
             {
-                let group = asset.assignment.read().group;
-                engine.shared.troubles.note(&asset.key(), group, reason);
+                let group = replica.assignment.read().group;
+                engine.offline.note(&replica.key(), group, reason);
             }
         }
-        for key in engine.shared.troubles.take_due() {
+        for key in engine.offline.take_due() {
             let task = engine.clone();
             engine.spawn(async move { reopen(&task, key).await });
         }
@@ -215,7 +62,7 @@ pub(super) async fn run(engine: Engine) {
             leftovers::delete(&engine).await;
             is_tidy = true;
         }
-        if !wal.damaged().is_empty() && engine.shared.is_damage_settled() {
+        if !wal.damaged().is_empty() && is_damage_settled(&engine) {
             tracing::warn!(
                 "every replica has got over the damage to the write-ahead log, or is offline and known to be damaged"
             );
@@ -225,22 +72,22 @@ pub(super) async fn run(engine: Engine) {
 }
 
 /// Gets messages back that are known to be damaged, before anybody asks for them.
-fn repair_messages(engine: &Engine) {
-    for asset in engine.assets() {
-        let has_others = asset.assignment.read().replicas.len() > 1;
-        if has_others && !repair::known(&asset).is_empty() {
-            engine.spawn(repair::repair_known(asset));
+fn repair_messages(cluster: &Arc<Cluster>) {
+    for replica in cluster.replicas() {
+        let has_others = replica.assignment.read().replicas.len() > 1;
+        if has_others && !repair::known(&replica).is_empty() {
+            cluster.spawn(repair::repair_known(Arc::clone(&replica)));
         }
     }
 }
 
 /// Why a replica does not work any more, if so.
-pub(super) fn stopped(asset: &Asset) -> Option<String> {
+pub(super) fn stopped(replica: &Replica) -> Option<String> {
     let log_failed = || {
-        let is_stopped = asset.group().is_some_and(consensus::Group::is_stopped);
+        let is_stopped = replica.group().is_some_and(consensus::Group::is_stopped);
         is_stopped.then(|| "its log failed".to_owned())
     };
-    asset.failure().or_else(log_failed)
+    replica.failure().or_else(log_failed)
 }
 
 /// Opens the replica of the meta group again if it stopped; whether it did.
@@ -292,116 +139,115 @@ pub(super) async fn open_meta(engine: &Engine, meta: &Arc<MetaGroup>, start: Sta
 }
 
 /// Opens a replica that does not work, with what it has or from the others.
-async fn reopen(engine: &Engine, key: StreamKey) {
-    let shared = &engine.shared;
-    let here = shared.env.node();
-    let assignment =
-        changes::assignment(shared, &key).filter(|assignment| assignment.is_held_by(here));
-    let old = shared.assets.write().remove(&key);
+async fn reopen(api: &Arc<Api>, key: StreamKey) {
+    let here = api.env.node();
+    let assignment = api
+        .assignment(&key)
+        .filter(|assignment| assignment.is_held_by(here));
+    let old = api.unregister(&key);
     let missing = old.as_ref().and_then(|old| old.missing());
     if let Some(old) = old {
         old.close().await;
     }
     let Some(assignment) = assignment else {
-        return shared.troubles.over(&key);
+        return api.offline.over(&key);
     };
     let group = assignment.group;
-    match try_open(engine, assignment, missing).await {
-        Ok(asset) => {
-            shared.troubles.over(&key);
-            let now = changes::assignment(shared, &key).map(|assignment| assignment.group);
+    match try_open(api, assignment, missing).await {
+        Ok(replica) => {
+            api.offline.over(&key);
+            let now = api.assignment(&key).map(|assignment| assignment.group);
             if now != Some(group) {
                 // The stream was deleted meanwhile.
-                return asset.remove().await;
+                return replica.remove().await;
             }
             let (account, stream) = &key;
             tracing::warn!(account, stream, "stream replica is back in service");
-            shared.assets.write().insert(key, asset.clone());
-            engine.spawn(lead::supervise(engine.clone(), asset));
+            let local = LocalStream::new(replica);
+            api.register(&local);
+            api.spawn(supervisor::run(Arc::clone(api), local));
         }
-        Err(reason) => shared.troubles.note(&key, group, reason),
+        Err(reason) => api.offline.note(&key, group, reason),
     }
 }
 
 /// `missing` is the damaged message that the log cannot be applied without.
 async fn try_open(
-    engine: &Engine,
+    cluster: &Arc<Cluster>,
     assignment: Assignment,
     missing: Option<u64>,
-) -> Result<Arc<Asset>, Reason> {
-    let shared = &engine.shared;
+) -> Result<Arc<Replica>, Reason> {
     let group = assignment.group_id();
-    let others = assignment.holders().any(|node| node != shared.env.node());
-    let is_volatile = asset::is_volatile(&shared.env, &assignment);
-    changes::suit(&shared.env, &assignment).await?;
-    let opened = Asset::open(shared.env.clone(), assignment.clone());
-    let asset = match opened {
-        Ok(asset) => asset,
+    let others = assignment.holders().any(|node| node != cluster.env.node());
+    let is_volatile = replica::is_volatile(&cluster.env, &assignment);
+    changes::suit(&cluster.env, &assignment).await?;
+    let opened = Replica::open(cluster.env.clone(), assignment.clone());
+    let replica = match opened {
+        Ok(replica) => replica,
         Err(error) if error.is_damage() && others => {
-            return rebuild(engine, assignment).await;
+            return rebuild(cluster, assignment).await;
         }
         Err(error) => return Err(error.into()),
     };
     if is_volatile {
-        asset.attach_volatile();
-        return Ok(asset);
+        replica.attach_volatile();
+        return Ok(replica);
     }
-    let home = asset.come_home().await;
+    let home = replica.come_home().await;
     home.map_err(|error| error.to_string())?;
-    let consensus = &shared.env.consensus;
-    if !shared.env.is_clustered() {
-        let group = consensus.local(group, asset.clone()).await;
-        asset.attach(group.map_err(|error| error.to_string())?);
-        return Ok(asset);
+    let consensus = &cluster.env.consensus;
+    if !cluster.env.is_clustered() {
+        let group = consensus.local(group, replica.clone()).await;
+        replica.attach(group.map_err(|error| error.to_string())?);
+        return Ok(replica);
     }
     if let Some(seq) = missing.filter(|_| others) {
-        let restored = crate::repair::restore(&asset, seq).await;
+        let restored = crate::replica::repair::restore(&replica, seq).await;
         if !restored.map_err(|error| error.to_string())? {
             // The others may have removed it since: what followed from it is to be had from them.
-            drop(asset);
-            return rebuild(engine, assignment).await;
+            drop(replica);
+            return rebuild(cluster, assignment).await;
         }
     }
-    let start = shared.opening_of(&assignment).start(&assignment);
-    let group = match consensus.replicated(group, start, asset.clone()).await {
+    let start = changes::opening_of(cluster.env(), &assignment).start(&assignment);
+    let group = match consensus.replicated(group, start, replica.clone()).await {
         Err(OpenError::Damaged(group)) if others => {
-            let release = ask_release(engine, group)
+            let release = ask_release(cluster, group)
                 .await
                 .ok_or("its log is damaged, and no leader has released it yet")?;
             let start = Start::Rejoin(release);
-            consensus.replicated(group, start, asset.clone()).await
+            consensus.replicated(group, start, replica.clone()).await
         }
         opened => opened,
     };
-    asset.attach(group.map_err(|error| error.to_string())?);
-    Ok(asset)
+    replica.attach(group.map_err(|error| error.to_string())?);
+    Ok(replica)
 }
 
 /// Throws away what a replica has stored and gets all of it from the others.
-async fn rebuild(engine: &Engine, assignment: Assignment) -> Result<Arc<Asset>, Reason> {
-    let shared = &engine.shared;
+async fn rebuild(cluster: &Arc<Cluster>, assignment: Assignment) -> Result<Arc<Replica>, Reason> {
     let group = assignment.group_id();
-    let release = ask_release(engine, group)
+    let release = ask_release(cluster, group)
         .await
         .ok_or("its files are damaged, and no leader has released it yet")?;
-    let discarded = Asset::discard(&shared.env, &assignment).await;
+    let discarded = Replica::discard(&cluster.env, &assignment).await;
     discarded.map_err(|error| error.to_string())?;
-    let asset = Asset::open(shared.env.clone(), assignment)?;
+    let replica = Replica::open(cluster.env.clone(), assignment)?;
     let start = Start::Rejoin(release);
-    let group = shared
+    let group = cluster
         .env
         .consensus
-        .replicated(group, start, asset.clone())
+        .replicated(group, start, replica.clone())
         .await;
-    asset.attach(group.map_err(|error| error.to_string())?);
-    Ok(asset)
+    replica.attach(group.map_err(|error| error.to_string())?);
+    Ok(replica)
 }
 
 /// Has whichever connected server leads a group take this server's replica out of it.
-async fn ask_release(engine: &Engine, group: GroupId) -> Option<Release> {
-    let peers: Vec<NodeId> = engine.shared.peers_up.lock().iter().copied().collect();
+async fn ask_release(cluster: &Arc<Cluster>, group: GroupId) -> Option<Release> {
+    let peers: Vec<NodeId> = cluster.peers_up.lock().iter().copied().collect();
     let question = Question::Release { group: group.0 }.encode();
-    let peer_calls = &engine.env().peers;
+    let peer_calls = &cluster.env().peers;
     let calls: Vec<_> = peers
         .into_iter()
         .map(|peer| peer_calls.call(peer, question.clone(), RELEASE_TIMEOUT))
@@ -416,16 +262,20 @@ async fn ask_release(engine: &Engine, group: GroupId) -> Option<Release> {
 }
 
 /// Takes another server's replica, which asked for it, out of a group that this server leads.
-pub(super) async fn release(engine: &Engine, group: GroupId, node: NodeId) -> Option<Release> {
+pub(super) async fn release(
+    cluster: &Arc<Cluster>,
+    group: GroupId,
+    node: NodeId,
+) -> Option<Release> {
     let group = match group {
-        META_GROUP => engine.meta().group(),
-        group => engine.env().consensus.group(group),
+        META_GROUP => cluster.meta().group(),
+        group => cluster.env().consensus.group(group),
     }?;
-    if group.leader() != Some(engine.env().node()) {
+    if group.leader() != Some(cluster.env().node()) {
         return None;
     }
     let released = group.release(node).await;
-    let name = engine.server_name(node);
+    let name = cluster.server_name(node);
     match released {
         Ok(release) => {
             tracing::warn!(group = %group.id(), server = name, "damaged replica released");
@@ -438,36 +288,27 @@ pub(super) async fn release(engine: &Engine, group: GroupId, node: NodeId) -> Op
     }
 }
 
-impl Shared {
-    /// Whether every replica that this server should have is open and works, or what it lost is written down.
-    fn is_damage_settled(&self) -> bool {
-        let here = self.env.node();
-        let expected: Vec<(StreamKey, u64)> = self.meta.read(|meta| {
-            let held = meta
-                .streams()
-                .iter()
-                .filter(|stream| stream.is_held_by(here));
-            held.map(|stream| (stream.key(), stream.group)).collect()
-        });
-        let assets = self.assets.read();
-        let is_open = |(key, group): &(StreamKey, u64)| {
-            let asset = assets.get(key).filter(|asset| asset.is_attached());
-            asset.is_some_and(|asset| asset.assignment.read().group == *group)
-        };
-        expected.iter().all(|stream| {
-            if self.troubles.is_known(&stream.0) {
-                let written = self.env.wal.remember_loss(GroupId(stream.1));
-                return written.unwrap_or(false);
-            }
-            is_open(stream)
-        })
-    }
+/// Whether every replica that this server should have is open and works, or what it lost is written down.
+fn is_damage_settled(cluster: &Arc<Cluster>) -> bool {
+    let here = cluster.env.node();
+    let expected: Vec<(StreamKey, u64)> = cluster.meta.read(|meta| {
+        let held = meta
+            .streams()
+            .iter()
+            .filter(|stream| stream.is_held_by(here));
+        held.map(|stream| (stream.key(), stream.group)).collect()
+    });
 
-    /// What a replica that is not stored here begins as.
-    pub(super) fn opening_of(&self, assignment: &Assignment) -> Opening {
-        match self.was_founded_here(assignment) {
-            true => Opening::Founding,
-            false => Opening::Joining,
+    let is_open = |group| {
+        cluster
+            .replica_of_group(group)
+            .is_some_and(|replica| replica.is_attached())
+    };
+    expected.iter().all(|stream| {
+        if cluster.offline.is_known(&stream.0) {
+            let written = cluster.env.wal.remember_loss(GroupId(stream.1));
+            return written.unwrap_or(false);
         }
-    }
+        is_open(stream.1)
+    })
 }

@@ -1,13 +1,15 @@
 //! Keeps replicas and leaderships where they may be: off servers that are evacuated, and on those
 //! that carry the tags which streams ask for.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::NodeId;
 use tokio::time::MissedTickBehavior;
 
 use super::{Engine, balance};
-use crate::candidates::{Candidates, fitting, wanted_replicas};
+use crate::cluster::Cluster;
+use crate::cluster::candidates::{Candidates, fitting, wanted_replicas};
 use crate::meta::{Assignment, MetaCommand, MetaState};
 
 /// Streams that move at the same time for the sake of a server's state; the others wait.
@@ -39,12 +41,12 @@ pub(super) async fn run(engine: Engine) {
 }
 
 /// On the meta leader: begins to move streams that are not where they may be.
-fn keep_placed(engine: &Engine) {
-    if !engine.meta().is_leader() {
+fn keep_placed(cluster: &Arc<Cluster>) {
+    if !cluster.meta().is_leader() {
         return;
     }
-    let unique_tag = engine.env().options.unique_tag.as_deref();
-    let (moving, misplaced) = engine.meta().read(|meta| {
+    let unique_tag = cluster.env().options.unique_tag.as_deref();
+    let (moving, misplaced) = cluster.meta().read(|meta| {
         let moving = meta
             .streams()
             .iter()
@@ -60,7 +62,7 @@ fn keep_placed(engine: &Engine) {
         (moving.count(), misplaced.collect::<Vec<_>>())
     });
     if !misplaced.is_empty() {
-        begin_moves(engine, misplaced, MOVES_AT_ONCE.saturating_sub(moving));
+        begin_moves(cluster, misplaced, MOVES_AT_ONCE.saturating_sub(moving));
     }
 }
 
@@ -73,16 +75,16 @@ fn is_misplaced(meta: &MetaState, stream: &Assignment, keep: &[NodeId]) -> bool 
 
 /// Begins as many moves as there is room for. A stream for which there is no server stays where it
 /// is; its info says what it waits for.
-fn begin_moves(engine: &Engine, streams: Vec<(Assignment, Vec<NodeId>)>, room: usize) {
-    let mut candidates = Candidates::new(engine);
-    let now_ns = engine.env().now_ns();
+fn begin_moves(cluster: &Arc<Cluster>, streams: Vec<(Assignment, Vec<NodeId>)>, room: usize) {
+    let mut candidates = Candidates::new(cluster);
+    let now_ns = cluster.env().now_ns();
     let planned = streams.into_iter().filter_map(|(stream, keep)| {
         let replicas = candidates.place(&stream.config, &keep).ok()?;
         Some((stream, replicas))
     });
     for (stream, replicas) in planned.take(room) {
         let (account, name) = stream.key();
-        let mut plan = engine.meta().plan();
+        let mut plan = cluster.meta().plan();
         // One that changes in this moment is looked at again.
         if plan.stream(&account, &name).as_ref() != Some(&stream) {
             continue;

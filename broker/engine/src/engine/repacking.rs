@@ -1,13 +1,14 @@
 //! Stores finished segments as their streams ask for, one after the other, while the server runs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::Weak;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::Engine;
-use crate::asset::Asset;
+use crate::cluster::Cluster;
+use crate::leader::LocalStream;
 
 /// Time between two looks at the streams.
 const LOOK: Duration = Duration::from_secs(1);
@@ -17,37 +18,37 @@ const LOOKS_PER_RELEASE: u32 = 5;
 /// How long a stream is left alone whose device has no room or does not work.
 const REST: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(engine: Engine) {
+pub(super) async fn run(cluster: Arc<Cluster>) {
     let mut ticks = tokio::time::interval(LOOK);
     let mut looks = 0u32;
-    let mut changed: BTreeMap<u64, Weak<Asset>> = BTreeMap::new();
+    let mut changed: BTreeMap<u64, Weak<LocalStream>> = BTreeMap::new();
     let mut resting: BTreeMap<u64, Instant> = BTreeMap::new();
     loop {
         ticks.tick().await;
         resting.retain(|_, until| *until > Instant::now());
-        for asset in engine.assets() {
-            let group = asset.assignment.read().group;
+        for replica in cluster.replicas() {
+            let group = replica.assignment.read().group;
             if resting.contains_key(&group) {
                 continue;
             }
-            match asset.repack().await {
+            match replica.repack().await {
                 Ok(false) => continue,
                 Ok(true) => {}
                 Err(error) => {
-                    let (account, stream) = asset.key();
+                    let (account, stream) = replica.key();
                     tracing::warn!(account, stream, %error, "cannot store a segment anew now");
                     resting.insert(group, Instant::now() + REST);
                 }
             }
-            changed.insert(group, asset.weak());
+            changed.insert(group, Arc::downgrade(&replica));
         }
         looks = looks.wrapping_add(1);
         if looks.is_multiple_of(LOOKS_PER_RELEASE) {
-            let assets = std::mem::take(&mut changed).into_values();
-            for asset in assets.filter_map(|asset| asset.upgrade()) {
+            let replicas = std::mem::take(&mut changed).into_values();
+            for replica in replicas.filter_map(|replica| replica.upgrade()) {
                 // The first names the new files, the second lets the former ones go.
-                asset.checkpoint().await;
-                asset.checkpoint().await;
+                replica.checkpoint().await;
+                replica.checkpoint().await;
             }
         }
     }

@@ -1,11 +1,11 @@
 //! Notices streams that cannot go on and servers that have no room, and tells of them now and then.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use consensus::NodeId;
 
-use super::Engine;
-use crate::advisory;
+use crate::cluster::Cluster;
 
 /// Time between two reports of a stream that stays without a quorum.
 const REPORT_AGAIN_NS: i64 = 10_000_000_000;
@@ -19,23 +19,23 @@ pub(super) struct Stalls {
 }
 
 impl Stalls {
-    pub(super) fn look(&mut self, engine: &Engine) {
-        self.look_for_quorums(engine);
-        self.look_for_room(engine);
+    pub(super) fn look(&mut self, cluster: &Arc<Cluster>) {
+        self.look_for_quorums(cluster);
+        self.look_for_room(cluster);
     }
 
-    fn look_for_quorums(&mut self, engine: &Engine) {
-        let (here, now_ns) = (engine.env().node(), engine.env().now_ns());
+    fn look_for_quorums(&mut self, cluster: &Arc<Cluster>) {
+        let (here, now_ns) = (cluster.env().node(), cluster.env().now_ns());
         let mut stalled = BTreeMap::new();
-        for asset in engine.assets() {
+        for replica in cluster.replicas() {
             let (group, replicas) = {
-                let assignment = asset.assignment.read();
+                let assignment = replica.assignment.read();
                 (assignment.group, assignment.replicas.clone())
             };
             let online: Vec<NodeId> = replicas
                 .iter()
                 .copied()
-                .filter(|node| engine.is_online(*node))
+                .filter(|node| cluster.is_online(*node))
                 .collect();
             if !has_lost_quorum(replicas.len(), &online, here) {
                 continue;
@@ -43,30 +43,26 @@ impl Stalls {
             let told_ns = self.lost.get(&group).copied();
             let is_due = told_ns.is_none_or(|told_ns| now_ns - told_ns >= REPORT_AGAIN_NS);
             if is_due {
-                let (account, stream) = asset.key();
+                let (account, stream) = replica.key();
                 tracing::warn!(account, stream, "stream has no quorum and is stalled");
-                advisory::quorum_lost(engine, &asset);
+                crate::cluster::advisory::quorum_lost(cluster, &replica);
             }
             stalled.insert(group, told_ns.filter(|_| !is_due).unwrap_or(now_ns));
         }
         self.lost = stalled;
     }
 
-    fn look_for_room(&mut self, engine: &Engine) {
-        let is_full = engine.is_full();
+    fn look_for_room(&mut self, cluster: &Arc<Cluster>) {
+        let is_full = cluster.is_full();
         if is_full && !self.is_full {
-            let full = engine.assets().into_iter().find(|asset| asset.is_full());
-            let stream = full.map(|asset| asset.key().1);
-            advisory::out_of_storage(engine, stream.unwrap_or_default());
+            let full = cluster
+                .replicas()
+                .into_iter()
+                .find(|replica| replica.is_full());
+            let stream = full.map(|replica| replica.key().1);
+            crate::cluster::advisory::out_of_storage(cluster, stream.unwrap_or_default());
         }
         self.is_full = is_full;
-    }
-}
-
-impl Engine {
-    /// Whether this server's disk has no room for what it should write.
-    pub(crate) fn is_full(&self) -> bool {
-        self.env().wal.is_full() || self.assets().iter().any(|asset| asset.is_full())
     }
 }
 

@@ -1,12 +1,13 @@
 //! A server that died is noticed by its broken connections long before its leases end. When most
 //! servers miss it, the groups that it led elect other leaders at once.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::NodeId;
 use tokio::task::JoinSet;
 
-use super::Engine;
+use crate::cluster::Cluster;
 use crate::peer::Question;
 
 /// Time for the others to notice, too, before each time they are asked.
@@ -16,26 +17,26 @@ const ATTEMPTS: usize = 5;
 const ASK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The connection to a server broke.
-pub(super) async fn server_lost(engine: Engine, lost: NodeId) {
+pub(super) async fn server_lost(cluster: Arc<Cluster>, lost: NodeId) {
     for _ in 0..ATTEMPTS {
         tokio::time::sleep(SETTLE).await;
-        if engine.is_online(lost) {
+        if cluster.is_online(lost) {
             return;
         }
-        if is_missed_by_most(&engine, lost).await {
+        if is_missed_by_most(&cluster, lost).await {
             tracing::info!(
-                server = engine.server_name(lost),
+                server = cluster.server_name(lost),
                 "server lost, others lead now"
             );
-            engine.env().consensus.take_over_from(lost);
+            cluster.env().consensus.take_over_from(lost);
             return;
         }
     }
 }
 
-async fn is_missed_by_most(engine: &Engine, lost: NodeId) -> bool {
-    let here = engine.env().node();
-    let Some(group) = engine.meta().group() else {
+async fn is_missed_by_most(cluster: &Arc<Cluster>, lost: NodeId) -> bool {
+    let here = cluster.env().node();
+    let Some(group) = cluster.meta().group() else {
         return false;
     };
     let servers = group.members().voters;
@@ -43,7 +44,7 @@ async fn is_missed_by_most(engine: &Engine, lost: NodeId) -> bool {
         return false;
     }
     let question = Question::Misses { node: lost }.encode();
-    let peers = &engine.env().peers;
+    let peers = &cluster.env().peers;
     let mut calls = JoinSet::new();
     for server in servers
         .iter()

@@ -5,12 +5,13 @@
 //! releases from starting on the store.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::NodeId;
 use futures::future::join_all;
 
-use super::Engine;
+use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::level::Level;
 use crate::meta::{MetaCommand, MetaState};
@@ -29,8 +30,8 @@ pub(super) fn accepted(env: &Env) -> Level {
 }
 
 /// Activates the level that the store allows.
-pub(super) fn activate(engine: &Engine) {
-    let (env, stored) = (engine.env(), engine.meta().stored_level());
+pub(super) fn activate(cluster: &Arc<Cluster>) {
+    let (env, stored) = (cluster.env(), cluster.meta().stored_level());
     env.level.set(match env.is_clustered() {
         true => stored,
         false => stored.max(accepted(env).min(UNRECORDED_MAX)),
@@ -38,21 +39,21 @@ pub(super) fn activate(engine: &Engine) {
 }
 
 /// Runs until this server is at the newest level that it supports.
-pub(super) async fn run(engine: Engine) {
-    let (env, meta) = (engine.env(), engine.meta());
+pub(super) async fn run(cluster: Arc<Cluster>) {
+    let (env, meta) = (cluster.env(), cluster.meta());
     let mut reported = Vec::new();
     loop {
         let committed = meta.read(MetaState::level);
         if committed > meta.stored_level() {
-            record(&engine, committed).await;
+            record(&cluster, committed).await;
         }
-        activate(&engine);
+        activate(&cluster);
         let current = env.level.get().max(committed);
         if env.level.get() == Level::NEWEST {
             return;
         }
         if meta.is_leader() && accepted(env) > current {
-            let blockers = try_raise(&engine, current).await;
+            let blockers = try_raise(&cluster, current).await;
             if !blockers.is_empty() && blockers != reported {
                 tracing::info!(
                     level = %current,
@@ -66,8 +67,8 @@ pub(super) async fn run(engine: Engine) {
     }
 }
 
-async fn record(engine: &Engine, level: Level) {
-    let Some(group) = engine.meta().group() else {
+async fn record(cluster: &Arc<Cluster>, level: Level) {
+    let Some(group) = cluster.meta().group() else {
         return;
     };
     match group.checkpoint().await {
@@ -80,27 +81,29 @@ async fn record(engine: &Engine, level: Level) {
 }
 
 /// Proposes the highest level that all members accept. Returns the names of those that accept none above `current`.
-async fn try_raise(engine: &Engine, current: Level) -> Vec<String> {
-    let asked = members(engine);
-    let levels = join_all(asked.iter().map(|node| ask(engine, *node))).await;
+async fn try_raise(cluster: &Arc<Cluster>, current: Level) -> Vec<String> {
+    let asked = members(cluster);
+    let levels = join_all(asked.iter().map(|node| ask(cluster.env(), *node))).await;
     let level = levels.iter().copied().min().unwrap_or(current);
-    if level > current && members(engine) == asked {
+    if level > current && members(cluster) == asked {
         // The next round repeats a proposal that fails.
-        engine
+        cluster
             .meta()
             .propose(&MetaCommand::RaiseLevel { level })
             .ok();
     }
     let answers = asked.into_iter().zip(levels);
     let blockers = answers.filter(|(_, level)| *level <= current);
-    blockers.map(|(node, _)| engine.server_name(node)).collect()
+    blockers
+        .map(|(node, _)| cluster.server_name(node))
+        .collect()
 }
 
 /// All members, online or not, and the connected servers that may be about to join.
-fn members(engine: &Engine) -> BTreeSet<NodeId> {
-    let mut nodes = engine.shared.peers_up.lock().clone();
-    nodes.insert(engine.env().node());
-    if let Some(group) = engine.meta().group() {
+fn members(cluster: &Arc<Cluster>) -> BTreeSet<NodeId> {
+    let mut nodes = cluster.peers_up.lock().clone();
+    nodes.insert(cluster.env().node());
+    if let Some(group) = cluster.meta().group() {
         let members = group.members();
         nodes.extend(members.voters);
         nodes.extend(members.learners);
@@ -109,8 +112,7 @@ fn members(engine: &Engine) -> BTreeSet<NodeId> {
 }
 
 /// The level that a server accepts; the base level if it does not say.
-async fn ask(engine: &Engine, node: NodeId) -> Level {
-    let env = engine.env();
+async fn ask(env: &Arc<Env>, node: NodeId) -> Level {
     if node == env.node() {
         return accepted(env);
     }

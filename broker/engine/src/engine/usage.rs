@@ -10,11 +10,14 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Engine;
-use crate::allowance::{self, TierUsage, replicas_of};
-use crate::asset::Asset;
+use crate::api::Api;
+use crate::cluster::Cluster;
+use crate::env::Env;
 use crate::env::OFFERED_PERCENT;
+use crate::leader::LocalStream;
+use crate::meta::allowance::{self, TierUsage, replicas_of};
 use crate::peer::Question;
-use crate::room::{Room, Share};
+use crate::replica::quota::{Quota, Share};
 
 /// Time between two reports to the other servers, when there is news and when there is none.
 const REPORT_NEWS: Duration = Duration::from_millis(500);
@@ -44,11 +47,11 @@ impl Watch {
     fn look_here(&mut self, engine: &Engine) {
         let was_used_up = std::mem::take(&mut self.used_up);
         for storage in [Storage::File, Storage::Memory] {
-            let left = offered(engine, storage).map(|offered| {
+            let left = offered(engine.env(), storage).map(|offered| {
                 let used = bytes_here(engine, storage);
                 i64::try_from(offered).unwrap_or(i64::MAX) - i64::try_from(used).unwrap_or(i64::MAX)
             });
-            engine.shared.rooms.of_server(storage).set(left);
+            engine.shared.quotas.of_server(storage).set(left);
             if left.is_some_and(|left| left < 0) {
                 self.used_up.push(storage);
                 if !was_used_up.contains(&storage) {
@@ -61,14 +64,14 @@ impl Watch {
         }
     }
 
-    fn report(&mut self, engine: &Engine, usage: BTreeMap<String, TierUsage>) {
+    fn report(&mut self, cluster: &Arc<Cluster>, usage: BTreeMap<String, TierUsage>) {
         let since = self.told_at.map(|at| at.elapsed());
         let wait = if usage == self.told {
             REPORT_AGAIN
         } else {
             REPORT_NEWS
         };
-        if since.is_some_and(|since| since < wait) || !engine.env().is_clustered() {
+        if since.is_some_and(|since| since < wait) || !cluster.env().is_clustered() {
             return;
         }
         let question = Question::AllUsage {
@@ -77,13 +80,13 @@ impl Watch {
         .encode();
         self.told = usage;
         self.told_at = Some(Instant::now());
-        let peers: Vec<_> = engine.shared.peers_up.lock().iter().copied().collect();
+        let peers: Vec<_> = cluster.peers_up.lock().iter().copied().collect();
         for peer in peers {
-            let call = engine
+            let call = cluster
                 .env()
                 .peers
                 .call(peer, question.clone(), REPORT_TIMEOUT);
-            engine.spawn(async move {
+            cluster.spawn(async move {
                 call.await;
             });
         }
@@ -96,15 +99,17 @@ type Key = (String, Option<u64>, bool);
 
 /// What streams on this server may still store.
 #[derive(Default)]
-pub(super) struct Rooms {
+pub(crate) struct Quotas {
+    /// What accounts use on other servers, as those said last.
+    pub(super) elsewhere: Mutex<BTreeMap<consensus::NodeId, BTreeMap<String, TierUsage>>>,
     /// By which limits of accounts they share.
-    of_accounts: Mutex<BTreeMap<Key, Arc<Room>>>,
-    files: Arc<Room>,
-    memory: Arc<Room>,
+    of_accounts: Mutex<BTreeMap<Key, Arc<Quota>>>,
+    files: Arc<Quota>,
+    memory: Arc<Quota>,
 }
 
-impl Rooms {
-    fn of_server(&self, storage: Storage) -> &Arc<Room> {
+impl Quotas {
+    fn of_server(&self, storage: Storage) -> &Arc<Quota> {
         match storage {
             Storage::File => &self.files,
             Storage::Memory => &self.memory,
@@ -113,8 +118,8 @@ impl Rooms {
 }
 
 /// Bytes that this server offers to streams; `None` is no limit.
-fn offered(engine: &Engine, storage: Storage) -> Option<u64> {
-    let offer = engine.env().offer();
+fn offered(env: &Arc<Env>, storage: Storage) -> Option<u64> {
+    let offer = env.offer();
     match storage {
         Storage::Memory => Some(offer.max_memory_bytes),
         // What was free on the disk when the server started says nothing of what was stored before.
@@ -123,20 +128,20 @@ fn offered(engine: &Engine, storage: Storage) -> Option<u64> {
 }
 
 /// Counts what is stored to what is offered, so that a server offers the same after each start.
-pub(super) fn settle_offer(engine: &Engine) {
-    if engine.env().options.offers_free_space {
-        let stored = bytes_here(engine, Storage::File);
-        let mut offer = engine.env().offer.write();
+pub(super) fn settle_offer(cluster: &Arc<Cluster>) {
+    if cluster.env().options.offers_free_space {
+        let stored = bytes_here(cluster, Storage::File);
+        let mut offer = cluster.env().offer.write();
         let own = stored / 100 * OFFERED_PERCENT;
         offer.max_file_bytes = offer.max_file_bytes.saturating_add(own);
     }
 }
 
 /// Bytes of messages in all replicas on this server.
-fn bytes_here(engine: &Engine, storage: Storage) -> u64 {
-    let assets = engine.assets();
-    let sizes = assets.iter().map(|asset| {
-        asset.read(|machine| match machine.config().storage == storage {
+fn bytes_here(cluster: &Arc<Cluster>, storage: Storage) -> u64 {
+    let replicas = cluster.replicas();
+    let sizes = replicas.iter().map(|replica| {
+        replica.read(|machine| match machine.config().storage == storage {
             true => machine.store().bytes(),
             false => 0,
         })
@@ -145,27 +150,28 @@ fn bytes_here(engine: &Engine, storage: Storage) -> u64 {
 }
 
 /// Gives a replica its share in what its account may still store.
-pub(super) fn share_room(engine: &Engine, asset: &Asset) {
-    let (key, share, is_new) = share_of(engine, asset);
+pub(super) fn share_room(engine: &Engine, replica: &LocalStream) {
+    let (key, share, is_new) = share_of(engine, replica);
     if is_new {
         let used = all_usage(engine, engine.all_local_usage());
         set_room(engine, &key, share.replicas, &share.room, &used);
     }
-    asset.set_share(share);
+    replica.set_share(share);
 }
 
-fn share_of(engine: &Engine, asset: &Asset) -> (Key, Share, bool) {
-    let account = asset.account();
-    let (replicas, storage) = asset.read(|machine| {
+fn share_of(engine: &Engine, replica: &LocalStream) -> (Key, Share, bool) {
+    let account = replica.account();
+    let (replicas, storage) = replica.read(|machine| {
         let config = machine.config();
         (replicas_of(config), config.storage)
     });
     let tier = engine
+        .accounts
         .allowance(&account)
         .and_then(|allowance| allowance.tier(replicas));
     let key = (account, tier, storage == Storage::File);
-    let server = engine.shared.rooms.of_server(storage).clone();
-    let mut rooms = engine.shared.rooms.of_accounts.lock();
+    let server = engine.shared.quotas.of_server(storage).clone();
+    let mut rooms = engine.shared.quotas.of_accounts.lock();
     let is_new = !rooms.contains_key(&key);
     let room = rooms.entry(key.clone()).or_default().clone();
     let share = Share {
@@ -178,23 +184,23 @@ fn share_of(engine: &Engine, asset: &Asset) -> (Key, Share, bool) {
 
 fn set_rooms(engine: &Engine, used: &BTreeMap<String, TierUsage>) {
     let mut seen = BTreeSet::new();
-    for asset in engine.assets() {
-        let (key, share, _) = share_of(engine, &asset);
+    for replica in engine.replicas() {
+        let (key, share, _) = share_of(engine, &replica);
         if !seen.contains(&key) {
             set_room(engine, &key, share.replicas, &share.room, used);
             seen.insert(key);
         }
-        asset.set_share(share);
+        replica.set_share(share);
     }
-    let mut rooms = engine.shared.rooms.of_accounts.lock();
+    let mut rooms = engine.shared.quotas.of_accounts.lock();
     rooms.retain(|key, _| seen.contains(key));
 }
 
 fn set_room(
-    engine: &Engine,
+    api: &Arc<Api>,
     (account, _, is_file): &Key,
     replicas: u64,
-    room: &Room,
+    room: &Quota,
     used: &BTreeMap<String, TierUsage>,
 ) {
     let storage = match is_file {
@@ -203,7 +209,7 @@ fn set_room(
     };
     let nothing = TierUsage::new();
     let used = used.get(account).unwrap_or(&nothing);
-    let allowance = engine.allowance(account);
+    let allowance = api.accounts.allowance(account);
     room.set(allowance.and_then(|allowance| allowance.left(replicas, storage, used)));
 }
 
@@ -216,7 +222,7 @@ fn all_usage(
     mut here: BTreeMap<String, TierUsage>,
 ) -> BTreeMap<String, TierUsage> {
     let mut used = here.clone();
-    for elsewhere in engine.shared.usage_elsewhere.lock().values() {
+    for elsewhere in engine.shared.quotas.elsewhere.lock().values() {
         for (account, usage) in elsewhere {
             allowance::add(used.entry(account.clone()).or_default(), usage);
         }
@@ -239,7 +245,7 @@ mod tests {
 
     use super::*;
     use crate::meta::MetaCommand;
-    use crate::peer::Usage;
+    use crate::meta::allowance::Usage;
     use crate::testing;
 
     #[tokio::test]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Assignment, ServerFacts, StreamKey};
-use crate::audit::Audit;
+
 use crate::level::Level;
 
 /// Where to send the answer of an API request once its command is applied.
@@ -149,4 +149,11 @@ pub enum MetaEvent {
         key: StreamKey,
         reply: Option<ReplyTo>,
     },
+}
+
+/// A request that was not answered when it came.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Audit {
+    pub subject: String,
+    pub request: String,
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use subject::PatternMap;
 
 use super::Assignment;
-use crate::allowance::{max_bytes, replicas_of};
+use crate::meta::allowance::{max_bytes, replicas_of};
 
 /// Accounts, then stream names. Stored like this.
 type ByAccount = BTreeMap<String, BTreeMap<String, Assignment>>;

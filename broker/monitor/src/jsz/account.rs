@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use engine::{Asset, Engine};
+use engine::{Engine, LocalStream};
 use jetstream::StreamConfig;
 use jetstream::api::ClusterInfo;
 use jetstream::api::source::SourceInfo;
@@ -60,7 +60,7 @@ pub struct RaftGroupDetail {
 pub(super) fn detail(
     sources: &Sources,
     engine: &Engine,
-    assets: &[Arc<Asset>],
+    assets: &[Arc<LocalStream>],
     name: &str,
     options: &JszOptions,
 ) -> AccountDetail {
@@ -69,7 +69,7 @@ pub(super) fn detail(
         .filter(|asset| asset.account() == name)
         .collect();
     let (memory, storage) = stored_bytes(own.iter().copied());
-    let limits = engine.account_limits(name).unwrap_or_default();
+    let limits = engine.accounts().account_limits(name).unwrap_or_default();
     let stream_detail = match options.streams || options.consumer {
         true => {
             let shown = own
@@ -81,7 +81,7 @@ pub(super) fn detail(
     };
     let known = sources.hub.existing_account(name);
     let tag = known.map_or(String::new(), |account| account.tag());
-    let (total, errors) = engine.account_api_counts(name);
+    let (total, errors) = engine.accounts().account_api_counts(name);
     AccountDetail {
         name: if tag.is_empty() { name.to_owned() } else { tag },
         id: name.to_owned(),
@@ -103,7 +103,7 @@ pub(super) fn detail(
     }
 }
 
-fn stream(engine: &Engine, asset: &Asset, options: &JszOptions) -> StreamDetail {
+fn stream(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> StreamDetail {
     let mut info = engine.stream_info(asset);
     // This page shows what is stored.
     forget_server(&mut info.config.metadata);
@@ -145,7 +145,7 @@ fn stream(engine: &Engine, asset: &Asset, options: &JszOptions) -> StreamDetail 
 type Consumers = Vec<ConsumerInfo<ClusterInfo>>;
 
 /// The consumers that people made, and those of other streams if they are asked for.
-fn consumers(engine: &Engine, asset: &Asset, options: &JszOptions) -> (Consumers, Consumers) {
+fn consumers(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> (Consumers, Consumers) {
     let names: Vec<String> = asset.read(|machine| machine.consumers().keys().cloned().collect());
     let infos = names
         .iter()

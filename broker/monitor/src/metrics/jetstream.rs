@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use consensus::Group;
 use engine::level::Level;
-use engine::{Asset, ConsumerNumbers, Engine};
+use engine::{ConsumerNumbers, Engine, LocalStream};
 use jetstream::config::Storage;
 
 use super::definitions::*;
@@ -15,7 +15,7 @@ use super::{MAX_CONSUMERS, MAX_STREAMS, OTHER};
 const META: &str = "_meta_";
 
 pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
-    let (requests, errors) = engine.api_counts();
+    let (requests, errors) = engine.accounts().api_counts();
     sheet.count(&API_REQUESTS, &[], requests);
     sheet.count(&API_ERRORS, &[], errors);
     sheet.count(&FEATURE_LEVEL, &[], engine.env().level.get().0.into());
@@ -23,12 +23,16 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
     let offer = engine.env().offer();
     sheet.count(&STORE_LIMIT, &["file"], offer.max_file_bytes);
     sheet.count(&STORE_LIMIT, &["memory"], offer.max_memory_bytes);
-    let assets = engine.assets();
+    let assets = engine.replicas();
     sheet.count(&STREAMS, &[], assets.len() as u64);
     let offline = engine.offline_replicas().len() as u64;
     sheet.count(&STREAMS_OFFLINE, &[], offline);
     if let Some(archive) = &engine.env().archive {
-        let numbers = archive.numbers(&assets);
+        let numbers = archive.numbers(
+            assets
+                .iter()
+                .map(|asset| asset.read(|machine| machine.store().archived())),
+        );
         sheet.count(&ARCHIVED, &[], numbers.bytes);
         sheet.count(&ARCHIVED_SEGMENTS, &[], numbers.segments);
         sheet.count(&ARCHIVE_UPLOADS, &[], numbers.uploads);
@@ -53,7 +57,7 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
     }
 }
 
-fn fill_streams(assets: &[Arc<Asset>], sheet: &mut Sheet) {
+fn fill_streams(assets: &[Arc<LocalStream>], sheet: &mut Sheet) {
     let (mut file, mut memory) = (0, 0);
     let mut other = [0; 3];
     for (at, asset) in assets.iter().enumerate() {
@@ -92,7 +96,7 @@ fn fill_streams(assets: &[Arc<Asset>], sheet: &mut Sheet) {
     sheet.count(&STORED, &["memory"], memory);
 }
 
-fn fill_consumers(engine: &Engine, assets: &[Arc<Asset>], sheet: &mut Sheet) {
+fn fill_consumers(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Sheet) {
     let mut shown = 0;
     let mut other: Option<ConsumerNumbers> = None;
     for asset in assets {

@@ -305,7 +305,7 @@ async fn accounts_have_the_jetstream_of_their_tokens_whenever_it_is_on() {
         switch.turn_on(&options).await.unwrap();
         claims.follow_jetstream(&options, &resolver);
         let engine = switch.running().get().unwrap();
-        assert_eq!(engine.account_names(), [account(2)]);
+        assert_eq!(engine.accounts().account_names(), [account(2)]);
         drop(engine);
         switch.turn_off().await;
     }

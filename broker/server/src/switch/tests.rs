@@ -55,7 +55,7 @@ async fn turn_on(switch: &Switch, options: &Options) {
         .unwrap();
     let account = switch.hub.account(GLOBAL_ACCOUNT);
     let serves = || {
-        let is_heard = engine.assets().is_empty() || switch.hub.has_interest(&account, "s");
+        let is_heard = engine.replicas().is_empty() || switch.hub.has_interest(&account, "s");
         engine.meta().is_leader() && is_heard
     };
     let serving = async {

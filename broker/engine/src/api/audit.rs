@@ -1,0 +1,93 @@
+//! Tells who listens to it what the API is asked and what it answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::NodeId;
+use jetstream::api::advisory::ApiAudit;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use crate::api::Api;
+use crate::cluster::Cluster;
+use crate::env::Env;
+use crate::meta::{Audit, ReplyTo};
+use crate::peer::{Question, RequestKey};
+use crate::replica::advisory;
+use crate::router::Job;
+
+const SUBJECT: &str = "$JS.EVENT.ADVISORY.API";
+/// How long another server may take to say whose request it was.
+const CALL_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Whether anybody listens.
+pub fn is_wanted(env: &Arc<Env>, account: &str) -> bool {
+    env.bus.has_interest(account, SUBJECT)
+}
+
+/// Who asks, also if it is a client of another server.
+pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
+    let shared = wire::headers::request_info(&job.headers, job.reply.as_bytes());
+    if let Some(Ok(info)) = shared.map(serde_json::from_slice) {
+        return info;
+    }
+    let client = match job.connection {
+        0 => client_elsewhere(cluster, job).await,
+        connection => cluster.env().bus.client(connection),
+    };
+    // What is known of another account's client is that account's to share.
+    match client["acc"] == *job.account {
+        true => client,
+        false => json!({ "acc": job.account }),
+    }
+}
+
+/// The client of this server that wants an answer there; null if none does.
+pub fn client_here(api: &Arc<Api>, reply: &str, request: &RequestKey) -> Value {
+    let connection = api.router.queue.asker(reply, request);
+    connection.map_or(Value::Null, |connection| api.env().bus.client(connection))
+}
+
+async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {
+    let peers: Vec<NodeId> = cluster.peers_up.lock().iter().copied().collect();
+    let (reply, request) = (job.reply.clone(), job.key());
+    let question = Question::Asker { reply, request }.encode();
+    let (found, mut answers) = mpsc::channel(1);
+    for peer in peers {
+        let call = cluster
+            .env()
+            .peers
+            .call(peer, question.clone(), CALL_TIMEOUT);
+        let found = found.clone();
+        cluster.spawn(async move {
+            let client = call.await;
+            let client = client.and_then(|answer| serde_json::from_slice::<Value>(&answer).ok());
+            if let Some(client) = client.filter(|client| !client.is_null()) {
+                found.send(client).await.ok();
+            }
+        });
+    }
+    // Ends when all have answered.
+    drop(found);
+    answers.recv().await.unwrap_or_default()
+}
+
+/// Tells what a request was answered.
+pub fn tell(env: &Arc<Env>, account: &str, asked: &Audit, client: &Value, response: &[u8]) {
+    let event = ApiAudit {
+        server: env.options.server_name.clone(),
+        client: client.clone(),
+        subject: asked.subject.clone(),
+        request: asked.request.clone(),
+        response: String::from_utf8_lossy(response).into_owned(),
+        domain: env.options.domain.clone(),
+    };
+    advisory::api_audit(env, account, event);
+}
+
+/// The same of an answer that came later.
+pub fn tell_late(env: &Arc<Env>, reply: &ReplyTo, response: &[u8]) {
+    if let Some(asked) = &reply.audit {
+        tell(env, &reply.account, asked, &reply.client, response);
+    }
+}

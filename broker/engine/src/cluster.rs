@@ -1,0 +1,235 @@
+//! Cluster metadata and placement: which servers and streams there are, who leads, and what of it is on this server. A
+//! standalone server is a cluster of one.
+
+pub(crate) mod accounts;
+pub(crate) mod advisory;
+pub(crate) mod candidates;
+mod desired;
+pub(crate) mod info;
+mod leaderless;
+pub(crate) mod membership;
+pub(crate) mod meta_group;
+pub(crate) mod meta_plan;
+pub(crate) mod offline;
+pub(crate) mod placement;
+mod registry;
+pub(crate) mod reliance;
+pub(crate) mod succession;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::formation::Event;
+use consensus::{BoxFuture, Group, NodeId, Role};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use crate::env::Env;
+use crate::meta::ServerFacts;
+use crate::peer::Question;
+use meta_group::MetaGroup;
+
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// This server's view of its cluster.
+pub struct Cluster {
+    pub(crate) env: Arc<Env>,
+    pub(crate) meta: Arc<MetaGroup>,
+    registry: RwLock<registry::Registry>,
+    pub(crate) offline: offline::OfflineReplicas,
+    /// Set once the server is part of its cluster and the meta group runs.
+    pub(crate) ready: watch::Sender<bool>,
+    /// `None` on a standalone server.
+    name: RwLock<Option<String>>,
+    /// The servers that are connected.
+    pub(crate) peers_up: Mutex<BTreeSet<NodeId>>,
+    leaderless: leaderless::Leaderless,
+    /// The way to the task that forms the cluster and admits servers.
+    pub(crate) formation: Mutex<Option<mpsc::Sender<Event>>>,
+    /// All that ends when JetStream stops.
+    pub(crate) tasks: Mutex<JoinSet<()>>,
+}
+
+impl Cluster {
+    pub(crate) fn new(env: Arc<Env>, meta: Arc<MetaGroup>) -> Arc<Cluster> {
+        Arc::new(Cluster {
+            name: RwLock::new(env.options.cluster.clone()),
+            env,
+            meta,
+            registry: RwLock::default(),
+            offline: offline::OfflineReplicas::default(),
+            ready: watch::Sender::new(false),
+            peers_up: Mutex::default(),
+            leaderless: leaderless::Leaderless::default(),
+            formation: Mutex::default(),
+            tasks: Mutex::default(),
+        })
+    }
+
+    /// Waits until JetStream can be used on this server.
+    pub async fn ready(&self) {
+        let mut ready = self.ready.subscribe();
+        // The sender lives as long as this engine.
+        ready.wait_for(|ready| *ready).await.ok();
+    }
+
+    pub fn is_ready(&self) -> bool {
+        *self.ready.borrow()
+    }
+
+    /// Changes what the cluster is called, if there is one.
+    pub fn set_cluster_name(&self, name: &str) {
+        if let Some(now) = &mut *self.name.write() {
+            name.clone_into(now);
+        }
+    }
+
+    /// What the cluster is called; `None` on a server that stands alone.
+    pub fn cluster_name(&self) -> Option<String> {
+        self.name.read().clone()
+    }
+
+    pub fn env(&self) -> &Arc<Env> {
+        &self.env
+    }
+
+    pub fn meta(&self) -> &Arc<MetaGroup> {
+        &self.meta
+    }
+
+    /// The name of a server of the cluster.
+    pub fn server_name(&self, node: NodeId) -> String {
+        if node == self.env.node() {
+            return self.env.options.server_name.clone();
+        }
+        let known = self
+            .meta
+            .read(|meta| meta.servers().get(&node).map(|s| s.name.clone()));
+        known.unwrap_or_else(|| node.to_string())
+    }
+
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut tasks = self.tasks.lock();
+        // Those that have ended would be kept otherwise.
+        while tasks.try_join_next().is_some() {}
+        // Boxed, or the runtime's part of a task would be compiled for each kind of task.
+        let task: BoxFuture<'static, ()> = Box::pin(task);
+        tasks.spawn(task);
+    }
+
+    /// On the meta leader: writes down what a server says of itself, if it is new. One that was removed is not
+    /// taken in again by what it says until it is stopped.
+    pub(crate) fn put_facts(&self, node: NodeId, facts: ServerFacts) {
+        let known = self
+            .meta
+            .read(|meta| meta.servers().get(&node) == Some(&facts));
+        let members = self.meta.group().map(|group| group.members());
+        let is_member = members.is_some_and(|members| {
+            members.voters.contains(&node) || members.learners.contains(&node)
+        });
+        if !known && is_member && self.meta.is_leader() {
+            self.meta
+                .propose(&crate::meta::MetaCommand::PutServer { node, facts })
+                .ok();
+        }
+    }
+
+    /// On the meta leader: writes down that a stream's move is over, unless it has another goal now.
+    pub fn finish_move(&self, account: String, name: String, group: u64, replicas: Vec<NodeId>) {
+        let is_due = self.meta.read(|meta| {
+            meta.stream(&account, &name).is_some_and(|stream| {
+                stream.group == group && stream.moving.is_some() && stream.replicas == replicas
+            })
+        });
+        if is_due && self.meta.is_leader() {
+            let command = crate::meta::MetaCommand::FinishMove {
+                account,
+                name,
+                group,
+                replicas,
+            };
+            // The stream's leader reports it again until it is known.
+            self.meta.propose(&command).ok();
+        }
+    }
+
+    /// On the meta leader: removes a stream of which its leader says that its backup will not come.
+    pub fn remove_abandoned(&self, account: String, name: String, group: u64) {
+        let is_meant = self.meta.read(|meta| {
+            let stream = meta.stream(&account, &name);
+            stream.is_some_and(|stream| stream.group == group && stream.is_restored)
+        });
+        if is_meant && self.meta.is_leader() {
+            let command = crate::meta::MetaCommand::RemoveStream {
+                account,
+                name,
+                reply: None,
+            };
+            // The stream's leader says it again until it is gone.
+            self.meta.propose(&command).ok();
+        }
+    }
+
+    /// Whether a follower can hear the leader that it knows: who is left alone goes on knowing who led
+    /// last, itself included.
+    pub fn hears(&self, leader: NodeId) -> bool {
+        leader != self.env.node() && self.env.peers.is_online(leader)
+    }
+
+    /// Who leads the meta group, if known.
+    pub fn meta_leader(&self) -> Option<NodeId> {
+        match *self.meta.role_changes().borrow() {
+            Role::Leader { .. } => Some(self.env.node()),
+            Role::Follower { leader } => {
+                let known = leader.or_else(|| self.meta.group().and_then(|group| group.leader()));
+                known.filter(|leader| !self.env.is_clustered() || self.hears(*leader))
+            }
+        }
+    }
+
+    /// Whether this server is being emptied.
+    pub fn is_evacuating(&self) -> bool {
+        let here = self.env().node();
+        self.meta().read(|meta| meta.is_evacuating(here))
+    }
+
+    /// Whether a group has a leader that can commit, as far as this server knows: none that is gone, nor
+    /// this server while it hears no majority.
+    pub fn has_leader(&self, group: &Group) -> bool {
+        let is_heard = |leader| self.hears(leader);
+        let leads_here = group.hears_majority();
+        leads_here.unwrap_or_else(|| group.leader().is_some_and(is_heard))
+    }
+
+    /// Whether a route to the server is up.
+    pub fn is_online(&self, node: NodeId) -> bool {
+        self.env().peers.is_online(node)
+    }
+
+    /// The system account, empty if the server has none.
+    pub fn system_account(&self) -> &str {
+        self.env().system_account()
+    }
+
+    /// Whether this server's disk has no room for what it should write.
+    pub(crate) fn is_full(&self) -> bool {
+        self.env().wal.is_full() || self.replicas().iter().any(|replica| replica.is_full())
+    }
+
+    /// Tells the meta leader that the stream cannot be restored.
+    pub(crate) async fn abandon_restore(&self, account: String, name: String, group: u64) {
+        if self.meta().is_leader() {
+            self.remove_abandoned(account, name, group);
+        } else if let Some(leader) = self.meta_leader() {
+            let question = Question::RestoreFailed {
+                account,
+                name,
+                group,
+            };
+            let peers = &self.env().peers;
+            peers.call(leader, question.encode(), RPC_TIMEOUT).await;
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Events about who leads, and about servers.
+
+use consensus::NodeId;
+use jetstream::StreamConfig;
+use jetstream::api::PeerInfo;
+use jetstream::api::advisory::{Advisory, DomainLeader, Leader, ServerEvent};
+use jetstream::consumer::ConsumerConfig;
+use std::sync::Arc;
+
+use crate::cluster::Cluster;
+use crate::env::Env;
+use crate::leader::LocalStream;
+use crate::replica::advisory::message;
+
+/// Tells that this server leads a replicated stream now, and its consumers with it.
+pub fn leader_elected(cluster: &Arc<Cluster>, replica: &LocalStream) {
+    let Some(event) = leader(cluster, replica) else {
+        return;
+    };
+    tell(cluster, &event, Advisory::LeaderElected);
+    for consumer in consumers(replica) {
+        let event = Leader {
+            consumer,
+            ..event.clone()
+        };
+        tell(cluster, &event, Advisory::LeaderElected);
+    }
+}
+
+/// Tells that a new consumer of a replicated stream has a leader: that of the stream.
+pub fn consumer_led(cluster: &Arc<Cluster>, replica: &LocalStream, consumer: &str) {
+    let is_led = replica.read(|machine| {
+        let consumer = machine.consumers().get(consumer);
+        consumer.is_some_and(|consumer| has_leader(&consumer.config, machine.config()))
+    });
+    if let Some(event) = leader(cluster, replica).filter(|_| is_led) {
+        let consumer = consumer.to_owned();
+        let event = Leader { consumer, ..event };
+        tell(cluster, &event, Advisory::LeaderElected);
+    }
+}
+
+/// Tells that a stream, and its consumers with it, cannot go on: too many of its servers are away.
+pub fn quorum_lost(cluster: &Arc<Cluster>, replica: &LocalStream) {
+    let Some(event) = leader(cluster, replica) else {
+        return;
+    };
+    let stalled = Leader {
+        leader: String::new(),
+        ..event
+    };
+    tell(cluster, &stalled, Advisory::QuorumLost);
+    for consumer in consumers(replica) {
+        let event = Leader {
+            consumer,
+            ..stalled.clone()
+        };
+        tell(cluster, &event, Advisory::QuorumLost);
+    }
+}
+
+/// Tells the system account that this server leads the meta group now.
+pub fn domain_leader_elected(cluster: &Arc<Cluster>) {
+    let Some(info) = cluster.meta_info(0) else {
+        return;
+    };
+    let event = DomainLeader {
+        leader: info.leader_peer,
+        replicas: with_leader(cluster, info.replicas, Some(cluster.env().node())),
+        cluster: info.name,
+        domain: cluster.env().options.domain.clone(),
+    };
+    publish_to_system(cluster, &Advisory::DomainLeaderElected(event));
+}
+
+/// Tells the system account that a server was taken out of the cluster.
+pub fn server_removed(cluster: &Arc<Cluster>, server: String, node: NodeId) {
+    let event = ServerEvent {
+        server,
+        // A server that is gone cannot be asked for its key any more.
+        server_id: node.to_string(),
+        ..here(cluster)
+    };
+    publish_to_system(cluster, &Advisory::ServerRemoved(event));
+}
+
+/// Tells the system account that this server has no room for what streams are sent; `stream` is one that
+/// noticed, if it was a stream.
+pub fn out_of_storage(cluster: &Arc<Cluster>, stream: String) {
+    let event = ServerEvent {
+        stream,
+        ..here(cluster)
+    };
+    publish_to_system(cluster, &Advisory::ServerOutOfStorage(event));
+}
+
+fn here(cluster: &Arc<Cluster>) -> ServerEvent {
+    let options = &cluster.env().options;
+    ServerEvent {
+        server: options.server_name.clone(),
+        server_id: options.server_id.clone(),
+        stream: String::new(),
+        cluster: cluster.cluster_name().unwrap_or_default(),
+        domain: options.domain.clone(),
+    }
+}
+
+/// Who leads a replicated stream; `None` if it has only one server.
+fn leader(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<Leader> {
+    let info = crate::cluster::info::cluster_info(cluster, replica)?;
+    if info.replicas.is_empty() {
+        return None;
+    }
+    let (account, stream) = replica.key();
+    Some(Leader {
+        account,
+        stream,
+        leader: info.leader,
+        replicas: with_leader(cluster, info.replicas, replica.leader()),
+        domain: cluster.env().options.domain.clone(),
+        ..Leader::default()
+    })
+}
+
+/// Events count the leader among the replicas, as reports do not.
+fn with_leader(
+    cluster: &Arc<Cluster>,
+    mut replicas: Vec<PeerInfo>,
+    leader: Option<NodeId>,
+) -> Vec<PeerInfo> {
+    replicas.extend(leader.map(|node| PeerInfo {
+        name: cluster.server_name(node),
+        current: true,
+        offline: false,
+        active_ns: 0,
+        lag: 0,
+        peer: node.to_string(),
+    }));
+    replicas
+}
+
+/// The consumers that events of leaders are about.
+fn consumers(replica: &LocalStream) -> Vec<String> {
+    replica.read(|machine| {
+        machine
+            .public_consumers()
+            .filter(|(_, consumer)| has_leader(&consumer.config, machine.config()))
+            .map(|(name, _)| name.clone())
+            .collect()
+    })
+}
+
+/// One that asks for a single replica, as ephemeral ones do, has no leader as far as clients know.
+fn has_leader(consumer: &ConsumerConfig, stream: &StreamConfig) -> bool {
+    consumer.replicas(stream) > 1
+}
+
+/// The account is told without its name, and the system account with it.
+fn tell(cluster: &Arc<Cluster>, event: &Leader, advisory: impl Fn(Leader) -> Advisory) {
+    let own = advisory(Leader {
+        account: String::new(),
+        ..event.clone()
+    });
+    if event.account != cluster.system_account() {
+        publish_if_wanted(cluster.env(), &event.account, &own);
+    }
+    publish_to_system(cluster, &advisory(event.clone()));
+}
+
+fn publish_to_system(cluster: &Arc<Cluster>, event: &Advisory) {
+    let account = cluster.system_account();
+    if !account.is_empty() {
+        publish_if_wanted(cluster.env(), account, event);
+    }
+}
+
+/// A stream may have many consumers: what nobody listens to is not written.
+fn publish_if_wanted(env: &Arc<Env>, account: &str, event: &Advisory) {
+    let bus = &env.bus;
+    if bus.has_interest(account, &event.subject()) {
+        bus.publish(account, &[message(env, event)]);
+    }
+}

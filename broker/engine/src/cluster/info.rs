@@ -1,0 +1,145 @@
+//! The servers behind a stream or the meta group, as the API and monitoring show them.
+
+use consensus::{Group, ReplicaStatus};
+use jetstream::api::{ClusterInfo, PeerInfo};
+use jetstream::timestamp::Timestamp;
+use std::sync::Arc;
+
+use super::desired;
+use crate::cluster::Cluster;
+use crate::leader::LocalStream;
+
+/// What people call the group of a stream.
+pub fn raft_group_name(group: u64) -> String {
+    format!("S-{group:x}")
+}
+
+/// The servers behind a stream; `None` on a server that stands alone.
+pub fn cluster_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<ClusterInfo> {
+    let name = cluster.cluster_name()?;
+    let assignment = replica.assignment.read().clone();
+    let leader = replica.leader();
+    let known = replica.group().map(Group::replicas).unwrap_or_default();
+    // A replica that does not vote yet has everything, but nothing can rely on it.
+    let members = replica.group().map(Group::members).unwrap_or_default();
+    let others = assignment.holders().filter(|node| Some(*node) != leader);
+    let replicas = others.map(|node| {
+        let status = known.iter().find(|replica| replica.node == node);
+        let votes = members.voters.contains(&node);
+        PeerInfo {
+            name: cluster.server_name(node),
+            current: votes && status.is_some_and(|status| status.current),
+            offline: !cluster.env().peers.is_online(node),
+            active_ns: status
+                .and_then(|status| status.last_seen_ns)
+                .and_then(|ns| i64::try_from(ns).ok())
+                .unwrap_or(0),
+            lag: status.map_or(0, |status| status.lag),
+            peer: node.to_string(),
+        }
+    });
+    Some(ClusterInfo {
+        name,
+        raft_group: raft_group_name(assignment.group),
+        leader: leader
+            .map(|node| cluster.server_name(node))
+            .unwrap_or_default(),
+        leader_since: replica
+            .leadership()
+            .map(|leadership| Timestamp(leadership.since_ns)),
+        system_account: !cluster.system_account().is_empty(),
+        traffic_account: cluster.system_account().to_owned(),
+        replicas: replicas.collect(),
+        desired: desired::describe(cluster, &assignment, &members),
+    })
+}
+
+/// The meta group as this server sees it.
+#[derive(Debug, Clone)]
+pub struct MetaCluster {
+    pub name: String,
+    /// Name of the leading server, empty while there is none.
+    pub leader: String,
+    /// The leader's id, empty while there is none.
+    pub leader_peer: String,
+    /// The other servers, and while there is no leader this one too. How far they are is known only if
+    /// this server leads.
+    pub replicas: Vec<PeerInfo>,
+    /// Servers that take part in it.
+    pub size: usize,
+    /// Committed entries that are not applied here yet.
+    pub pending: u64,
+    /// API requests that wait for this server.
+    pub pending_requests: usize,
+    /// Entries that its log holds here, and their bytes: what came after the last checkpoint, and some
+    /// before it.
+    pub logged: (u64, u64),
+    /// Names of servers that are being emptied.
+    pub evacuating: Vec<String>,
+}
+
+impl Cluster {
+    /// `None` on a server that stands alone.
+    pub(crate) fn meta_info(&self, pending_requests: usize) -> Option<MetaCluster> {
+        let name = self.cluster_name()?;
+        let group = self.meta().group();
+        let leader = self.meta_leader();
+        let replicas = match (&group, self.meta().is_leader()) {
+            (Some(group), true) => group.replicas(),
+            (Some(group), false) => self.members_seen(group, leader.is_some()),
+            (None, _) => Vec::new(),
+        };
+        let servers = self.meta().read(|meta| meta.servers().len());
+        let progress = group.as_ref().map(Group::progress).unwrap_or_default();
+        Some(MetaCluster {
+            name,
+            leader: leader.map_or(String::new(), |node| self.server_name(node)),
+            leader_peer: leader.map_or(String::new(), |node| node.to_string()),
+            replicas: replicas
+                .iter()
+                .map(|status| self.peer_info(status))
+                .collect(),
+            size: group
+                .as_ref()
+                .map_or(servers, |group| group.members().voters.len()),
+            pending: group.as_ref().map_or(0, Group::commit_lag),
+            pending_requests,
+            logged: (progress.logged(), progress.log_bytes),
+            evacuating: self
+                .meta()
+                .read(|meta| meta.evacuating().clone())
+                .into_iter()
+                .map(|node| self.server_name(node))
+                .collect(),
+        })
+    }
+
+    /// The members of a group as a follower sees them, without itself unless nobody leads.
+    fn members_seen(&self, group: &Group, has_leader: bool) -> Vec<ReplicaStatus> {
+        let here = self.env().node();
+        let voters = group.members().voters.into_iter();
+        let shown = voters.filter(|node| !has_leader || *node != here);
+        shown
+            .map(|node| ReplicaStatus {
+                node,
+                current: has_leader && self.is_online(node),
+                lag: 0,
+                last_seen_ns: None,
+            })
+            .collect()
+    }
+
+    fn peer_info(&self, status: &ReplicaStatus) -> PeerInfo {
+        PeerInfo {
+            name: self.server_name(status.node),
+            current: status.current,
+            offline: !self.is_online(status.node),
+            active_ns: status
+                .last_seen_ns
+                .and_then(|ns| i64::try_from(ns).ok())
+                .unwrap_or(0),
+            lag: status.lag,
+            peer: status.node.to_string(),
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Servers that leave the cluster.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use consensus::formation::Event;
+use consensus::{MachineError, NodeId};
+use storage::fs::write_file_atomic;
+
+use super::candidates::Candidates;
+use crate::cluster::Cluster;
+use crate::env::Env;
+use crate::meta::{Assignment, MetaCommand};
+
+const STANDALONE_PERMIT: &str = "others-are-lost";
+
+pub(crate) fn tell(cluster: &Arc<Cluster>, event: Event) {
+    if let Some(formation) = &*cluster.formation.lock() {
+        formation.try_send(event).ok();
+    }
+}
+
+/// A server is being removed from the cluster, and is not to come back by itself.
+pub fn removed(cluster: &Arc<Cluster>, node: NodeId) {
+    tell(cluster, Event::Removed(node));
+}
+
+/// Moves all replicas of a server that is gone to `new`, or wherever there is room. A stream that
+/// had its only replica there stays assigned to it: there is nothing it could be rebuilt from.
+pub fn replace_everywhere(cluster: &Arc<Cluster>, old: NodeId, new: Option<NodeId>) {
+    let affected: Vec<_> = cluster.meta().read(|meta| {
+        let held = meta
+            .streams()
+            .iter()
+            .filter(|stream| stream.replicas.contains(&old));
+        held.map(Assignment::key).collect()
+    });
+    let now_ns = cluster.env().now_ns();
+    let mut candidates = Candidates::new(cluster);
+    candidates.exclude(old);
+    for (account, name) in affected {
+        let mut plan = cluster.meta().plan();
+        let Some(stream) = plan.stream(&account, &name) else {
+            continue;
+        };
+        let staying: Vec<NodeId> = stream
+            .replicas
+            .iter()
+            .copied()
+            .filter(|node| *node != old)
+            .collect();
+        let replicas = match new {
+            Some(new) => staying.into_iter().chain([new]).collect(),
+            None if staying.is_empty() && !cluster.is_online(old) => {
+                tracing::error!(stream = name, "the only replica of a stream is gone");
+                continue;
+            }
+            None => match candidates.place(&stream.config, &staying) {
+                Ok(replicas) => replicas,
+                Err(error) => {
+                    tracing::warn!(stream = name, %error, "no server for a replica that was lost");
+                    continue;
+                }
+            },
+        };
+        let command = MetaCommand::UpdateStream {
+            stream: Box::new(stream.moved_to(replicas, now_ns, None)),
+            reply: None,
+        };
+        plan.propose(&command).ok();
+    }
+}
+
+/// Writes down that a person says that the other servers are lost for good.
+pub(crate) async fn permit_standalone(env: &Arc<Env>) -> Result<(), MachineError> {
+    let files = env.clone();
+    let write =
+        move || write_file_atomic(&*files.fs, &permit_file(&files), b"").map_err(MachineError::new);
+    env.consensus.blocking(write).await
+}
+
+pub(crate) fn permit_file(env: &Env) -> PathBuf {
+    env.options.store_dir.join(STANDALONE_PERMIT)
+}

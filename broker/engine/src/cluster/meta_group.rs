@@ -1,0 +1,406 @@
+//! The meta group's replica on this server: the state of `crate::meta` behind a log.
+//!
+//! Its checkpoint is one small file with a checksum and two copies of everything, so that a flipped bit costs
+//! nothing. The one before is kept, too: where the log still goes back to it, even a lost file costs no more than
+//! a longer replay.
+
+mod encoding;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use consensus::{
+    ChangeError, Group, Machine, MachineError, NodeId, ProposeError, Role, SnapshotReader,
+    SnapshotWriter,
+};
+use parking_lot::{Mutex, RwLock};
+use storage::fs::{FileSystem, read_either_copy, write_file_twice};
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use crate::cluster::meta_plan::{Plan, Underway};
+use crate::level::Level;
+use crate::meta::{MetaCommand, MetaEvent, MetaState};
+use encoding::{Checkpoint, Held};
+
+const FILE: &str = "meta";
+/// Longest checkpoint that is read back, in bytes.
+const CHECKPOINT_BYTES_MAX: u64 = 1 << 32;
+/// Bytes of a snapshot chunk.
+const CHUNK_BYTES: usize = 512 * 1024;
+
+/// What the meta group tells the server.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Change {
+    Applied(MetaEvent),
+    /// The whole state was replaced by a snapshot.
+    Replaced,
+    /// What this server proposed will never be applied.
+    Refused(Bytes),
+}
+
+pub struct MetaGroup {
+    fs: Arc<dyn FileSystem>,
+    file: PathBuf,
+    held: RwLock<Held>,
+    /// A command could not be read, so that nothing after it is applied.
+    has_failed: AtomicBool,
+    /// Locked before `held`.
+    underway: Mutex<Underway>,
+    /// Commands that were proposed and will never be applied.
+    refused: Mutex<Vec<Bytes>>,
+    /// That of the checkpoint on disk.
+    seal: Mutex<Option<Bytes>>,
+    /// The feature level of the checkpoint on disk.
+    stored_level: Mutex<Level>,
+    changes: mpsc::UnboundedSender<Change>,
+    role: watch::Sender<Role>,
+    leadership_ended: Mutex<Option<Instant>>,
+    group: RwLock<Option<Group>>,
+    /// Held while members come or go.
+    changing: tokio::sync::Mutex<()>,
+    this: Weak<MetaGroup>,
+}
+
+impl MetaGroup {
+    /// Opens the checkpoint in `dir`. Changes are reported on the returned channel from then on;
+    /// it needs no bound, since every change was committed and the reader only keeps up with it.
+    pub fn open(
+        fs: Arc<dyn FileSystem>,
+        dir: &Path,
+    ) -> std::io::Result<(Arc<MetaGroup>, mpsc::UnboundedReceiver<Change>)> {
+        fs.create_dir_all(dir)?;
+        let file = dir.join(FILE);
+        let checkpoint = load(&*fs, &file)?;
+        let (changes, receiver) = mpsc::unbounded_channel();
+        let (held, seal) = match checkpoint {
+            Some(found) => (found.held, Some(Bytes::from(found.seal))),
+            None => (Held::default(), None),
+        };
+        let group = Arc::new_cyclic(|this| MetaGroup {
+            this: this.clone(),
+            fs,
+            file,
+            stored_level: Mutex::new(held.state.level()),
+            held: RwLock::new(held),
+            has_failed: AtomicBool::new(false),
+            underway: Mutex::default(),
+            refused: Mutex::default(),
+            seal: Mutex::new(seal),
+            changes,
+            role: watch::Sender::new(Role::Follower { leader: None }),
+            leadership_ended: Mutex::default(),
+            group: RwLock::default(),
+            changing: tokio::sync::Mutex::default(),
+        });
+        Ok((group, receiver))
+    }
+
+    /// Refuses a checkpoint in `dir` that a newer release wrote. Changes nothing.
+    pub(crate) fn check_format(fs: &dyn FileSystem, dir: &Path) -> std::io::Result<()> {
+        if let Some(checkpoint) = load(fs, &dir.join(FILE))? {
+            consensus::check_seal(&checkpoint.seal)?;
+        }
+        Ok(())
+    }
+
+    /// Releases below this level refuse to start on the store.
+    pub(crate) fn stored_level(&self) -> Level {
+        *self.stored_level.lock()
+    }
+
+    pub fn attach(&self, group: Group) {
+        *self.group.write() = Some(group);
+    }
+
+    pub fn group(&self) -> Option<Group> {
+        self.group.read().clone()
+    }
+
+    pub fn read<T>(&self, read: impl FnOnce(&MetaState) -> T) -> T {
+        read(&self.held.read().state)
+    }
+
+    pub fn is_leader(&self) -> bool {
+        matches!(*self.role.borrow(), Role::Leader { .. })
+    }
+
+    /// When this server stopped to lead last; `None` if it never has.
+    pub fn leadership_ended(&self) -> Option<Instant> {
+        *self.leadership_ended.lock()
+    }
+
+    pub fn role_changes(&self) -> watch::Receiver<Role> {
+        self.role.subscribe()
+    }
+
+    /// The streams as who changes them has to see them. Meanwhile nothing else may be proposed, so it must
+    /// not be kept for long, and [`MetaGroup::propose`] not be called.
+    pub fn plan(&self) -> Plan<'_> {
+        let mut underway = self.underway.lock();
+        for command in std::mem::take(&mut *self.refused.lock()) {
+            if let Ok(command) = MetaCommand::decode(&command) {
+                underway.settle(&command);
+            }
+        }
+        Plan::new(self, underway)
+    }
+
+    /// Proposes a change that depends on nothing.
+    pub fn propose(&self, command: &MetaCommand) -> Result<(), ProposeError> {
+        self.plan().propose(command)
+    }
+
+    pub(crate) fn send(&self, command: &MetaCommand) -> Result<(), ProposeError> {
+        self.group()
+            .ok_or(ProposeError::Closed)?
+            .propose(command.encode())
+    }
+
+    /// Changes who the members are, one change at a time: those that `change` is given are not
+    /// changed by anybody else until its outcome is in force.
+    ///
+    /// # Errors
+    /// Also if another change is under way.
+    pub async fn change_members(
+        &self,
+        change: impl FnOnce(&mut BTreeSet<NodeId>),
+    ) -> Result<(), ChangeError> {
+        let _turn = self
+            .changing
+            .try_lock()
+            .map_err(|_| ChangeError::InProgress)?;
+        let group = self.group().ok_or(ChangeError::Closed)?;
+        let before = group.members().voters;
+        let mut voters = before.clone();
+        change(&mut voters);
+        if voters == before {
+            return Ok(());
+        }
+        group.change_members(voters).await
+    }
+
+    fn store(&self, seal: &[u8], held: &Held) -> Result<(), MachineError> {
+        let body = encoding::encode_checkpoint(seal, held).map_err(MachineError::new)?;
+        let mut bytes = BytesMut::with_capacity(body.len() + 4);
+        bytes.put_u32_le(crc32fast::hash(&body));
+        bytes.put_slice(&body);
+        self.replace(&bytes).map_err(|error| match error.kind() {
+            std::io::ErrorKind::StorageFull => MachineError::passing(error),
+            _ => MachineError::new(error),
+        })?;
+        *self.seal.lock() = Some(Bytes::copy_from_slice(seal));
+        *self.stored_level.lock() = held.state.level();
+        Ok(())
+    }
+
+    /// Begins anew, in a group that has no entries yet. The checkpoint on disk still covers the log that there was.
+    ///
+    /// # Errors
+    /// If that cannot be stored; then nothing has changed.
+    pub fn forget(&self) -> Result<(), MachineError> {
+        let seal = self.seal.lock().clone();
+        let nothing = Held::default();
+        if let Some(seal) = seal {
+            self.store(&seal, &nothing)?;
+        }
+        *self.held.write() = nothing;
+        Ok(())
+    }
+
+    /// Fails once a command could not be read: what was not applied must not count as done, here or
+    /// elsewhere.
+    fn check(&self) -> Result<(), MachineError> {
+        match self.has_failed.load(Ordering::Acquire) {
+            true => Err(MachineError::new("a meta command could not be read")),
+            false => Ok(()),
+        }
+    }
+
+    /// Applies no more, and leaves the lead to a server that knows what the command means.
+    fn fail(&self) {
+        self.has_failed.store(true, Ordering::Release);
+        let role = *self.role.borrow();
+        self.role(role);
+    }
+
+    fn replace(&self, bytes: &[u8]) -> std::io::Result<()> {
+        if self.fs.exists(&self.file)? {
+            self.fs.rename(&self.file, &previous(&self.file))?;
+        }
+        write_file_twice(&*self.fs, &self.file, bytes)
+    }
+}
+
+fn previous(file: &Path) -> PathBuf {
+    file.with_extension("previous")
+}
+
+/// The newest undamaged checkpoint. Without one the log shows whether there was any: it begins later
+/// then, and this replica gets its state from the others.
+fn load(fs: &dyn FileSystem, file: &Path) -> std::io::Result<Option<Checkpoint>> {
+    for candidate in [file.to_owned(), previous(file)] {
+        if !fs.exists(&candidate)? {
+            continue;
+        }
+        let mut bytes = &read_either_copy(fs, &candidate, CHECKPOINT_BYTES_MAX)?[..];
+        if bytes.len() > 4 && bytes.get_u32_le() == crc32fast::hash(bytes) {
+            return encoding::decode_checkpoint(bytes).map(Some);
+        }
+        tracing::error!(file = %candidate.display(), "checkpoint of the meta group is damaged");
+    }
+    Ok(None)
+}
+
+impl Machine for MetaGroup {
+    fn apply(&self, index: u64, command: Bytes) {
+        if self.has_failed.load(Ordering::Acquire) {
+            return;
+        }
+        let command = match MetaCommand::decode(&command) {
+            Ok(command) => command,
+            Err(error) => {
+                // A newer server knows it. To go on without it would make this server's streams differ.
+                tracing::error!(
+                    index,
+                    %error,
+                    "a command of the jetstream cluster cannot be read: this server follows no changes \
+                     of streams until it is started with the newer version that knows it"
+                );
+                return self.fail();
+            }
+        };
+        let event = {
+            let mut underway = self.underway.lock();
+            let mut held = self.held.write();
+            if index <= held.applied {
+                return;
+            }
+            held.applied = index;
+            underway.settle(&command);
+            held.state.apply(command)
+        };
+        self.changes.send(Change::Applied(event)).ok();
+    }
+
+    fn refused(&self, command: Bytes) {
+        self.refused.lock().push(command.clone());
+        self.changes.send(Change::Refused(command)).ok();
+    }
+
+    fn role(&self, role: Role) {
+        self.underway.lock().clear();
+        self.refused.lock().clear();
+        if self.is_leader() && !matches!(role, Role::Leader { .. }) {
+            *self.leadership_ended.lock() = Some(Instant::now());
+        }
+        if !self.has_failed.load(Ordering::Acquire) || !matches!(role, Role::Leader { .. }) {
+            self.role.send_replace(role);
+            return;
+        }
+        self.role.send_replace(Role::Follower { leader: None });
+        if let Some(group) = self.group() {
+            tokio::spawn(async move { group.transfer_leader(None).await.ok() });
+        }
+    }
+
+    fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError> {
+        self.check()?;
+        let held = self.held.read().clone();
+        self.store(&seal, &held)
+    }
+
+    fn seal(&self) -> Option<Bytes> {
+        self.seal.lock().clone()
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn SnapshotReader>, MachineError> {
+        self.check()?;
+        let held = encoding::encode_snapshot(&self.held.read()).map_err(MachineError::new)?;
+        Ok(Box::new(Reader(Bytes::from(held))))
+    }
+
+    fn receive(&self) -> Result<Box<dyn SnapshotWriter>, MachineError> {
+        let group = self
+            .this
+            .upgrade()
+            .ok_or_else(|| MachineError::new("server is closing"))?;
+        Ok(Box::new(Writer {
+            group,
+            received: Vec::new(),
+        }))
+    }
+}
+
+struct Reader(Bytes);
+
+impl SnapshotReader for Reader {
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, MachineError> {
+        let length = self.0.len().min(CHUNK_BYTES);
+        Ok((length > 0).then(|| self.0.split_to(length)))
+    }
+}
+
+struct Writer {
+    group: Arc<MetaGroup>,
+    received: Vec<u8>,
+}
+
+impl SnapshotWriter for Writer {
+    fn chunk(&mut self, chunk: Bytes) -> Result<(), MachineError> {
+        if (self.received.len() + chunk.len()) as u64 > CHECKPOINT_BYTES_MAX {
+            return Err(MachineError::new("meta snapshot is too large"));
+        }
+        self.received.extend_from_slice(&chunk);
+        Ok(())
+    }
+
+    fn finish(&mut self, seal: Bytes) -> Result<(), MachineError> {
+        let held = encoding::decode_snapshot(&self.received).map_err(MachineError::new)?;
+        self.group.store(&seal, &held)?;
+        *self.group.held.write() = held;
+        self.group.has_failed.store(false, Ordering::Release);
+        self.group.changes.send(Change::Replaced).ok();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::fs::{OpenMode, SimFs};
+
+    use super::*;
+
+    #[test]
+    fn a_flipped_bit_does_not_bring_an_older_state_back() {
+        let (fs, dir) = (SimFs::new(1), Path::new("/meta"));
+        let open = || {
+            MetaGroup::open(Arc::new(fs.clone()), dir)
+                .expect("it opens")
+                .0
+        };
+        let group = open();
+        for seal in ["older", "newest"] {
+            group.checkpoint(seal.into()).expect("durable");
+        }
+        let file = dir.join("meta");
+        let opened = fs.open(&file, OpenMode::Read).expect("there");
+        for at in 0..opened.len().expect("known") {
+            fs.flip_bit(&file, at, 3).expect("flipped");
+            assert_eq!(open().seal().as_deref(), Some(&b"newest"[..]), "byte {at}");
+            fs.flip_bit(&file, at, 3).expect("flipped back");
+        }
+    }
+
+    #[test]
+    fn an_unsupported_level_stops_the_replica() {
+        let (group, _) = MetaGroup::open(Arc::new(SimFs::new(1)), Path::new("/meta")).unwrap();
+        let level = Level(Level::NEWEST.0 + 1);
+        group.apply(1, MetaCommand::RaiseLevel { level }.encode());
+        assert_eq!(group.read(MetaState::level), Level::BASE);
+        assert!(group.checkpoint(Bytes::new()).is_err());
+    }
+}

@@ -1,0 +1,245 @@
+//! The streams as they will be once everything is applied that this server proposed as the meta group's
+//! leader.
+//!
+//! Whoever changes streams decides on a [`Plan`], one at a time. So two requests that come together cannot
+//! both get the same subjects or the last room of an account, and none undoes what another one changed.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use consensus::ProposeError;
+use jetstream::StreamConfig;
+use jetstream::config::StreamSubjects;
+use parking_lot::MutexGuard;
+
+use crate::cluster::meta_group::MetaGroup;
+use crate::meta::allowance::replicas_of;
+use crate::meta::{Assignment, MetaCommand, Promises, StreamKey};
+
+/// What was proposed and is not applied: by account, by stream and in its order; `None` removes the stream.
+#[derive(Debug, Default)]
+pub struct Underway(BTreeMap<String, BTreeMap<String, Changes>>);
+
+type Changes = VecDeque<Option<Assignment>>;
+
+impl Underway {
+    /// A command was applied, or will never be.
+    pub fn settle(&mut self, command: &MetaCommand) {
+        if self.0.is_empty() {
+            return;
+        }
+        if let Some((account, name)) = command.stream()
+            && let Some(streams) = self.0.get_mut(&account)
+            && let Some(changes) = streams.get_mut(&name)
+        {
+            changes.pop_front();
+            if changes.is_empty() {
+                streams.remove(&name);
+            }
+            if streams.is_empty() {
+                self.0.remove(&account);
+            }
+        }
+    }
+
+    /// Another leadership has begun, or ended: what is left was applied before, or never will be.
+    pub fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    fn latest(&self, account: &str, name: &str) -> Option<&Option<Assignment>> {
+        self.0.get(account)?.get(name)?.back()
+    }
+
+    fn add(&mut self, (account, name): StreamKey, change: Option<Assignment>) {
+        let streams = self.0.entry(account).or_default();
+        streams.entry(name).or_default().push_back(change);
+    }
+}
+
+/// While it exists nobody else decides.
+pub struct Plan<'a> {
+    meta: &'a MetaGroup,
+    underway: MutexGuard<'a, Underway>,
+}
+
+impl<'a> Plan<'a> {
+    pub fn new(meta: &'a MetaGroup, underway: MutexGuard<'a, Underway>) -> Self {
+        Plan { meta, underway }
+    }
+
+    pub fn stream(&self, account: &str, name: &str) -> Option<Assignment> {
+        match self.underway.latest(account, name) {
+            Some(planned) => planned.clone(),
+            None => self.meta.read(|meta| meta.stream(account, name).cloned()),
+        }
+    }
+
+    /// The account's streams that matter for whether a configuration is allowed: those that take messages of its subjects,
+    /// those that it copies, directly or through others, and the stream itself.
+    pub fn neighbours(&self, account: &str, config: &StreamConfig) -> Vec<StreamSubjects> {
+        let origins = |stream: &StreamSubjects| {
+            let origins = stream.origins.iter().map(|origin| origin.name.clone());
+            origins.collect::<Vec<_>>()
+        };
+        let mut to_visit = self.takers(account, config);
+        to_visit.extend(origins(&StreamSubjects::of(config)));
+        to_visit.push(config.name.clone());
+        let mut visited = BTreeSet::new();
+        let mut neighbours = Vec::new();
+        while let Some(name) = to_visit.pop() {
+            if let Some(stream) = self.stream(account, &name)
+                && visited.insert(name)
+            {
+                let neighbour = StreamSubjects::of(&stream.config);
+                to_visit.extend(origins(&neighbour));
+                neighbours.push(neighbour);
+            }
+        }
+        neighbours
+    }
+
+    /// The names of the streams that take messages of a configuration's subjects now, or will.
+    fn takers(&self, account: &str, config: &StreamConfig) -> Vec<String> {
+        let subjects = match config.subjects.as_slice() {
+            // It will get its name as its only subject.
+            [] => std::slice::from_ref(&config.name),
+            subjects => subjects,
+        };
+        let is_ours = |theirs: &String| {
+            let mut ours = subjects.iter();
+            ours.any(|subject| subject::overlaps(subject.as_bytes(), theirs.as_bytes()))
+        };
+        let planned = self.planned_of(account).filter(|(_, stream)| {
+            stream.is_some_and(|stream| stream.config.subjects.iter().any(is_ours))
+        });
+        let mut names: Vec<String> = planned.map(|(name, _)| name.clone()).collect();
+        self.meta.read(|meta| {
+            for subject in subjects {
+                let applied = meta.streams().overlapping(account, subject);
+                names.extend(applied.into_iter().cloned());
+            }
+        });
+        names
+    }
+
+    /// What is promised to an account's streams.
+    pub fn promises(&self, account: &str) -> Promises {
+        self.meta.read(|meta| {
+            let mut promises = meta.streams().promises(account);
+            for (name, planned) in self.planned_of(account) {
+                if let Some(stream) = meta.stream(account, name) {
+                    let tier = promises.entry(replicas_of(&stream.config));
+                    tier.or_default().remove(&stream.config);
+                }
+                if let Some(stream) = planned {
+                    let tier = promises.entry(replicas_of(&stream.config));
+                    tier.or_default().add(&stream.config);
+                }
+            }
+            promises
+        })
+    }
+
+    /// The streams of an account that are about to change, as they will be.
+    fn planned_of(&self, account: &str) -> impl Iterator<Item = (&String, Option<&Assignment>)> {
+        let changed = self.underway.0.get(account).into_iter().flatten();
+        changed.filter_map(|(name, changes)| Some((name, changes.back()?.as_ref())))
+    }
+
+    /// Has the change made that was decided on.
+    ///
+    /// # Errors
+    /// If this server does not lead the meta group, or its log takes nothing.
+    pub fn propose(&mut self, command: &MetaCommand) -> Result<(), ProposeError> {
+        let planned = self.planned(command);
+        self.meta.send(command)?;
+        if let Some((key, planned)) = planned {
+            self.underway.add(key, planned);
+        }
+        Ok(())
+    }
+
+    /// What a command makes of a stream.
+    fn planned(&self, command: &MetaCommand) -> Option<(StreamKey, Option<Assignment>)> {
+        let key = command.stream()?;
+        let before = self.stream(&key.0, &key.1);
+        let after = match command {
+            MetaCommand::AddStream { stream, .. } => before.or_else(|| Some((**stream).clone())),
+            MetaCommand::UpdateStream { stream, .. } => {
+                before.map(|before| before.changed_to((**stream).clone()))
+            }
+            MetaCommand::RemoveStream { .. } => None,
+            _ => before,
+        };
+        Some((key, after))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use consensus::Machine;
+    use jetstream::config::StreamSource;
+    use storage::fs::SimFs;
+
+    use super::*;
+    use crate::testing;
+
+    fn stream(name: &str, subject: &str) -> Assignment {
+        testing::assignment(StreamConfig {
+            name: name.to_owned(),
+            subjects: vec![subject.to_owned()],
+            ..StreamConfig::default()
+        })
+    }
+
+    #[test]
+    fn the_streams_of_an_account_are_seen_as_planned() {
+        let fs = Arc::new(SimFs::new(1));
+        let (meta, _changes) = MetaGroup::open(fs, Path::new("/meta")).expect("it opens");
+        for (index, name) in ["a", "b", "d", "e"].into_iter().enumerate() {
+            let stream = Box::new(stream(name, "x.old"));
+            let command = MetaCommand::AddStream {
+                stream,
+                reply: None,
+            };
+            meta.apply(index as u64 + 1, command.encode());
+        }
+        let mut plan = meta.plan();
+        let account = testing::ACCOUNT;
+        let changes = [
+            ("b", None),
+            ("c", Some("x.new")),
+            ("d", Some("y.new")),
+            ("f", Some("*")),
+        ];
+        for (name, planned) in changes {
+            let planned = planned.map(|subject| stream(name, subject));
+            let key = (account.to_owned(), name.to_owned());
+            plan.underway.add(key, planned);
+        }
+        let neighbours = |config: &StreamConfig| {
+            let mut neighbours = plan.neighbours(account, config);
+            neighbours.sort_by(|a, b| a.name.cmp(&b.name));
+            let seen = neighbours.into_iter();
+            seen.map(|it| format!("{} {}", it.name, it.subjects[0]))
+                .collect::<Vec<_>>()
+        };
+        let new = stream("new", "x.*").config;
+        let seen = ["a x.old", "c x.new", "d y.new", "e x.old"];
+        assert_eq!(neighbours(&new), seen);
+        let copying = StreamConfig {
+            mirror: Some(StreamSource {
+                name: "d".to_owned(),
+                ..StreamSource::default()
+            }),
+            subjects: Vec::new(),
+            ..new
+        };
+        // Without subjects it has its name as one.
+        assert_eq!(neighbours(&copying), ["d y.new", "f *"]);
+        assert_eq!(plan.promises(account)[&1].streams, 5);
+    }
+}

@@ -1,0 +1,51 @@
+//! Hands leaderships over, to the replica that should lead next.
+
+use crate::cluster::Cluster;
+use consensus::{ChangeError, Group, NodeId};
+use std::sync::Arc;
+
+/// Hands the meta group over, if this server leads it.
+pub async fn hand_over_meta(cluster: &Arc<Cluster>) {
+    if cluster.meta().is_leader()
+        && let Some(group) = cluster.meta().group()
+    {
+        hand_over(cluster, &group).await;
+    }
+}
+
+/// Hands a group over to one of the replicas that can take it; which one differs by group, so that
+/// many leaderships spread over several servers.
+pub(crate) async fn hand_over(cluster: &Arc<Cluster>, group: &Group) {
+    let Some(target) = successor(cluster, group, |_| true) else {
+        return;
+    };
+    match group.transfer_leader(Some(target)).await {
+        // The others stop, too.
+        Ok(_) | Err(ChangeError::NoTarget) => {}
+        Err(error) => tracing::warn!(group = %group.id(), %error, "leadership not handed over"),
+    }
+}
+
+/// A replica that may lead next: current, connected, voting, not evacuated, and `accepted`.
+pub fn successor(
+    cluster: &Arc<Cluster>,
+    group: &Group,
+    accepted: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
+    let voters = group.members().voters;
+    let mut able: Vec<_> = group
+        .replicas()
+        .into_iter()
+        .filter(|replica| voters.contains(&replica.node) && accepted(replica.node))
+        .filter(|replica| cluster.is_online(replica.node) && replica.last_seen_ns.is_some())
+        .collect();
+    let is_evacuating = |node| cluster.meta().read(|meta| meta.is_evacuating(node));
+    able.retain(|replica| !is_evacuating(replica.node));
+    if able.iter().any(|replica| replica.current) {
+        able.retain(|replica| replica.current);
+    }
+    let turn = usize::try_from(group.id().0).unwrap_or(0);
+    let count = able.len();
+    able.get(turn.checked_rem(count)?)
+        .map(|replica| replica.node)
+}

@@ -1,0 +1,97 @@
+//! What monitoring asks JetStream about.
+
+mod groups;
+
+use jetstream::api::{ClusterInfo, stream::StreamInfo};
+use jetstream::consumer::ConsumerInfo;
+
+use crate::Engine;
+use crate::api;
+use crate::cluster::info::MetaCluster;
+use crate::leader::LocalStream;
+
+pub use groups::{Queue, RaftGroup};
+
+/// What one consumer has to do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConsumerNumbers {
+    pub name: String,
+    /// Messages not delivered yet.
+    pub num_pending: u64,
+    /// Messages delivered and not acknowledged.
+    pub num_ack_pending: u64,
+    /// Of those, the ones delivered more than once.
+    pub num_redelivered: u64,
+    /// Pull requests that wait for messages.
+    pub num_waiting: u64,
+}
+
+impl Engine {
+    /// Everything the API tells about a stream, as this replica knows it.
+    pub fn stream_info(&self, replica: &LocalStream) -> StreamInfo {
+        api::stream_info(self, replica)
+    }
+
+    /// Everything the API tells about a consumer, as this replica knows it. What waits and what is
+    /// bound only the leader knows.
+    pub fn consumer_info(
+        &self,
+        replica: &LocalStream,
+        name: &str,
+    ) -> Option<ConsumerInfo<ClusterInfo>> {
+        api::consumer_info(self, replica, name)
+    }
+
+    /// What the consumers of a stream have to do; empty unless this server leads the stream. Much
+    /// cheaper than their infos.
+    pub fn consumer_numbers(&self, replica: &LocalStream) -> Vec<ConsumerNumbers> {
+        let Some(leadership) = replica.leadership() else {
+            return Vec::new();
+        };
+        let mut numbers: Vec<_> = replica.read(|machine| {
+            let consumers = machine.consumers().iter();
+            consumers
+                .map(|(name, consumer)| ConsumerNumbers {
+                    name: name.clone(),
+                    num_pending: 0,
+                    num_ack_pending: consumer.state.pending().len() as u64,
+                    num_redelivered: consumer.state.redelivered() as u64,
+                    num_waiting: 0,
+                })
+                .collect()
+        });
+        leadership.with_consumers(replica, |consumers| {
+            for numbers in &mut numbers {
+                if let Some(delivery) = consumers.inspect(replica, &numbers.name) {
+                    let info = delivery.live_info();
+                    numbers.num_pending = info.num_pending;
+                    numbers.num_waiting = info.num_waiting;
+                }
+            }
+        });
+        numbers
+    }
+
+    /// Bytes that the `max_bytes` of this server's replicas promise: in memory, in files.
+    pub fn reserved_bytes(&self) -> (u64, u64) {
+        let mut reserved = (0, 0);
+        for replica in self.replicas() {
+            let config = &replica.assignment.read().config;
+            let bytes = u64::try_from(config.max_bytes).unwrap_or(0);
+            match config.storage {
+                jetstream::config::Storage::Memory => reserved.0 += bytes,
+                jetstream::config::Storage::File => reserved.1 += bytes,
+            }
+        }
+        reserved
+    }
+
+    /// `None` on a standalone server.
+    pub fn meta_cluster(&self) -> Option<MetaCluster> {
+        self.meta_info(self.waiting_requests())
+    }
+
+    fn waiting_requests(&self) -> usize {
+        self.router.queue.waiting()
+    }
+}

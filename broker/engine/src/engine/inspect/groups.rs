@@ -1,0 +1,90 @@
+//! The groups of this server, and what waits in its queues.
+
+use consensus::Group;
+
+use crate::Engine;
+
+/// The meta group's name among the groups of the system account.
+const META: &str = "_meta_";
+
+/// One replicated group that this server takes part in.
+pub struct RaftGroup {
+    /// The account its stream belongs to; of the meta group the system account.
+    pub account: String,
+    /// The name that infos of streams tell, too.
+    pub name: String,
+    pub group: Group,
+}
+
+/// One queue of this server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Queue {
+    pub name: String,
+    /// What waits in it.
+    pub pending: usize,
+}
+
+impl Engine {
+    /// Every replicated group of this server; none on a server that stands alone.
+    pub fn raft_groups(&self) -> Vec<RaftGroup> {
+        if !self.env().is_clustered() {
+            return Vec::new();
+        }
+        let meta = self.meta().group().map(|group| RaftGroup {
+            account: self.system_account().to_owned(),
+            name: META.to_owned(),
+            group,
+        });
+        let replicas = self.replicas().into_iter();
+        let of_streams = replicas.filter_map(|replica| {
+            let group = replica
+                .group()
+                .filter(|group| group.is_replicated())?
+                .clone();
+            Some(RaftGroup {
+                account: replica.account(),
+                name: crate::cluster::info::raft_group_name(replica.assignment.read().group),
+                group,
+            })
+        });
+        meta.into_iter().chain(of_streams).collect()
+    }
+
+    /// What waits for JetStream's API, in the inboxes of the streams that this server leads, and in
+    /// its groups, under nats-server's names where it has such a queue.
+    pub fn queues(&self) -> Vec<Queue> {
+        let mut queues = vec![Queue {
+            name: "JetStream API queue".to_owned(),
+            pending: self.waiting_requests(),
+        }];
+        for replica in self.replicas() {
+            let Some(leadership) = replica.leadership() else {
+                continue;
+            };
+            let (account, stream) = replica.key();
+            let (messages, requests) = leadership.inbox.waiting();
+            for (what, pending) in [("messages", messages), ("requests", requests)] {
+                let name = format!("[ACC:{account}] stream '{stream}' {what}");
+                queues.push(Queue { name, pending });
+            }
+        }
+        for RaftGroup {
+            account,
+            name,
+            group,
+        } in self.raft_groups()
+        {
+            let progress = group.progress();
+            let waiting = [
+                ("entry", progress.proposed),
+                ("appendEntry", progress.requests),
+                ("committedEntry", progress.unapplied()),
+            ];
+            for (what, pending) in waiting {
+                let name = format!("[ACC:{account}] RAFT '{name}' {what}");
+                queues.push(Queue { name, pending });
+            }
+        }
+        queues
+    }
+}

@@ -1,0 +1,65 @@
+//! Has a replica lead or follow, as its group decides.
+
+use std::sync::Arc;
+
+use consensus::Role;
+use jetstream::consumer::End;
+
+use super::changes;
+use crate::api::backup::restore;
+use crate::api::{self, Api};
+use crate::cluster::Cluster;
+use crate::leader::Leader;
+use crate::leader::LocalStream;
+use crate::meta::MetaState;
+use crate::router::StreamRoutes;
+
+/// Runs until the replica ends.
+pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
+    let mut roles = replica.role_changes();
+    let mut routes = StreamRoutes::new(api.router.clone(), replica.clone());
+    while !replica.has_ended() {
+        let role_count = replica.role_count();
+        let leads = matches!(*roles.borrow_and_update(), Role::Leader { .. });
+        let mut leader = None;
+        let work = async {
+            if !leads {
+                return routes.follow().await;
+            }
+            // Nothing else can be done with a stream that waits for its backup.
+            restore::run(&api, &replica).await;
+            let leader = leader.insert(Leader::start(&replica, role_count));
+            routes.lead(leader.leadership()).await;
+            if replica.assignment.read().moving.is_some() {
+                let (leading, replica) = (api.clone(), replica.clone());
+                api.spawn(async move { changes::conform(&leading, &replica).await });
+            }
+            api::announce(&api, &replica);
+            leader.run().await;
+        };
+        tokio::select! {
+            biased;
+            () = replica.ended() => {}
+            // The sender lives as long as the replica.
+            _ = roles.changed() => {}
+            () = work => {}
+        }
+        if let Some(leader) = leader {
+            routes.step_down(leader, reason(&api, &replica));
+        }
+    }
+}
+
+/// Why readers get nothing more from this leader: clients end with a stream, and go on with another leader.
+fn reason(cluster: &Arc<Cluster>, replica: &LocalStream) -> End {
+    let stream = replica.assignment.read().clone();
+    let (account, name) = stream.key();
+    let exists = |meta: &MetaState| {
+        let now = meta.stream(&account, &name);
+        now.is_some_and(|now| now.group == stream.group)
+    };
+    match cluster.meta().read(exists) {
+        true => End::LeadershipChange,
+        false => End::ConsumerDeleted,
+    }
+}

@@ -1,0 +1,136 @@
+//! Atomic batches of a stream whose messages wait for their commit.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use jetstream::Publish;
+use jetstream::staging::{Outcome, Place, Staging};
+
+use super::outbox::refusal;
+use crate::batches::OpenBatches;
+use crate::bus::{Follower, Outgoing};
+use crate::replica::Replica;
+use crate::replica::advisory::batch_abandoned;
+use crate::replica::traces::Traces;
+
+#[derive(Default)]
+pub struct AtomicBatches {
+    staging: Staging,
+    /// Their number among those on this server.
+    open: OpenBatches,
+    /// Followers of their messages, by batch.
+    followers: HashMap<String, Traces>,
+}
+
+/// A batch that is to be stored as a whole.
+pub struct Complete {
+    pub id: String,
+    pub messages: Vec<Publish>,
+    /// Of the message that committed it.
+    pub reply: Option<Bytes>,
+    pub traces: Traces,
+}
+
+impl AtomicBatches {
+    pub fn new(replica: &Replica) -> Self {
+        AtomicBatches {
+            open: replica.env.batches.atomic(),
+            ..AtomicBatches::default()
+        }
+    }
+
+    /// Sets a message aside until its batch is complete. `out` is what its publisher and others are told.
+    pub fn accept(
+        &mut self,
+        replica: &Replica,
+        message: Publish,
+        reply: Option<Bytes>,
+        follower: Option<Arc<dyn Follower>>,
+        out: &mut Vec<Outgoing>,
+    ) -> Option<Complete> {
+        let place = Place::of(&message);
+        match self.stage(replica, message) {
+            Outcome::Staged => {
+                if let Some(follower) = follower {
+                    let followers = self.followers.entry(place.batch).or_default();
+                    followers.add(place.position, follower);
+                }
+                out.extend(reply.map(|reply| Outgoing::new(reply, "")));
+                None
+            }
+            Outcome::Refused { error, abandoned } => {
+                if let Some(follower) = follower {
+                    follower.decided(Err(error.to_string()));
+                }
+                if !self.staging.contains(&place.batch) {
+                    self.refuse_followers(&place.batch, &error.to_string());
+                }
+                out.extend(reply.map(|reply| refusal(replica, reply, error)));
+                if let Some(batch) = abandoned {
+                    batch_abandoned(replica, batch);
+                }
+                None
+            }
+            Outcome::Committed { id, messages } => {
+                let mut traces = self.followers.remove(&id).unwrap_or_default();
+                if let Some(follower) = follower {
+                    traces.add(place.position, follower);
+                }
+                Some(Complete {
+                    id,
+                    messages,
+                    reply,
+                    traces,
+                })
+            }
+        }
+    }
+
+    fn stage(&mut self, replica: &Replica, message: Publish) -> Outcome {
+        if let Err(error) = replica.read(|machine| machine.check_stream(&message)) {
+            return Outcome::Refused {
+                error,
+                abandoned: None,
+            };
+        }
+        let (bounds, messages_max) = (self.open.bounds(), replica.env.batches.messages_max());
+        let now_ns = replica.now_ns();
+        let outcome = self.staging.accept(now_ns, &bounds, messages_max, message);
+        self.open.set(self.staging.len());
+        outcome
+    }
+
+    /// When there is work even if nothing arrives.
+    pub fn next_deadline(&self) -> Option<i64> {
+        self.staging.next_deadline()
+    }
+
+    /// Gives up batches that nobody completes.
+    pub fn expire(&mut self, replica: &Replica) {
+        let now_ns = replica.now_ns();
+        if self.next_deadline().is_none_or(|due_ns| due_ns > now_ns) {
+            return;
+        }
+        let abandoned = self.staging.expire(now_ns);
+        self.open.set(self.staging.len());
+        for batch in abandoned {
+            self.refuse_followers(&batch.id, "batch given up: nobody committed it");
+            batch_abandoned(replica, batch);
+        }
+    }
+
+    /// Forgets all batches: the stream does not allow them any more.
+    pub fn clear(&mut self) {
+        self.staging.clear();
+        self.open.set(0);
+        self.followers.clear();
+    }
+
+    /// A batch that was waiting for its commit is none any more.
+    fn refuse_followers(&mut self, id: &str, reason: &str) {
+        if let Some(followers) = self.followers.remove(id) {
+            followers.refuse(reason);
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Deletes consumers that have passed their inactivity threshold.
+//!
+//! A consumer that can expire has one timer. Activity does not move it: a timer that fires early is
+//! set again, so a busy consumer costs one check per threshold.
+
+use jetstream::command::Action;
+
+use super::{Consumer, Consumers};
+use crate::replica::Replica;
+
+/// Timers handled in one round.
+const MAX_CHECKS_PER_ROUND: usize = 256;
+/// Delay before a deletion that had no effect is proposed again, in nanoseconds.
+const DELETE_RETRY_NS: i64 = 1_000_000_000;
+/// Consumers with waiting pull requests are checked at multiples of this, so that they share a
+/// wake-up and a short threshold does not become a busy loop. Nanoseconds.
+const WAITING_TICK_NS: i64 = 1_000_000_000;
+
+impl Consumer {
+    /// When the consumer expires if it was last used now, unless its timer fires before that.
+    pub(super) fn earlier_inactivity_check(&self, now_ns: i64) -> Option<i64> {
+        let due_ns = now_ns.saturating_add(self.delivery.inactivity_timeout_ns()?);
+        let is_earlier = self
+            .inactivity_check_ns
+            .is_none_or(|set_ns| due_ns < set_ns);
+        (is_earlier && !self.is_expiring).then_some(due_ns)
+    }
+}
+
+impl Consumers {
+    pub(super) fn schedule_inactivity_check(&mut self, id: u32, due_ns: i64) {
+        let Some((_, consumer)) = self.all.get_mut(id) else {
+            return;
+        };
+        if let Some(old_ns) = consumer.inactivity_check_ns.replace(due_ns) {
+            self.inactivity_checks.remove(&(old_ns, id));
+        }
+        self.inactivity_checks.insert((due_ns, id));
+    }
+
+    pub(super) fn delete_inactive(&mut self, replica: &Replica, now_ns: i64) {
+        for _ in 0..MAX_CHECKS_PER_ROUND {
+            if self
+                .inactivity_checks
+                .first()
+                .is_none_or(|(due_ns, _)| *due_ns > now_ns)
+            {
+                return;
+            }
+            if let Some((_, id)) = self.inactivity_checks.pop_first()
+                && let Some(next_ns) = self.check_inactivity(replica, id, now_ns)
+            {
+                self.schedule_inactivity_check(id, next_ns);
+            }
+        }
+    }
+
+    /// Proposes the deletion of a consumer if it is due. Returns when to check again.
+    fn check_inactivity(&mut self, replica: &Replica, id: u32, now_ns: i64) -> Option<i64> {
+        self.check_push_interest(replica, id, now_ns);
+        let since = self.with_source(replica, id, |delivery, source| {
+            delivery.inactive_since(source)
+        })?;
+        let (name, consumer) = self.all.get_mut(id)?;
+        consumer.inactivity_check_ns = None;
+        consumer.is_expiring = false;
+        if self.held.contains(name) {
+            return None;
+        }
+        let timeout_ns = consumer.delivery.inactivity_timeout_ns()?;
+        let Some(since_ns) = since else {
+            consumer.delivery.mark_used(now_ns);
+            let next_ns = now_ns.saturating_add(timeout_ns.max(WAITING_TICK_NS));
+            return Some(next_ns - next_ns % WAITING_TICK_NS);
+        };
+        let expiry_ns = since_ns.saturating_add(timeout_ns);
+        if expiry_ns > now_ns {
+            return Some(expiry_ns);
+        }
+        consumer.is_expiring = true;
+        let name = name.to_owned();
+        replica.propose(Action::DeleteConsumer { name }, None).ok();
+        Some(now_ns + DELETE_RETRY_NS)
+    }
+}

@@ -1,0 +1,52 @@
+//! Tells who listens when consumers pause and go on.
+
+use jetstream::timestamp::Timestamp;
+
+use super::Consumers;
+use crate::bus::Outgoing;
+use crate::replica::Replica;
+use crate::replica::advisory::consumer_paused;
+
+impl Consumers {
+    /// Until when a consumer is to pause; nothing if there is no such consumer.
+    pub(super) fn pause_of(&self, name: &str) -> Option<Option<Timestamp>> {
+        let delivery = self.delivery(name)?;
+        Some(delivery.config().pause_until)
+    }
+
+    /// Tells of a pause that a change of the consumer brought; `before` is what was set before.
+    pub(super) fn tell_pause(
+        &self,
+        replica: &Replica,
+        name: &str,
+        before: Option<Option<Timestamp>>,
+        out: &mut Vec<Outgoing>,
+    ) {
+        let Some(consumer) = self.get(name) else {
+            return;
+        };
+        let until = consumer.delivery.config().pause_until;
+        let is_news = match before {
+            Some(before) => until != before,
+            None => consumer.paused_until.is_some(),
+        };
+        if is_news {
+            out.push(consumer_paused(replica, name, until));
+        }
+    }
+
+    /// Tells that a consumer goes on because its pause is over.
+    pub(super) fn tell_end_of_pause(
+        &mut self,
+        replica: &Replica,
+        id: u32,
+        now_ns: i64,
+        out: &mut Vec<Outgoing>,
+    ) {
+        if let Some((name, consumer)) = self.all.get_mut(id)
+            && let Some(until) = consumer.paused_until.take_if(|until| until.0 <= now_ns)
+        {
+            out.push(consumer_paused(replica, name, Some(until)));
+        }
+    }
+}

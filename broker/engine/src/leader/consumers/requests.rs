@@ -1,0 +1,160 @@
+//! What clients send to consumers, and what does not reach them.
+
+use bytes::Bytes;
+use jetstream::consumer::ack::AckSubject;
+use jetstream::consumer::{AckPolicy, status};
+use wire::headers::Builder;
+
+use super::Consumers;
+use crate::bus::Outgoing;
+use crate::leader::inbox::{Request, RequestKind};
+use crate::peer::Reader;
+use crate::replica::Replica;
+
+impl Consumers {
+    /// Hands a client's request to its consumer.
+    pub fn request(&mut self, replica: &Replica, request: Request, out: &mut Vec<Outgoing>) {
+        if self.has_ended {
+            return;
+        }
+        match request.kind {
+            RequestKind::Pull => self.pull(replica, request, out),
+            RequestKind::Ack => self.ack(replica, request, out),
+            RequestKind::FlowControl => self.flow_control(replica, &request),
+            RequestKind::DirectGet => crate::leader::direct_get(replica, &request, out),
+        }
+    }
+
+    fn pull(&mut self, replica: &Replica, request: Request, out: &mut Vec<Outgoing>) {
+        let Some(reply) = request.reply else { return };
+        if jetstream::api::demands_higher_level(&request.headers) {
+            let headers = status::line(status::REQUIRED_API_LEVEL);
+            out.push(Outgoing {
+                headers,
+                ..Outgoing::new(reply, "")
+            });
+            return;
+        }
+        let name = last_token(&request.subject);
+        let Some(id) = self.wake(name) else {
+            return out.push(nobody_listens(&request.subject, reply));
+        };
+        let (now_ns, mut actions) = (replica.now_ns(), Vec::new());
+        self.with_source(replica, id, |delivery, source| {
+            delivery.pull(now_ns, &request.payload, reply, source, &mut actions)
+        });
+        self.perform(replica, id, actions, out);
+        if !self.asked.contains(name) {
+            self.asked.insert(name.to_owned());
+        }
+    }
+
+    fn ack(&mut self, replica: &Replica, request: Request, out: &mut Vec<Outgoing>) {
+        let Some(ack) = AckSubject::parse(&request.subject) else {
+            return;
+        };
+        let id = std::str::from_utf8(ack.consumer)
+            .ok()
+            .and_then(|name| self.wake(name));
+        let takes_acks = |id: &u32| {
+            self.all
+                .get(*id)
+                .is_some_and(|(_, one)| one.delivery.config().ack_policy != AckPolicy::None)
+        };
+        let Some(id) = id.filter(takes_acks) else {
+            return out.extend(
+                request
+                    .reply
+                    .map(|reply| nobody_listens(&request.subject, reply)),
+            );
+        };
+        let (now_ns, mut actions) = (replica.now_ns(), Vec::new());
+        self.with_source(replica, id, |delivery, source| {
+            let reply = request.reply.unwrap_or_default();
+            delivery.ack(
+                now_ns,
+                &ack.token,
+                &request.payload,
+                reply,
+                source,
+                &mut actions,
+            );
+        });
+        self.perform(replica, id, actions, out);
+    }
+
+    /// Takes note that nobody was there for a message.
+    pub fn undelivered(&mut self, replica: &Replica, message: &Outgoing) {
+        let Some(ack) = message.reply.as_deref().and_then(AckSubject::parse) else {
+            return;
+        };
+        let Some(id) = std::str::from_utf8(ack.consumer)
+            .ok()
+            .and_then(|name| self.wake(name))
+        else {
+            return;
+        };
+        let now_ns = replica.now_ns();
+        self.with_source(replica, id, |delivery, _| {
+            delivery.undelivered(now_ns, &message.subject, ack.token.stream_seq)
+        });
+        // A push consumer now counts as unbound. If its subscription still exists, no watch fires.
+        self.polled.insert(id);
+    }
+
+    /// Who waits at the consumers that were asked since the last call, if that is news.
+    pub(crate) fn take_readers(&mut self, most: usize) -> Vec<(String, Vec<Reader>)> {
+        let asked = std::mem::take(&mut self.asked);
+        let mut news = Vec::new();
+        for consumer in asked {
+            let delivery = self.delivery(&consumer);
+            let waiting = delivery.into_iter().flat_map(|delivery| delivery.waiting());
+            let readers = waiting.take(most).filter_map(|(reply, expires_ns)| {
+                let reply = std::str::from_utf8(reply).ok()?.to_owned();
+                Some(Reader { reply, expires_ns })
+            });
+            let readers: Vec<Reader> = readers.collect();
+            let is_known = self.with_readers.remove(&consumer);
+            if !readers.is_empty() {
+                self.with_readers.insert(consumer.clone());
+            }
+            if is_known || !readers.is_empty() {
+                news.push((consumer, readers));
+            }
+        }
+        news
+    }
+
+    fn flow_control(&mut self, replica: &Replica, request: &Request) {
+        let name = subject::tokens(&request.subject)
+            .nth(3)
+            .and_then(|token| std::str::from_utf8(token).ok());
+        if let Some((_, consumer)) = name
+            .and_then(|name| self.wake(name))
+            .and_then(|id| self.all.get_mut(id))
+        {
+            consumer.delivery.flow_control_reply(
+                replica.now_ns(),
+                &request.subject,
+                &request.headers,
+            );
+        }
+    }
+}
+
+/// What clients are told of a subject without responders, so that they do not wait.
+pub fn nobody_listens(subject: &[u8], reply: Bytes) -> Outgoing {
+    let headers = Builder::with_status(503, "").add("Nats-Subject", subject);
+    Outgoing {
+        headers: headers.build().into(),
+        ..Outgoing::new(reply, "")
+    }
+}
+
+fn last_token(subject: &[u8]) -> &str {
+    let token = subject
+        .rsplit(|byte| *byte == b'.')
+        .next()
+        .unwrap_or_default();
+    std::str::from_utf8(token).unwrap_or_default()
+}

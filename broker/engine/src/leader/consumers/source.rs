@@ -1,0 +1,234 @@
+//! Shows deliveries the stream, always together with the changes that led to it.
+//!
+//! The store's journal is drained under the same lock under which the store is then read. So pending counts are kept
+//! incrementally and are exact.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use jetstream::StreamMachine;
+use jetstream::consumer::source::{Gaps, Reach, StoreSource};
+use jetstream::consumer::{Action, Delivery, Setup};
+use messages::{Filters, MessageStore};
+
+use super::{Consumer, Consumers};
+use crate::leader::pacing::Pacer;
+use crate::replica::Replica;
+
+impl Consumers {
+    /// Reads the stream, after its changes have reached the feed.
+    pub(super) fn with_machine<T>(
+        &mut self,
+        replica: &Replica,
+        work: impl FnOnce(&mut Self, &StreamMachine) -> T,
+    ) -> T {
+        let mut caused = Vec::new();
+        let result = replica.read(|machine| {
+            self.drain(machine.store(), &mut caused);
+            work(self, machine)
+        });
+        if !caused.is_empty() {
+            let mut out = Vec::new();
+            for (id, actions) in caused {
+                self.perform(replica, id, actions, &mut out);
+            }
+            replica.env.bus.publish(&self.account, &out);
+        }
+        result
+    }
+
+    /// Works with a delivery that is up to date with its source.
+    pub(super) fn with_source<T>(
+        &mut self,
+        replica: &Replica,
+        id: u32,
+        work: impl FnOnce(&mut Delivery, &StoreSource<'_>) -> T,
+    ) -> Option<T> {
+        self.with_machine(replica, |this, machine| {
+            let (
+                _,
+                Consumer {
+                    delivery,
+                    filters,
+                    subscription,
+                    pacer,
+                    ..
+                },
+            ) = this.all.get_mut(id)?;
+            // Most runs send everything to one subject.
+            let latest = RefCell::new((Vec::new(), Reach::Nobody));
+            let reach = |subject: &[u8]| {
+                let mut latest = latest.borrow_mut();
+                if latest.0 != subject {
+                    subject.clone_into(&mut latest.0);
+                    latest.1 = reach(replica, &this.account, pacer, subject);
+                }
+                latest.1
+            };
+            let (news, gaps) = this.feed.read(subscription);
+            let source = StoreSource {
+                store: machine.store(),
+                filters,
+                gaps,
+                reach: &reach,
+            };
+            if let Some(news) = news {
+                // It causes no actions: removals that concern unacknowledged messages were read when they were drained.
+                delivery.catch_up(&news, &source, &mut Vec::new());
+            }
+            let result = work(delivery, &source);
+            this.feed.set_interest(
+                subscription,
+                delivery.is_wanted(),
+                delivery.has_unacknowledged(),
+            );
+            this.touched.push(id);
+            Some(result)
+        })
+    }
+
+    fn drain(&mut self, store: &dyn MessageStore, caused: &mut Vec<(u32, Vec<Action>)>) {
+        let purges = std::mem::take(&mut *self.mailbox.purges.lock());
+        if self.all.is_empty() {
+            return;
+        }
+        for (name, first_seq) in purges {
+            if let Some((_, consumer)) = self.wake(&name).and_then(|id| self.all.get_mut(id)) {
+                consumer.delivery.purged(first_seq);
+            }
+        }
+        let journal = store.take_journal();
+        if journal.is_empty() {
+            return;
+        }
+        let Some(changes) = journal.changes() else {
+            return crate::blocking::run(true, || self.resync(store, caused));
+        };
+        let wakeups = self.feed.record(changes);
+        wakeups.run.iter().for_each(|id| self.ready.push(*id));
+        for &id in &wakeups.read {
+            let Some((_, consumer)) = self.all.get_mut(id) else {
+                continue;
+            };
+            let (Some(news), _) = self.feed.read(&mut consumer.subscription) else {
+                continue;
+            };
+            let mut actions = Vec::new();
+            consumer
+                .delivery
+                .catch_up(&news, &unattended(store, &consumer.filters), &mut actions);
+            if consumer.delivery.has_progress() {
+                self.ready.push(id);
+            }
+            caused.extend((!actions.is_empty()).then_some((id, actions)));
+        }
+        self.feed.trim(wakeups);
+    }
+
+    fn resync(&mut self, store: &dyn MessageStore, caused: &mut Vec<(u32, Vec<Action>)>) {
+        for id in Vec::from_iter(self.all.ids()) {
+            let Some((_, consumer)) = self.all.get_mut(id) else {
+                continue;
+            };
+            self.feed.skip(&mut consumer.subscription, store.last_seq());
+            let mut actions = Vec::new();
+            consumer
+                .delivery
+                .resync(&unattended(store, &consumer.filters), &mut actions);
+            self.ready.push(id);
+            caused.extend((!actions.is_empty()).then_some((id, actions)));
+        }
+    }
+
+    /// Starts the delivery of a replicated consumer, or gives it its new configuration.
+    pub(super) fn attach(
+        &mut self,
+        replica: &Replica,
+        machine: &StreamMachine,
+        name: &str,
+        now_ns: i64,
+    ) -> Option<u32> {
+        let (replicated, store) = (machine.consumers().get(name)?, machine.store());
+        let (config, filters) = (
+            Arc::new(replicated.config.clone()),
+            replicated.filters.clone(),
+        );
+        let paused_until = config.pause_until.filter(|until| until.0 > now_ns);
+        let max_message_bytes = match u64::try_from(machine.config().max_msg_size) {
+            Ok(max) if max > 0 => max,
+            _ => replica.env.bus.max_payload(&self.account),
+        };
+        if self.all.is_empty() {
+            store.set_journaling(true);
+        }
+        let former = self
+            .all
+            .id(name)
+            .and_then(|id| self.all.remove(id))
+            .map(|(_, former)| former);
+        // That of the former one, if there was one: its timers stay valid.
+        let id = self.all.next_id();
+        let source = unattended(store, &filters);
+        let mut consumer = match former {
+            Some(mut former) => {
+                self.feed.unsubscribe(former.subscription, &former.filters);
+                former
+                    .delivery
+                    .update_config(config, max_message_bytes, &source);
+                Consumer {
+                    subscription: self.feed.subscribe(id, &filters, store.last_seq()),
+                    filters,
+                    paused_until,
+                    ..former
+                }
+            }
+            None => {
+                let setup = Setup {
+                    stream: &machine.config().name,
+                    consumer: name,
+                    config,
+                    state: replicated.state.clone(),
+                    max_message_bytes,
+                };
+                Consumer {
+                    delivery: Delivery::new(setup, &source, now_ns),
+                    subscription: self.feed.subscribe(id, &filters, store.last_seq()),
+                    filters,
+                    paused_until,
+                    pacer: Pacer::default(),
+                    deadline_ns: None,
+                    inactivity_check_ns: None,
+                    is_expiring: false,
+                    interest: None,
+                }
+            }
+        };
+        self.feed.set_interest(
+            &mut consumer.subscription,
+            false,
+            consumer.delivery.has_unacknowledged(),
+        );
+        Some(self.all.insert(name.to_owned(), consumer))
+    }
+}
+
+/// A source for work that sends nothing.
+fn unattended<'a>(store: &'a dyn MessageStore, filters: &'a Filters) -> StoreSource<'a> {
+    StoreSource {
+        store,
+        filters,
+        gaps: Gaps::UNKNOWN,
+        reach: &|_| Reach::Ready,
+    }
+}
+
+fn reach(replica: &Replica, account: &str, pacer: &Pacer, subject: &[u8]) -> Reach {
+    match std::str::from_utf8(subject)
+        .ok()
+        .filter(|subject| replica.env.bus.has_interest(account, subject))
+    {
+        None => Reach::Nobody,
+        Some(subject) if pacer.must_wait(&replica.env, account, subject) => Reach::Congested,
+        Some(_) => Reach::Ready,
+    }
+}

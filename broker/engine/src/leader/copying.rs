@@ -1,0 +1,331 @@
+//! Copies what the stream mirrors or sources, while this server leads it.
+//!
+//! The rules are in [`jetstream::copier`]; here its requests are sent, its messages are received
+//! and its stretches are proposed.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use jetstream::ApiError;
+use jetstream::api::source::SourceInfo;
+use jetstream::command::{Action, Copied};
+use jetstream::config::source::short_hash;
+use jetstream::copier::{Copier, Delivered, Send, Setup};
+use parking_lot::Mutex;
+
+use super::Leadership;
+use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId};
+use crate::replica::Replica;
+
+/// Stretches of one source that the log has not applied.
+const MAX_IN_FLIGHT: usize = 16;
+/// Bytes of one source that arrived and are not handled. What is too much is dropped and asked for
+/// again.
+const MAX_ARRIVED_BYTES: usize = 64 * 1024 * 1024;
+/// Pause before a stretch is proposed again that the log did not take, nanoseconds.
+const BUSY_NS: i64 = 10_000_000;
+
+/// All that is copied into one stream.
+#[derive(Default)]
+pub struct Copying {
+    sources: Vec<Running>,
+    /// Makes the subjects of this leadership differ.
+    tokens: u64,
+    /// Whether the stream has been as far as what it mirrors during this leadership.
+    has_caught_up: bool,
+}
+
+struct Running {
+    copier: Copier,
+    arrived: Arc<Arrived>,
+    answers: Option<Subscription>,
+    deliveries: Option<Subscription>,
+    /// A stretch that the log did not take, and when it is tried again.
+    held: Option<(Copied, i64)>,
+    in_flight: usize,
+}
+
+/// What has come from the origin.
+#[derive(Default)]
+struct Arrived(Mutex<Letters>);
+
+#[derive(Default)]
+struct Letters {
+    letters: Vec<Letter>,
+    bytes: usize,
+}
+
+enum Letter {
+    Answer { headers: Bytes, payload: Bytes },
+    Message(Delivered),
+}
+
+impl Copying {
+    /// Whether the stream neither mirrors nor sources anything.
+    pub fn is_idle(&self) -> bool {
+        self.sources.is_empty()
+    }
+
+    /// Copies what the stream's configuration names now.
+    pub fn follow_config(&mut self, replica: &Replica) {
+        let domain = &replica.env.options.domain;
+        let mut before = std::mem::take(&mut self.sources);
+        for setup in Setup::all(&replica.account(), domain, &replica.config()) {
+            let mut known = before.iter();
+            let known = known.position(|running| *running.copier.setup() == setup);
+            let running = known.map(|index| before.swap_remove(index));
+            self.sources
+                .push(running.unwrap_or_else(|| Running::new(replica, setup)));
+        }
+    }
+
+    /// Takes note of what the log made of stretches.
+    pub fn note(&mut self, replica: &Replica, outcomes: Vec<(String, Option<ApiError>)>) {
+        for (source, stalled) in outcomes {
+            let mut sources = self.sources.iter_mut();
+            let Some(running) = sources.find(|running| running.copier.key() == source) else {
+                continue;
+            };
+            running.in_flight = running.in_flight.saturating_sub(1);
+            if stalled.is_some() {
+                running.held = None;
+                let position = replica.read(|machine| machine.position(&source));
+                let now_ns = replica.now_ns();
+                running.copier.begin_anew(now_ns, position, stalled);
+            }
+        }
+    }
+
+    /// Does what can be done now.
+    pub fn run(&mut self, replica: &Replica, leadership: &Arc<Leadership>) {
+        for running in &mut self.sources {
+            running.receive(replica.now_ns());
+            running.send(replica, leadership, &mut self.tokens);
+            running.propose(replica);
+        }
+    }
+
+    /// Whether the mirror has caught up since this was last asked; true once in a leadership.
+    pub fn take_caught_up(&mut self) -> bool {
+        if self.has_caught_up {
+            return false;
+        }
+        let mut mirrors = self.sources.iter().map(|running| &running.copier);
+        self.has_caught_up =
+            mirrors.any(|copier| copier.setup().is_mirror && copier.has_caught_up());
+        self.has_caught_up
+    }
+
+    /// The direct gets that this stream answers, as what follows `DIRECT.GET.` in their subjects: its
+    /// own, and those of the stream that it mirrors once it has caught up, as far as its configuration
+    /// allows that. A mirror with a filter answers only for subjects of which it has everything.
+    pub fn readable(&self, replica: &Replica) -> Vec<String> {
+        let config = replica.config();
+        let mut readable = Vec::new();
+        let mut all_of = |name: String| readable.extend([format!("{name}.>"), name]);
+        if config.allow_direct {
+            all_of(config.name);
+        }
+        let mirror = config
+            .mirror
+            .filter(|mirror| config.mirror_direct && self.has_caught_up && mirror.is_faithful());
+        match mirror {
+            Some(mirror) if mirror.filter_subject.is_empty() => all_of(mirror.name),
+            Some(mirror) => readable.push(format!("{}.{}", mirror.name, mirror.filter_subject)),
+            None => {}
+        }
+        readable
+    }
+
+    /// When there is work even if nothing arrives.
+    pub fn next_deadline(&self) -> Option<i64> {
+        let deadlines = self.sources.iter().map(|running| match &running.held {
+            Some((_, until_ns)) => *until_ns,
+            None => running.copier.next_deadline(),
+        });
+        deadlines.min()
+    }
+
+    /// What the API tells of all origins, in the order of the configuration.
+    pub fn infos(&self, replica: &Replica) -> Vec<SourceInfo> {
+        let now_ns = replica.now_ns();
+        let infos = self.sources.iter().map(|running| {
+            let position = replica.read(|machine| machine.position(running.copier.key()));
+            running.copier.info(now_ns, position.seq)
+        });
+        infos.collect()
+    }
+}
+
+impl Running {
+    fn new(replica: &Replica, setup: Setup) -> Running {
+        let key = setup.source.key();
+        let position = replica.read(|machine| machine.position(&key));
+        Running {
+            copier: Copier::new(setup, position),
+            arrived: Arc::default(),
+            answers: None,
+            deliveries: None,
+            held: None,
+            in_flight: 0,
+        }
+    }
+
+    fn receive(&mut self, now_ns: i64) {
+        let letters = std::mem::take(&mut *self.arrived.0.lock()).letters;
+        for letter in letters {
+            match letter {
+                Letter::Answer { headers, payload } => {
+                    self.copier.answer(now_ns, &headers, &payload);
+                }
+                Letter::Message(delivered) => self.copier.message(now_ns, delivered),
+            }
+        }
+    }
+
+    fn send(&mut self, replica: &Replica, leadership: &Arc<Leadership>, tokens: &mut u64) {
+        let options = &replica.env.options;
+        let token = || {
+            *tokens += 1;
+            let (group, since_ns) = (replica.assignment.read().group, leadership.since_ns);
+            let unique = format!(
+                "{} {} {group} {since_ns} {tokens}",
+                options.server_id, options.start_id
+            );
+            short_hash(unique.as_bytes())
+        };
+        let mut sends = Vec::new();
+        let copied = replica.read(|machine| machine.position(self.copier.key()).seq);
+        self.copier.run(replica.now_ns(), copied, token, &mut sends);
+        let account = replica.account();
+        for send in sends {
+            let message = match send {
+                Send::FlowControl { subject, headers } => Outgoing {
+                    headers,
+                    ..Outgoing::new(subject, "")
+                },
+                Send::Request {
+                    subject,
+                    reply,
+                    headers,
+                    payload,
+                } => {
+                    // What still comes for an earlier request must not be taken for an answer.
+                    self.arrived = Arc::default();
+                    self.deliveries = None;
+                    self.answers = Some(self.listen(replica, leadership, &reply, true));
+                    Outgoing {
+                        reply: Some(reply.into()),
+                        headers,
+                        ..Outgoing::new(without_domain(&options.domain, subject), payload)
+                    }
+                }
+            };
+            replica.env.bus.publish(&account, &[message]);
+        }
+        match self.copier.deliver_subject() {
+            Some(subject) if self.deliveries.is_none() => {
+                let subject = subject.to_owned();
+                self.answers = None;
+                self.deliveries = Some(self.listen(replica, leadership, &subject, false));
+            }
+            None => self.deliveries = None,
+            Some(_) => {}
+        }
+    }
+
+    fn listen(
+        &self,
+        replica: &Replica,
+        leadership: &Arc<Leadership>,
+        subject: &str,
+        is_answer: bool,
+    ) -> Subscription {
+        let bus = replica.env.bus.clone();
+        let handler = Arc::new(Receive {
+            arrived: self.arrived.clone(),
+            leadership: leadership.clone(),
+            is_answer,
+        });
+        let id = bus.subscribe(&replica.account(), subject, handler);
+        Subscription { bus, id }
+    }
+
+    fn propose(&mut self, replica: &Replica) {
+        // What the log adds to the messages must have room as well.
+        let max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
+        while self.in_flight < MAX_IN_FLIGHT && replica.share().fits(1) && !replica.is_full() {
+            let held = self.held.take().map(|(copied, _)| copied);
+            let Some(mut copied) = held.or_else(|| self.copier.take_stretch(max_bytes)) else {
+                return;
+            };
+            copied.remembers_ids = crate::replica::promotion::tracks_ids(replica);
+            if replica.propose(Action::Copy(copied.clone()), None).is_err() {
+                self.held = Some((copied, replica.now_ns() + BUSY_NS));
+                return;
+            }
+            self.in_flight += 1;
+        }
+    }
+}
+
+/// What this server's own domain is asked for under the subject that it has here: only what clients publish
+/// is mapped.
+fn without_domain(domain: &str, subject: String) -> String {
+    let call = subject
+        .strip_prefix("$JS.")
+        .and_then(|after| after.strip_prefix(domain)?.strip_prefix(".API."));
+    match call {
+        Some(call) => format!("$JS.API.{call}"),
+        None => subject,
+    }
+}
+
+/// Ends when dropped.
+struct Subscription {
+    bus: Arc<dyn Bus>,
+    id: SubscriptionId,
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.bus.unsubscribe(self.id);
+    }
+}
+
+struct Receive {
+    arrived: Arc<Arrived>,
+    leadership: Arc<Leadership>,
+    is_answer: bool,
+}
+
+impl Handler for Receive {
+    fn reads_consumers(&self) -> bool {
+        true
+    }
+
+    fn deliver(&self, message: &Incoming<'_>) {
+        let size = message.subject.len() + message.headers.len() + message.payload.len();
+        let mut arrived = self.arrived.0.lock();
+        if arrived.bytes + size > MAX_ARRIVED_BYTES {
+            return;
+        }
+        let headers = Bytes::copy_from_slice(message.headers);
+        let payload = Bytes::copy_from_slice(message.payload);
+        arrived.bytes += size;
+        arrived.letters.push(match self.is_answer {
+            true => Letter::Answer { headers, payload },
+            false => Letter::Message(Delivered {
+                subject: Bytes::copy_from_slice(message.subject),
+                reply: Bytes::copy_from_slice(message.reply.unwrap_or_default()),
+                headers,
+                payload,
+            }),
+        });
+        let first = arrived.letters.len() == 1;
+        drop(arrived);
+        if first {
+            self.leadership.inbox.wake.notify_one();
+        }
+    }
+}

@@ -1,0 +1,551 @@
+//! What clients have sent to a stream's leader and its task has not handled yet.
+//!
+//! Filled on the tasks that read connections, emptied by the stream's own task. Publishes are
+//! copied once, into one buffer for the whole batch, so that a message costs no allocation.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use jetstream::Publish;
+use jetstream::command::{MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::budget::{Budget, Holding};
+use crate::bus::{Bus, Follower, Incoming, Outgoing};
+use crate::env::Ceilings;
+use crate::peer::Forwarded;
+use crate::replica::batch::{PublishBatch, Settled, Unanswered, Unsettled};
+use crate::replica::traces::{Rehearsal, Traces};
+use jetstream::consumer::status;
+
+/// Most acknowledgements and pull requests waiting for one stream.
+const MAX_WAITING_REQUESTS: usize = 200_000;
+/// Most bytes of them, and of the messages that are only followed.
+const MAX_REQUEST_BYTES: usize = 64 * 1024 * 1024;
+/// Memory that a waiting publish takes besides its text.
+const PUBLISH_OVERHEAD_BYTES: usize = 64;
+/// Longest time that [`Inbox::settle`] waits.
+pub const SETTLE_MAX: Duration = Duration::from_secs(2);
+
+/// A message to a consumer of the stream: an acknowledgement, a pull request or a flow control
+/// reply, told apart by its subject.
+#[derive(Debug, Clone)]
+pub struct Request {
+    pub kind: RequestKind,
+    pub subject: Bytes,
+    pub reply: Option<Bytes>,
+    pub headers: Bytes,
+    pub payload: Bytes,
+    /// How many publishes without a reply subject had arrived before it.
+    after: u64,
+}
+
+impl Request {
+    pub fn into_forwarded(self) -> Forwarded {
+        Forwarded {
+            subject: self.subject.into(),
+            reply: self.reply.map(Vec::from),
+            headers: self.headers.into(),
+            payload: self.payload.into(),
+        }
+    }
+
+    pub fn new(kind: RequestKind, message: &Incoming<'_>) -> Self {
+        Request {
+            kind,
+            after: 0,
+            subject: Bytes::copy_from_slice(message.subject),
+            reply: message.reply.map(Bytes::copy_from_slice),
+            headers: Bytes::copy_from_slice(message.headers),
+            payload: Bytes::copy_from_slice(message.payload),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestKind {
+    Ack,
+    Pull,
+    FlowControl,
+    DirectGet,
+}
+
+/// The queue was full and the message was not taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Overflow;
+
+pub struct Inbox {
+    /// Most messages that wait to be proposed, and most bytes of them.
+    max_messages: usize,
+    max_bytes: usize,
+    queues: Mutex<Queues>,
+    /// Wakes the stream's task when something arrives.
+    pub wake: Arc<Notify>,
+    settled: Arc<Settled>,
+}
+
+#[derive(Default)]
+struct Queues {
+    /// The batches that are complete: how many publishes each has, and their text.
+    full: VecDeque<(usize, Bytes)>,
+    /// Subject, reply, headers and payload of each publish after those, and how many they are.
+    arena: BytesMut,
+    in_arena: usize,
+    publishes: VecDeque<Lengths>,
+    bytes: usize,
+    traces: Traces,
+    requests: Vec<Request>,
+    /// Reads that wait until what arrived before them is stored.
+    waiting_reads: Vec<Request>,
+    rehearsals: Vec<Rehearsal>,
+    /// Bytes of the requests, the reads that wait and the rehearsals.
+    request_bytes: usize,
+    /// Publishes without a reply subject so far.
+    unanswered: u64,
+}
+
+struct Lengths {
+    subject: usize,
+    reply: Option<usize>,
+    headers: usize,
+    payload: usize,
+}
+
+impl Inbox {
+    pub fn new(ceilings: &Ceilings, memory: &Arc<Budget>) -> Self {
+        Inbox {
+            max_messages: ceilings.max_buffered_messages,
+            max_bytes: ceilings.max_buffered_bytes,
+            queues: Mutex::default(),
+            wake: Arc::default(),
+            settled: Arc::new(Settled {
+                memory: Holding::new(memory),
+                count: AtomicU64::new(0),
+                grown: Notify::new(),
+            }),
+        }
+    }
+
+    pub fn publish(&self, message: &Incoming<'_>) -> Result<(), Overflow> {
+        self.add(message, None)
+    }
+
+    /// Takes a publish whose way is followed.
+    pub fn publish_followed(
+        &self,
+        message: &Incoming<'_>,
+        follower: Arc<dyn Follower>,
+    ) -> Result<(), Overflow> {
+        self.add(message, Some(follower))
+    }
+
+    fn add(
+        &self,
+        message: &Incoming<'_>,
+        follower: Option<Arc<dyn Follower>>,
+    ) -> Result<(), Overflow> {
+        let mut queues = self.queues.lock();
+        let size = size(message);
+        if queues.publishes.len() >= self.max_messages
+            || queues.bytes + size > self.max_bytes && !queues.publishes.is_empty()
+            || !self.settled.memory.try_add(
+                (size + message.reply.map_or(0, <[u8]>::len) + PUBLISH_OVERHEAD_BYTES) as u64,
+            )
+        {
+            return Err(Overflow);
+        }
+        let first = queues.publishes.is_empty();
+        if let Some(follower) = follower {
+            let position = queues.publishes.len();
+            queues.traces.add(position, follower);
+        }
+        queues.make_space(size + message.reply.map_or(0, <[u8]>::len));
+        queues.unanswered += u64::from(message.reply.is_none());
+        queues.arena.extend_from_slice(message.subject);
+        queues
+            .arena
+            .extend_from_slice(message.reply.unwrap_or_default());
+        queues.arena.extend_from_slice(message.headers);
+        queues.arena.extend_from_slice(message.payload);
+        queues.publishes.push_back(Lengths {
+            subject: message.subject.len(),
+            reply: message.reply.map(<[u8]>::len),
+            headers: message.headers.len(),
+            payload: message.payload.len(),
+        });
+        drop(queues);
+        if first {
+            self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Takes a request, or tells its sender that too many wait. Any answer would confirm an acknowledgement, so that
+    /// gets none, and its message is delivered again.
+    pub fn request_or_refuse(&self, bus: &dyn Bus, kind: RequestKind, message: &Incoming<'_>) {
+        if self.request(kind, message).is_err()
+            && matches!(kind, RequestKind::Pull | RequestKind::DirectGet)
+            && let Some(reply) = message.reply
+        {
+            let headers = status::line("429 Too Many Requests");
+            bus.publish(
+                message.account,
+                &[Outgoing {
+                    headers,
+                    ..Outgoing::new(reply.to_vec(), "")
+                }],
+            );
+        }
+    }
+
+    fn request(&self, kind: RequestKind, message: &Incoming<'_>) -> Result<(), Overflow> {
+        let mut request = Request::new(kind, message);
+        let mut queues = self.queues.lock();
+        let count = queues.requests.len() + queues.waiting_reads.len();
+        queues.make_room(count, message)?;
+        request.after = queues.unanswered;
+        queues.requests.push(request);
+        let first = queues.requests.len() == 1;
+        drop(queues);
+        if first {
+            self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Takes a publish that is only followed. What arrived before it is stored when it is judged.
+    pub fn rehearse(
+        &self,
+        message: &Incoming<'_>,
+        follower: Arc<dyn Follower>,
+    ) -> Result<(), Overflow> {
+        let mut queues = self.queues.lock();
+        let count = queues.rehearsals.len();
+        queues.make_room(count, message)?;
+        let after = queues.unanswered;
+        queues.rehearsals.push(Rehearsal {
+            message: Publish {
+                subject: Bytes::copy_from_slice(message.subject),
+                headers: Bytes::copy_from_slice(message.headers),
+                payload: Bytes::copy_from_slice(message.payload),
+            },
+            reply: message.reply.map(Bytes::copy_from_slice),
+            follower,
+            after,
+        });
+        drop(queues);
+        self.wake.notify_one();
+        Ok(())
+    }
+
+    /// Takes the publishes that are only followed and can be judged now.
+    pub fn take_rehearsals(&self) -> Vec<Rehearsal> {
+        let mut queues = self.queues.lock();
+        if queues.rehearsals.is_empty() {
+            return Vec::new();
+        }
+        let settled = self.settled.count.load(Ordering::Acquire);
+        let ready = queues
+            .rehearsals
+            .partition_point(|one| one.after <= settled);
+        let ready: Vec<Rehearsal> = queues.rehearsals.drain(..ready).collect();
+        queues.count_requests();
+        ready
+    }
+
+    /// Takes the publishes that make one command; empty if none wait.
+    pub fn take_batch(&self) -> PublishBatch {
+        let mut queues = self.queues.lock();
+        if queues.publishes.is_empty() {
+            return PublishBatch::default();
+        }
+        let (count, mut data) = queues
+            .full
+            .pop_front()
+            .unwrap_or_else(|| queues.close_batch());
+        let bytes = data.len();
+        queues.bytes -= bytes;
+        let lengths: Vec<Lengths> = queues.publishes.drain(..count).collect();
+        if queues.publishes.is_empty() {
+            queues.publishes.shrink_to(MAX_BATCH_MESSAGES);
+        }
+        let traces = queues.traces.split_to(count);
+        drop(queues);
+        let mut batch = PublishBatch {
+            publishes: Vec::with_capacity(count),
+            replies: Vec::with_capacity(count),
+            unanswered: Unanswered::default(),
+            traces,
+        };
+        for length in lengths {
+            let subject = data.split_to(length.subject);
+            batch
+                .replies
+                .push(length.reply.map(|reply| data.split_to(reply)));
+            let headers = data.split_to(length.headers);
+            let payload = data.split_to(length.payload);
+            batch.publishes.push(Publish {
+                subject,
+                headers,
+                payload,
+            });
+        }
+        let count = batch.replies.iter().filter(|reply| reply.is_none()).count() as u64;
+        if !batch.publishes.is_empty() {
+            let unsettled = Unsettled {
+                count,
+                bytes: (bytes + batch.publishes.len() * PUBLISH_OVERHEAD_BYTES) as u64,
+                settled: self.settled.clone(),
+                wake: self.wake.clone(),
+            };
+            batch.unanswered._unsettled = Some(Arc::new(unsettled));
+        }
+        batch
+    }
+
+    /// Takes the requests that may be answered now.
+    pub fn take_requests(&self) -> Vec<Request> {
+        let mut queues = self.queues.lock();
+        let settled = self.settled.count.load(Ordering::Acquire);
+        if queues.waiting_reads.is_empty() && settled == queues.unanswered {
+            let ready = std::mem::take(&mut queues.requests);
+            queues.count_requests();
+            return ready;
+        }
+        let mut all = std::mem::take(&mut queues.waiting_reads);
+        all.append(&mut queues.requests);
+        let must_wait =
+            |request: &Request| request.kind == RequestKind::DirectGet && request.after > settled;
+        let (waiting, ready) = all.into_iter().partition(must_wait);
+        queues.waiting_reads = waiting;
+        queues.count_requests();
+        ready
+    }
+
+    /// Returns once the publishes that arrived before, and whose publishers are not told, are stored
+    /// or lost, so that what is read then shows them; after [`SETTLE_MAX`] in any case.
+    pub async fn settle(&self) {
+        let arrived = self.queues.lock().unanswered;
+        let settled = async {
+            loop {
+                let grown = self.settled.grown.notified();
+                if self.settled.count.load(Ordering::Acquire) >= arrived {
+                    return;
+                }
+                grown.await;
+            }
+        };
+        tokio::time::timeout(SETTLE_MAX, settled).await.ok();
+    }
+
+    /// How many publishes wait, and how many requests.
+    pub fn waiting(&self) -> (usize, usize) {
+        let queues = self.queues.lock();
+        let requests = queues.requests.len() + queues.waiting_reads.len();
+        (queues.publishes.len(), requests)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        let queues = self.queues.lock();
+        queues.publishes.is_empty() && queues.requests.is_empty()
+    }
+}
+
+impl Queues {
+    /// Counts a request in, if there is room beside `count` others.
+    fn make_room(&mut self, count: usize, message: &Incoming<'_>) -> Result<(), Overflow> {
+        let bytes = self.request_bytes + size(message);
+        if count >= MAX_WAITING_REQUESTS || bytes > MAX_REQUEST_BYTES && self.request_bytes > 0 {
+            return Err(Overflow);
+        }
+        self.request_bytes = bytes;
+        Ok(())
+    }
+
+    /// Counts the bytes of what is left when some were taken, which are few.
+    fn count_requests(&mut self) {
+        let requests = self.requests.iter().chain(&self.waiting_reads);
+        let requests =
+            requests.map(|one| one.subject.len() + one.headers.len() + one.payload.len());
+        let rehearsals = self.rehearsals.iter().map(|one| one.message.size());
+        self.request_bytes = requests.chain(rehearsals).sum();
+    }
+
+    /// Counts a publish into the open batch, or into a new one. A backlog thus grows without being copied.
+    fn make_space(&mut self, size: usize) {
+        if self.in_arena >= MAX_BATCH_MESSAGES
+            || self.in_arena > 0 && self.arena.len() + size > MAX_BATCH_BYTES
+        {
+            let batch = self.close_batch();
+            self.arena.reserve(batch.1.len().min(MAX_BATCH_BYTES));
+            self.full.push_back(batch);
+        }
+        self.arena.reserve(size);
+        self.in_arena += 1;
+        self.bytes += size;
+    }
+
+    fn close_batch(&mut self) -> (usize, Bytes) {
+        (
+            std::mem::take(&mut self.in_arena),
+            std::mem::take(&mut self.arena).freeze(),
+        )
+    }
+}
+
+fn size(message: &Incoming<'_>) -> usize {
+    message.subject.len() + message.headers.len() + message.payload.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn incoming<'a>(subject: &'a [u8], payload: &'a [u8]) -> Incoming<'a> {
+        Incoming {
+            account: "A",
+            subject,
+            reply: Some(b"r"),
+            headers: b"",
+            payload,
+            connection: 0,
+            trace: None,
+        }
+    }
+
+    #[test]
+    fn a_batch_keeps_order_and_contents() {
+        let inbox = Inbox::new(
+            &Ceilings::default(),
+            &crate::budget::Memory::default().queues,
+        );
+        inbox.publish(&incoming(b"a", b"one")).unwrap();
+        inbox.publish(&incoming(b"b", b"two")).unwrap();
+        let batch = inbox.take_batch();
+        let payloads: Vec<_> = batch.publishes.iter().map(|p| &p.payload[..]).collect();
+        assert_eq!(payloads, [b"one", b"two"]);
+        assert_eq!(batch.publishes[1].subject, "b");
+        assert_eq!(batch.replies[1].as_deref(), Some(&b"r"[..]));
+        assert!(inbox.take_batch().publishes.is_empty());
+    }
+
+    #[test]
+    fn a_read_waits_for_publishes_that_nobody_is_told_about() {
+        let inbox = Inbox::new(
+            &Ceilings::default(),
+            &crate::budget::Memory::default().queues,
+        );
+        let silent = Incoming {
+            reply: None,
+            ..incoming(b"a", b"one")
+        };
+        inbox.publish(&silent).unwrap();
+        inbox
+            .request(RequestKind::DirectGet, &incoming(b"get", b""))
+            .unwrap();
+        inbox
+            .request(RequestKind::Pull, &incoming(b"pull", b""))
+            .unwrap();
+        let taken = inbox.take_requests();
+        assert_eq!(
+            taken.iter().map(|r| r.kind).collect::<Vec<_>>(),
+            [RequestKind::Pull]
+        );
+        assert!(!inbox.is_empty(), "the publish");
+        let batch = inbox.take_batch();
+        let waiter = batch.unanswered.clone();
+        drop(batch);
+        assert!(inbox.take_requests().is_empty() && inbox.is_empty());
+        // A later publish does not hold it up.
+        inbox.publish(&silent).unwrap();
+        drop(waiter);
+        assert_eq!(inbox.take_requests().len(), 1);
+    }
+
+    #[test]
+    fn a_read_does_not_wait_for_publishes_that_are_acknowledged() {
+        let inbox = Inbox::new(
+            &Ceilings::default(),
+            &crate::budget::Memory::default().queues,
+        );
+        inbox.publish(&incoming(b"a", b"one")).unwrap();
+        inbox
+            .request(RequestKind::DirectGet, &incoming(b"get", b""))
+            .unwrap();
+        assert_eq!(inbox.take_requests().len(), 1);
+    }
+
+    #[tokio::test]
+    async fn who_asks_the_api_waits_for_publishes_that_nobody_is_told_about() {
+        let inbox = Inbox::new(
+            &Ceilings::default(),
+            &crate::budget::Memory::default().queues,
+        );
+        inbox.publish(&incoming(b"a", b"zero")).unwrap();
+        inbox.settle().await;
+        let silent = Incoming {
+            reply: None,
+            ..incoming(b"a", b"one")
+        };
+        inbox.publish(&silent).unwrap();
+        let batch = inbox.take_batch();
+        let mut settle = std::pin::pin!(inbox.settle());
+        tokio::select! {
+            biased;
+            () = settle.as_mut() => panic!("the publish is not stored"),
+            () = tokio::task::yield_now() => {}
+        }
+        drop(batch);
+        tokio::select! {
+            biased;
+            () = settle => {}
+            () = tokio::task::yield_now() => panic!("the publish is stored"),
+        }
+    }
+
+    #[test]
+    fn batches_are_bounded() {
+        let inbox = Inbox::new(
+            &Ceilings::default(),
+            &crate::budget::Memory::default().queues,
+        );
+        for _ in 0..MAX_BATCH_MESSAGES + 1 {
+            inbox.publish(&incoming(b"a", b"x")).unwrap();
+        }
+        assert_eq!(inbox.take_batch().publishes.len(), MAX_BATCH_MESSAGES);
+        assert_eq!(inbox.take_batch().publishes.len(), 1);
+        let big = vec![0; MAX_BATCH_BYTES];
+        inbox.publish(&incoming(b"a", &big)).unwrap();
+        inbox.publish(&incoming(b"a", &big)).unwrap();
+        assert_eq!(inbox.take_batch().publishes.len(), 1);
+    }
+
+    #[test]
+    fn a_flood_is_refused() {
+        let inbox = Inbox::new(
+            &Ceilings {
+                max_buffered_messages: 2,
+                max_buffered_bytes: 100,
+                ..Ceilings::default()
+            },
+            &crate::budget::Memory::default().queues,
+        );
+        let publish = |size: usize| inbox.publish(&incoming(b"a", &vec![0; size]));
+        assert_eq!(
+            [publish(1), publish(1), publish(1)],
+            [Ok(()), Ok(()), Err(Overflow)]
+        );
+        inbox.take_batch();
+        // One message is taken whatever its size.
+        assert_eq!([publish(200), publish(1)], [Ok(()), Err(Overflow)]);
+        let large = vec![0; MAX_REQUEST_BYTES / 2];
+        let ask = || inbox.request(RequestKind::Pull, &incoming(b"pull", &large));
+        assert_eq!([ask(), ask()], [Ok(()), Err(Overflow)]);
+        assert_eq!(inbox.take_requests().len(), 1);
+        assert_eq!(ask(), Ok(()));
+    }
+}

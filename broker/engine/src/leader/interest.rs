@@ -1,0 +1,69 @@
+//! Learns at once when somebody starts or stops to listen where a push consumer delivers.
+//!
+//! Clients create a consumer first and subscribe then. What they were told about pending messages
+//! must still hold when delivery starts, so it can not wait for the next look at the bus.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::bus::WatchId;
+use crate::env::Env;
+use crate::replica::Replica;
+use crate::replica::events::{ChangeEvent, Mailbox};
+
+/// The watch over one consumer's deliver subject; ends when dropped.
+pub struct InterestWatch {
+    env: Arc<Env>,
+    id: Option<WatchId>,
+    subject: String,
+    /// A change was noted and not looked at. Keeps clients that come and go from filling the list
+    /// of events.
+    noted: Arc<AtomicBool>,
+}
+
+impl InterestWatch {
+    /// Notes an event for the consumer `name` when the interest in `subject` may have changed.
+    pub fn open(
+        replica: &Replica,
+        mailbox: &Arc<Mailbox>,
+        name: &str,
+        subject: &str,
+    ) -> InterestWatch {
+        let noted = Arc::new(AtomicBool::new(false));
+        let (mailbox, name, seen) = (mailbox.clone(), name.to_owned(), noted.clone());
+        let watcher = move || {
+            if !seen.swap(true, Ordering::AcqRel) {
+                mailbox.post(ChangeEvent::InterestChanged(name.clone()));
+            }
+        };
+        let bus = &replica.env.bus;
+        InterestWatch {
+            id: bus.watch_interest(&replica.account(), subject, Arc::new(watcher)),
+            env: replica.env.clone(),
+            subject: subject.to_owned(),
+            noted,
+        }
+    }
+
+    pub fn is_for(&self, subject: &str) -> bool {
+        self.subject == subject
+    }
+
+    /// False if the bus reports no changes and has to be polled.
+    pub fn is_supported(&self) -> bool {
+        self.id.is_some()
+    }
+
+    /// To be called before the interest is looked at.
+    pub fn look(&self) {
+        self.noted.store(false, Ordering::Release);
+    }
+}
+
+impl Drop for InterestWatch {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            self.env.bus.unwatch_interest(id);
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The order of a publisher's messages over a change of leader.
+//!
+//! What the last leader could not store is handed to the next one, which hears the same publishers itself by then. A
+//! message that came after a later one, or a second time, would break what was put together of several: an object for example.
+//! So it is refused.
+
+use std::collections::HashSet;
+use std::collections::hash_map::DefaultHasher;
+use std::hash::{Hash, Hasher};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::bus::Incoming;
+
+/// How long after an election messages are handed over. Longer than the last leader tries to.
+const OPEN: Duration = Duration::from_secs(5);
+/// Publishers and subjects that are remembered; with more nothing is handed over.
+const HEARD_MAX: usize = 100_000;
+
+/// Who has published here since a leadership began, as long as it matters.
+pub struct Order {
+    is_open: AtomicBool,
+    begun: Instant,
+    heard: Mutex<HashSet<u64>>,
+}
+
+impl Order {
+    /// Of a server that stands alone there is no other leader.
+    pub fn new(is_clustered: bool) -> Order {
+        Order {
+            is_open: AtomicBool::new(is_clustered),
+            begun: Instant::now(),
+            heard: Mutex::default(),
+        }
+    }
+
+    /// Notes a message before it is taken.
+    pub fn hear(&self, message: &Incoming<'_>) {
+        if !self.is_open.load(Ordering::Relaxed) {
+            return;
+        }
+        let mut heard = self.heard.lock();
+        if self.begun.elapsed() >= OPEN {
+            self.is_open.store(false, Ordering::Relaxed);
+            *heard = HashSet::new();
+        } else if heard.len() < HEARD_MAX {
+            heard.insert(publisher(message));
+        }
+    }
+
+    /// Has a message of the last leader taken, unless its publisher was heard here. `None` if it is left out.
+    pub fn hand_over<T>(&self, message: &Incoming<'_>, take: impl FnOnce() -> T) -> Option<T> {
+        let heard = self.heard.lock();
+        let is_in_time = self.is_open.load(Ordering::Relaxed) && heard.len() < HEARD_MAX;
+        (is_in_time && !heard.contains(&publisher(message))).then(take)
+    }
+}
+
+/// Clients have their acknowledgements sent to subjects that differ in the last token.
+fn publisher(message: &Incoming<'_>) -> u64 {
+    let reply = message.reply.unwrap_or_default();
+    let last = reply.iter().rposition(|byte| *byte == b'.').unwrap_or(0);
+    let mut hasher = DefaultHasher::new();
+    (message.subject, &reply[..last]).hash(&mut hasher);
+    hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn no_message_is_handed_over_after_a_later_one() {
+        let message = |subject: &'static str, reply: &'static str| Incoming {
+            account: "A",
+            subject: subject.as_bytes(),
+            reply: Some(reply.as_bytes()),
+            headers: b"",
+            payload: b"",
+            connection: 0,
+            trace: None,
+        };
+        let order = Order::new(true);
+        let is_taken = |subject, reply| order.hand_over(&message(subject, reply), || ()).is_some();
+        assert!(is_taken("s", "_INBOX.a.1"));
+        order.hear(&message("s", "_INBOX.a.3"));
+        assert!(!is_taken("s", "_INBOX.a.2"));
+        assert!(is_taken("other", "_INBOX.a.2") && is_taken("s", "_INBOX.b.2"));
+        tokio::time::advance(OPEN).await;
+        order.hear(&message("s", "_INBOX.a.4"));
+        assert!(!is_taken("s", "_INBOX.b.2"), "it is too late");
+    }
+}

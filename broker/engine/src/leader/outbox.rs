@@ -1,0 +1,390 @@
+//! What a leader has for the log, in order.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use consensus::{Group, ProposeError};
+use jetstream::command::{Action, ConsumerProgress};
+use jetstream::staging::is_batched;
+use jetstream::{ApiError, Publish};
+
+use super::atomic::{AtomicBatches, Complete};
+use super::consumers::Collected;
+use crate::bus::Outgoing;
+use crate::replica::batch::{PublishBatch, Unanswered, place};
+use crate::replica::proposals::Waiter;
+use crate::replica::traces::Traces;
+use crate::replica::{Propose, Replica};
+
+/// Progress of consumers kept while the log is busy, in commands.
+const MAX_WAITING_PROGRESS: usize = 1024;
+
+/// Least time between two ticks.
+const TICK_INTERVAL_NS: i64 = 10_000_000;
+/// Facts in one command at most, unless they are one consumer's. A name counts as [`NAME_FACTS`].
+const MAX_COMMAND_FACTS: usize = 16_384;
+const NAME_FACTS: usize = 8;
+
+/// What a round found out and the log has not taken yet.
+#[derive(Default)]
+pub struct Outbox {
+    /// The leadership it is for.
+    role_count: u64,
+    publishes: VecDeque<Proposal>,
+    /// Atomic batches that are not complete.
+    atomic: AtomicBatches,
+    /// Whether the last proposal was for one publisher.
+    was_single: bool,
+    /// No tick is proposed before this time.
+    next_tick_ns: i64,
+    pub progress: Collected,
+    waiting: VecDeque<(Vec<ConsumerProgress>, Vec<Outgoing>)>,
+}
+
+/// Messages for one command.
+enum Proposal {
+    /// Each is judged on its own.
+    Each(PublishBatch),
+    /// All are stored, or none.
+    Together(Complete),
+}
+
+impl Proposal {
+    fn replies(&self) -> Vec<Option<Bytes>> {
+        match self {
+            Proposal::Each(batch) => batch.replies.clone(),
+            Proposal::Together(batch) => vec![batch.reply.clone()],
+        }
+    }
+
+    fn unanswered(&self) -> Unanswered {
+        match self {
+            Proposal::Each(batch) => batch.unanswered.clone(),
+            Proposal::Together(_) => Unanswered::default(),
+        }
+    }
+
+    fn traces(&self) -> &Traces {
+        match self {
+            Proposal::Each(batch) => &batch.traces,
+            Proposal::Together(batch) => &batch.traces,
+        }
+    }
+
+    /// Refuses what is beyond a limit of the server or the account; false if that is everything.
+    fn admit(&mut self, replica: &Replica) -> bool {
+        let share = replica.share();
+        if share.is_used_up() {
+            refuse(replica, self, ApiError::INSUFFICIENT_RESOURCES);
+            return false;
+        }
+        let is_out_of_memory = replica.env.memory.state.is_exhausted();
+        let is_out_of_ids = replica.read(|machine| machine.free_message_ids())
+            < replica.publishes_in_flight() + self.messages().len();
+        if !is_out_of_memory
+            && !is_out_of_ids
+            && (share.room.left().is_none() || share.is_allowed(size(replica, self.messages())))
+        {
+            return true;
+        }
+        let mut bytes = 0;
+        self.retain(replica, |message| {
+            replica.read(|machine| {
+                if is_out_of_memory
+                    && (replica.env.memory.state.is_overdrawn() || machine.needs_memory(message))
+                {
+                    return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
+                }
+                if is_out_of_ids && machine.has_new_id(&message.headers) {
+                    return Err(ApiError::stream_store_failed(
+                        "too many message ids in the duplicate window",
+                    ));
+                }
+                if !share.is_allowed(bytes + machine.size_of(message)) {
+                    return Err(ApiError::ACCOUNT_RESOURCES_EXCEEDED);
+                }
+                bytes += machine.size_of(message);
+                Ok(())
+            })
+        })
+    }
+
+    /// Refuses the messages that fail a check; false if none is left.
+    fn retain(
+        &mut self,
+        replica: &Replica,
+        mut check: impl FnMut(&Publish) -> Result<(), ApiError>,
+    ) -> bool {
+        let Proposal::Each(batch) = self else {
+            let checked = self.messages().iter().try_for_each(check);
+            return checked
+                .map_err(|error| refuse(replica, self, error))
+                .is_ok();
+        };
+        let mut refused = Vec::new();
+        let mut kept = PublishBatch {
+            unanswered: batch.unanswered.clone(),
+            ..PublishBatch::default()
+        };
+        for (message, reply, follower) in std::mem::take(batch).into_each() {
+            let Err(error) = check(&message) else {
+                kept.push(message, reply, follower);
+                continue;
+            };
+            if let Some(follower) = follower {
+                follower.decided(Err(error.to_string()));
+            }
+            refused.extend(reply.map(|reply| refusal(replica, reply, error)));
+        }
+        *batch = kept;
+        replica.env.bus.publish(&replica.account(), &refused);
+        !batch.publishes.is_empty()
+    }
+
+    fn messages(&self) -> &[Publish] {
+        match self {
+            Proposal::Each(batch) => &batch.publishes,
+            Proposal::Together(batch) => &batch.messages,
+        }
+    }
+
+    fn action(&self, replica: &Replica) -> Action {
+        match self {
+            Proposal::Each(batch) => {
+                let messages = batch.publishes.clone();
+                match batch.has_fast() {
+                    true => Action::FastBatch {
+                        messages,
+                        replies: batch.places(),
+                        bounds: replica.batches.bounds(),
+                    },
+                    false => Action::PublishBatch(messages),
+                }
+            }
+            Proposal::Together(batch) => Action::AtomicBatch {
+                id: batch.id.clone(),
+                messages: batch.messages.clone(),
+            },
+        }
+    }
+}
+
+impl Outbox {
+    /// For the leadership that has this number, see [`Replica::propose_as`].
+    pub fn new(replica: &Replica, role_count: u64) -> Self {
+        Outbox {
+            role_count,
+            atomic: AtomicBatches::new(replica),
+            ..Outbox::default()
+        }
+    }
+
+    pub fn is_blocked(&self) -> bool {
+        !self.publishes.is_empty() || !self.waiting.is_empty()
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.waiting.len() < MAX_WAITING_PROGRESS
+    }
+
+    /// When there is work even if nothing arrives.
+    pub fn next_deadline(&self, replica: &Replica) -> Option<i64> {
+        self.atomic
+            .next_deadline()
+            .into_iter()
+            .chain(self.tick_due_ns(replica))
+            .min()
+    }
+
+    fn tick_due_ns(&self, replica: &Replica) -> Option<i64> {
+        Some(
+            replica
+                .read(|machine| machine.next_expiry_ns())?
+                .max(self.next_tick_ns),
+        )
+    }
+
+    /// Has what is due expire.
+    pub fn tick_if_due(&mut self, replica: &Replica) {
+        let now_ns = replica.now_ns();
+        if now_ns >= self.next_tick_ns
+            && self
+                .tick_due_ns(replica)
+                .is_some_and(|due_ns| due_ns <= now_ns)
+        {
+            self.next_tick_ns = now_ns + TICK_INTERVAL_NS;
+            replica.propose(Action::Tick, None).ok();
+        }
+    }
+
+    /// Hands over what waits, oldest first, until the log is busy.
+    pub fn flush(&mut self, replica: &Replica) {
+        let collected = std::mem::take(&mut self.progress);
+        if !collected.is_empty() {
+            let (mut command, mut facts) = (Vec::new(), 0);
+            for one in collected.progress {
+                let size = one.progress.len() + NAME_FACTS;
+                if facts > 0 && facts + size > MAX_COMMAND_FACTS {
+                    self.waiting
+                        .push_back((std::mem::take(&mut command), Vec::new()));
+                    facts = 0;
+                }
+                facts += size;
+                command.push(one);
+            }
+            self.waiting.push_back((command, collected.confirmations));
+        }
+        while let Some((progress, confirmations)) = self.waiting.pop_front() {
+            let waiter =
+                (!confirmations.is_empty()).then(|| Waiter::Confirmations(confirmations.clone()));
+            let action = Action::ConsumerProgress(progress.clone());
+            if is_busy(replica.propose_as(self.role_count, Group::propose, action, waiter)) {
+                self.waiting.push_front((progress, confirmations));
+                return;
+            }
+        }
+        self.propose(replica);
+    }
+
+    /// Takes publishes, which go to the log at once if it is not busy.
+    pub fn publish(&mut self, replica: &Replica, batch: PublishBatch) {
+        if replica.read(|machine| machine.config().allow_atomic) {
+            self.stage(replica, batch);
+        } else {
+            self.atomic.clear();
+            self.publishes.push_back(Proposal::Each(batch));
+        }
+        self.propose(replica);
+    }
+
+    /// Leaves what the log did not take to the leader that follows.
+    pub fn leave_over(self, replica: &Replica) {
+        for proposal in self.publishes {
+            leave(replica, proposal);
+        }
+    }
+
+    /// Gives up atomic batches that nobody completes.
+    pub fn expire_batches(&mut self, replica: &Replica) {
+        self.atomic.expire(replica);
+    }
+
+    /// Sets the messages of atomic batches aside until their batch is complete.
+    fn stage(&mut self, replica: &Replica, batch: PublishBatch) {
+        let unanswered = batch.unanswered.clone();
+        let next = || PublishBatch {
+            unanswered: unanswered.clone(),
+            ..PublishBatch::default()
+        };
+        let mut each = next();
+        let mut out = Vec::new();
+        for (message, reply, follower) in batch.into_each() {
+            if !is_batched(&message) || place(&message, reply.as_ref()).is_some() {
+                each.push(message, reply, follower);
+                continue;
+            }
+            let accepted = self
+                .atomic
+                .accept(replica, message, reply, follower, &mut out);
+            if let Some(complete) = accepted {
+                self.add_each(std::mem::replace(&mut each, next()));
+                self.publishes.push_back(Proposal::Together(complete));
+            }
+        }
+        self.add_each(each);
+        if !out.is_empty() {
+            replica.env.bus.publish(&replica.account(), &out);
+        }
+    }
+
+    fn add_each(&mut self, each: PublishBatch) {
+        if !each.publishes.is_empty() {
+            self.publishes.push_back(Proposal::Each(each));
+        }
+    }
+
+    fn propose(&mut self, replica: &Replica) {
+        while let Some(mut proposal) = self.publishes.pop_front() {
+            if replica.group().is_some() && replica.env.wal.is_ahead_of_checkpoints() {
+                return self.publishes.push_front(proposal);
+            }
+            if !proposal.admit(replica) {
+                continue;
+            }
+            if replica.is_full() {
+                refuse(replica, &proposal, ApiError::STORAGE_RESOURCES_EXCEEDED);
+                continue;
+            }
+            let replies = proposal.replies();
+            let propose = self.way_of(&replies);
+            let waiter =
+                Waiter::Publishers(replies, proposal.unanswered(), proposal.traces().clone());
+            let action = proposal.action(replica);
+            match replica.propose_as(self.role_count, propose, action, Some(waiter)) {
+                Err(ProposeError::Busy) => return self.publishes.push_front(proposal),
+                Err(ProposeError::Full) => {
+                    refuse(replica, &proposal, ApiError::STORAGE_RESOURCES_EXCEEDED);
+                }
+                Err(ProposeError::TooLarge { limit, .. }) => refuse(
+                    replica,
+                    &proposal,
+                    ApiError::stream_store_failed(format_args!(
+                        "message too large: the limit is {limit} bytes"
+                    )),
+                ),
+                Err(ProposeError::NotLeader { .. }) => leave(replica, proposal),
+                Err(ProposeError::Closed) => {
+                    refuse(replica, &proposal, ApiError::CLUSTER_NOT_AVAIL)
+                }
+                Ok(()) => {}
+            }
+        }
+    }
+
+    /// While publishes come one by one their publisher waits for each answer, and so there is nothing else to do
+    /// here. If more come, they are collected while the log is written.
+    fn way_of(&mut self, replies: &[Option<Bytes>]) -> Propose {
+        let is_single = matches!(replies, [Some(_)]);
+        match std::mem::replace(&mut self.was_single, is_single) && is_single {
+            true => Group::propose_and_rest,
+            false => Group::propose,
+        }
+    }
+}
+
+fn is_busy(outcome: Result<(), ProposeError>) -> bool {
+    matches!(outcome, Err(ProposeError::Busy | ProposeError::Full))
+}
+
+/// Atomic batches end with the leadership under which they were sent: their clients send them again.
+fn leave(replica: &Replica, proposal: Proposal) {
+    match proposal {
+        Proposal::Each(batch) => replica.defer(batch),
+        Proposal::Together(_) => refuse(replica, &proposal, ApiError::CLUSTER_NOT_AVAIL),
+    }
+}
+
+/// What messages add to the stream's bytes.
+fn size(replica: &Replica, messages: &[Publish]) -> u64 {
+    replica.read(|machine| {
+        let store = machine.store();
+        let sizes = messages.iter().map(|message| {
+            let (subject, headers, payload) =
+                (&message.subject, &message.headers, &message.payload);
+            store.message_size(subject.len(), headers.len(), payload.len())
+        });
+        sizes.sum()
+    })
+}
+
+/// Tells publishers why nothing was stored. Nothing else changes: the next publish is tried anew.
+fn refuse(replica: &Replica, proposal: &Proposal, error: ApiError) {
+    proposal.traces().refuse(&error.to_string());
+    replica.refuse(proposal.replies().into_iter().flatten(), error);
+}
+
+pub(super) fn refusal(replica: &Replica, reply: Bytes, error: ApiError) -> Outgoing {
+    let mut text = Vec::new();
+    replica.acks.write(&Err(error), &mut text);
+    Outgoing::new(reply, text)
+}

@@ -1,0 +1,62 @@
+//! A replica together with its leadership.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use jetstream::consumer::End;
+use parking_lot::Mutex;
+
+use super::remote_pulls::RemotePulls;
+use super::{Copying, Leadership};
+use crate::replica::Replica;
+
+/// What this server has of a stream.
+pub struct LocalStream {
+    replica: Arc<Replica>,
+    pub(super) leadership: Mutex<Option<Arc<Leadership>>>,
+
+    pub(crate) remote_pulls: RemotePulls,
+}
+
+impl Deref for LocalStream {
+    type Target = Arc<Replica>;
+
+    fn deref(&self) -> &Arc<Replica> {
+        &self.replica
+    }
+}
+
+impl LocalStream {
+    pub(crate) fn new(replica: Arc<Replica>) -> Arc<LocalStream> {
+        Arc::new(LocalStream {
+            replica,
+            leadership: Mutex::default(),
+            remote_pulls: RemotePulls::default(),
+        })
+    }
+
+    /// Present while this replica leads.
+    pub fn leadership(&self) -> Option<Arc<Leadership>> {
+        self.leadership.lock().clone()
+    }
+
+    /// Whether nobody waits for what this server was sent or has proposed.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.leadership()
+            .is_none_or(|leadership| leadership.inbox.is_empty())
+            && self.is_settled()
+    }
+
+    /// Tells waiting clients why they get nothing more from this server.
+    pub(crate) fn end_leadership(&self, why: End) {
+        let Some(leadership) = self.leadership.lock().take() else {
+            return;
+        };
+        self.set_mailbox(None);
+        leadership.is_over.send_replace(true);
+        let mut out = Vec::new();
+        crate::blocking::lock(&leadership.consumers).end(self, why, &mut out);
+        *leadership.copying.lock() = Copying::default();
+        self.env.bus.publish(&self.account(), &out);
+    }
+}

@@ -1,0 +1,203 @@
+//! The subjects a stream's leader listens on.
+
+use std::sync::Arc;
+
+use jetstream::api::publish::PubAckWriter;
+use jetstream::config::source::short_hash;
+
+use super::Leadership;
+use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId, Trace};
+use crate::leader::inbox::{Overflow, RequestKind};
+use crate::replica::Replica;
+
+/// Listening ends when this is dropped.
+pub struct Subscriptions {
+    bus: Arc<dyn Bus>,
+    account: String,
+    /// The stream's subjects with their subscriptions.
+    subjects: Vec<(String, SubscriptionId)>,
+    requests: Vec<SubscriptionId>,
+    /// The direct gets that are answered, with their subscriptions.
+    direct: Vec<(String, SubscriptionId)>,
+}
+
+/// The group of all who answer direct gets of one stream.
+pub const DIRECT_GROUP: &str = "_sys_";
+
+impl Drop for Subscriptions {
+    fn drop(&mut self) {
+        for (_, id) in self.subjects.drain(..) {
+            self.bus.unsubscribe(id);
+        }
+        let direct = self.direct.drain(..).map(|(_, id)| id);
+        for id in self.requests.drain(..).chain(direct) {
+            self.bus.unsubscribe(id);
+        }
+    }
+}
+
+impl Subscriptions {
+    /// Listens for publishes to the stream and for acknowledgements.
+    pub fn open(replica: &Arc<Replica>, leadership: &Arc<Leadership>) -> Self {
+        let bus = replica.env.bus.clone();
+        let (account, stream) = replica.key();
+        // Exact forms: permission for `$JS.ACK.<stream>.<consumer>.>` must not reach any other consumer.
+        let domain = match replica.env.options.domain.as_str() {
+            "" => "_",
+            domain => domain,
+        };
+        let hash = short_hash(account.as_bytes());
+        let kinds = [
+            (RequestKind::Ack, format!("$JS.ACK.{stream}.*.*.*.*.*.*")),
+            (
+                RequestKind::Ack,
+                format!("$JS.ACK.{domain}.{hash}.{stream}.*.*.*.*.*.>"),
+            ),
+            (RequestKind::FlowControl, format!("$JS.FC.{stream}.>")),
+        ];
+        let requests = kinds.into_iter().map(|(kind, subject)| {
+            let handler = Arc::new(Requests {
+                kind,
+                bus: bus.clone(),
+                leadership: leadership.clone(),
+            });
+            bus.subscribe(&account, &subject, handler)
+        });
+        let requests = requests.collect();
+        let mut subscriptions = Subscriptions {
+            bus,
+            account,
+            subjects: Vec::new(),
+            requests,
+            direct: Vec::new(),
+        };
+        subscriptions.follow_config(replica, leadership);
+        subscriptions
+    }
+
+    /// Answers these direct gets, named by what follows `DIRECT.GET.`, and no others.
+    pub fn answer_direct_gets(&mut self, leadership: &Arc<Leadership>, wanted: &[String]) {
+        self.direct.retain(|(known, id)| {
+            let stays = wanted.contains(known);
+            if !stays {
+                self.bus.unsubscribe(*id);
+            }
+            stays
+        });
+        for gets in wanted {
+            if self.direct.iter().any(|(known, _)| known == gets) {
+                continue;
+            }
+            let handler = Arc::new(Requests {
+                kind: RequestKind::DirectGet,
+                bus: self.bus.clone(),
+                leadership: leadership.clone(),
+            });
+            let subject = format!("$JS.API.DIRECT.GET.{gets}");
+            let (bus, account) = (&self.bus, &self.account);
+            let id = bus.subscribe_in_group(account, &subject, DIRECT_GROUP, handler);
+            self.direct.push((gets.clone(), id));
+        }
+    }
+
+    /// Listens on the subjects that the stream's configuration names now.
+    pub fn follow_config(&mut self, replica: &Replica, leadership: &Arc<Leadership>) {
+        let config = replica.config();
+        self.subjects.retain(|(subject, id)| {
+            let wanted = config.subjects.contains(subject);
+            if !wanted {
+                self.bus.unsubscribe(*id);
+            }
+            wanted
+        });
+        let publishes: Arc<dyn Handler> = Arc::new(Publishes {
+            bus: self.bus.clone(),
+            acks: replica.acks.clone(),
+            leadership: leadership.clone(),
+            stream: config.name,
+        });
+        for subject in config.subjects {
+            if !self.subjects.iter().any(|(known, _)| *known == subject) {
+                let id = self
+                    .bus
+                    .subscribe(&self.account, &subject, publishes.clone());
+                self.subjects.push((subject, id));
+            }
+        }
+    }
+}
+
+struct Publishes {
+    bus: Arc<dyn Bus>,
+    acks: PubAckWriter,
+    leadership: Arc<Leadership>,
+    stream: String,
+}
+
+impl Handler for Publishes {
+    fn reads_consumers(&self) -> bool {
+        true
+    }
+
+    fn deliver(&self, message: &Incoming<'_>) {
+        // Readers would take a stored status for one of their consumer's.
+        let without_status = wire::headers::without_status(message.headers);
+        let message = &Incoming {
+            headers: without_status.as_deref().unwrap_or(message.headers),
+            ..*message
+        };
+        self.leadership.order.hear(message);
+        let outcome = match message.trace {
+            None => self.leadership.inbox.publish(message),
+            Some(trace) => self.publish_followed(message, trace),
+        };
+        if let (Err(Overflow), Some(reply)) = (outcome, message.reply) {
+            let mut refusal = Vec::new();
+            let error = jetstream::ApiError::STREAM_TOO_MANY_REQUESTS;
+            self.acks.write(&Err(error), &mut refusal);
+            self.bus
+                .publish(message.account, &[Outgoing::new(reply.to_vec(), refusal)]);
+        }
+    }
+
+    fn rehearse(&self, message: &Incoming<'_>) {
+        if let Some(trace) = message.trace {
+            let follower = trace.enter(&self.stream);
+            // One too many is told that the stream has it before it, and no more.
+            self.leadership.inbox.rehearse(message, follower).ok();
+        }
+    }
+}
+
+impl Publishes {
+    #[cold]
+    fn publish_followed(&self, message: &Incoming<'_>, trace: &dyn Trace) -> Result<(), Overflow> {
+        let follower = trace.enter(&self.stream);
+        let headers = trace.kept_headers(message.headers);
+        let message = Incoming {
+            headers: &headers,
+            ..*message
+        };
+        let inbox = &self.leadership.inbox;
+        let outcome = inbox.publish_followed(&message, follower.clone());
+        if outcome.is_err() {
+            let error = jetstream::ApiError::STREAM_TOO_MANY_REQUESTS;
+            follower.decided(Err(error.to_string()));
+        }
+        outcome
+    }
+}
+
+struct Requests {
+    bus: Arc<dyn Bus>,
+    kind: RequestKind,
+    leadership: Arc<Leadership>,
+}
+
+impl Handler for Requests {
+    fn deliver(&self, message: &Incoming<'_>) {
+        self.leadership
+            .inbox
+            .request_or_refuse(&*self.bus, self.kind, message);
+    }
+}

@@ -1,0 +1,609 @@
+//! One stream replica on this server: its state, its log, and who waits for what.
+//!
+//! The state changes only by committed commands ([`machine`]). While this replica leads, a task
+//! proposes what clients send and delivers to consumers .
+
+pub(crate) mod advisory;
+pub(crate) mod archive;
+pub(crate) mod batch;
+mod directory;
+mod error;
+pub(crate) mod events;
+mod machine;
+mod pages;
+pub(crate) mod promotion;
+pub(crate) mod proposals;
+pub(crate) mod quota;
+mod repack;
+pub(crate) mod repair;
+mod snapshot;
+pub(crate) mod traces;
+mod unproposed;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::{Group, GroupId, Lease, Machine, MachineError, NodeId, ProposeError, Role};
+use jetstream::api::publish::PubAckWriter;
+use jetstream::command::Action;
+use jetstream::config::Storage;
+use jetstream::stream::{Answer, Restoration};
+use jetstream::{ApiError, Command, StreamConfig, StreamMachine};
+use messages::StoredMessage;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::Instant;
+
+use crate::batches::OpenBatches;
+use crate::blocking;
+use crate::budget::Holding;
+use crate::clock::StreamClock;
+use crate::env::Env;
+use crate::meta::allowance::{TierUsage, replicas_of};
+
+use crate::meta::allowance::Usage;
+use crate::meta::{Assignment, ReplyTo, StreamKey};
+use crate::replica::proposals::{Decision, Proposals, Waiter};
+use crate::replica::quota::Share;
+
+pub use crate::replica::proposals::Undecided;
+pub use directory::{groups_with_files, has_files, is_volatile};
+pub use error::OpenError;
+
+use directory::Directory;
+use events::Mailbox;
+use unproposed::Unproposed;
+
+/// How long a request waits for its outcome when the leadership that took it has ended.
+const AFTERMATH: Duration = Duration::from_secs(1);
+
+/// Messages from which a stream counts as large; a consumer counts as sixteen.
+const LARGE_MESSAGES: u64 = 20_000;
+
+fn is_large(machine: &StreamMachine) -> bool {
+    machine.store().state().messages + 16 * machine.consumers().len() as u64 >= LARGE_MESSAGES
+}
+
+/// A stream replica. Shared by its group, its leader task and the API.
+pub struct Replica {
+    pub env: Arc<Env>,
+    pub assignment: RwLock<Assignment>,
+    state: RwLock<State>,
+    proposals: Mutex<Proposals>,
+    role: watch::Sender<Role>,
+    /// Counts changes of the role.
+    role_count: AtomicU64,
+    leadership_ended: Mutex<Option<Instant>>,
+    /// As of the last leadership here.
+    clock: RwLock<StreamClock>,
+    log: OnceLock<Log>,
+    directory: Directory,
+    /// What has been received of a snapshot.
+    staging: Mutex<snapshot::Staging>,
+    /// Its part of the server's memory for state.
+    memory: Holding,
+    /// Size of the machine's state in the last checkpoint.
+    checkpoint_bytes: AtomicU64,
+    /// The damaged message without which a rule could not be applied here, so that this replica stopped.
+    missing: Mutex<Option<u64>>,
+    /// Answers due when this replica first leads: the requests that created the stream.
+    announcements: Mutex<Vec<ReplyTo>>,
+    /// Present while this replica leads.
+    mailbox: Mutex<Option<Arc<Mailbox>>>,
+    /// Set when this replica stops for good.
+    ended: watch::Sender<bool>,
+    this: Weak<Replica>,
+    /// Publishes that a leadership which ended here left over.
+    pub unproposed: Unproposed,
+    /// Held while the group is being made what the assignment says.
+    pub(crate) conforming: tokio::sync::Mutex<()>,
+    /// Held while a segment is stored anew, so that nobody else deletes or opens the files then.
+    repacking: tokio::sync::Mutex<()>,
+    /// Held while its damaged messages are got back from other replicas.
+    pub(crate) repairing: tokio::sync::Mutex<()>,
+    /// Who carries its segments to the archive and back.
+    archiving: archive::Archiving,
+    /// What the account and this server may still store: publishes that do not fit are refused.
+    share: RwLock<Share>,
+    /// Writes the acknowledgements of publishes.
+    pub acks: PubAckWriter,
+    /// Its fast batches among those on this server.
+    pub(crate) batches: OpenBatches,
+    /// Something was applied: there is room for proposals again.
+    pub applied: Notify,
+    /// The assignment has changed.
+    pub reassigned: Notify,
+}
+
+/// Everything the log decides.
+pub struct State {
+    pub machine: StreamMachine,
+    /// Why this replica stopped applying; it then serves nothing.
+    failed: Option<String>,
+    /// The store is taking the messages of a snapshot and is ahead of the machine.
+    is_merging: bool,
+    /// No command after this index has erased a message.
+    erased_until: u64,
+}
+
+impl State {
+    fn new(machine: StreamMachine) -> State {
+        State {
+            erased_until: machine.applied_index(),
+            machine,
+            failed: None,
+            is_merging: false,
+        }
+    }
+}
+
+/// [`Group::propose`] or [`Group::propose_and_rest`].
+pub(crate) type Propose = fn(&Group, Bytes) -> Result<(), ProposeError>;
+
+/// Where proposals go.
+enum Log {
+    Group(Group),
+    /// A memory stream on a server that stands alone: nothing survives a restart, so nothing is
+    /// logged and a proposal is applied at once.
+    Volatile(Mutex<u64>),
+}
+
+impl Replica {
+    /// Opens what is stored for the assignment, or an empty stream. It takes no part in anything
+    /// until it has a group.
+    pub fn open(env: Arc<Env>, assignment: Assignment) -> Result<Arc<Replica>, OpenError> {
+        if let Some(reason) = assignment.unsupported() {
+            return Err(OpenError::Unsupported(reason));
+        }
+        let directory = Directory::new(&env.options.store_dir, assignment.group_id());
+        let state = directory.load(&*env.fs, &env, &assignment)?;
+        let node = env.node();
+        Ok(Arc::new_cyclic(|this| Replica {
+            this: this.clone(),
+            unproposed: Unproposed::default(),
+            conforming: tokio::sync::Mutex::default(),
+            repacking: tokio::sync::Mutex::default(),
+            repairing: tokio::sync::Mutex::default(),
+            archiving: archive::Archiving::default(),
+            share: RwLock::default(),
+            batches: env.batches.fast(),
+            acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
+            proposals: Mutex::new(Proposals::new(node.0 ^ env.options.start_id)),
+            assignment: RwLock::new(assignment),
+            state: RwLock::new(state),
+            role: watch::Sender::new(Role::Follower { leader: None }),
+            role_count: AtomicU64::new(0),
+            leadership_ended: Mutex::default(),
+            clock: RwLock::default(),
+            log: OnceLock::new(),
+            directory,
+            staging: Mutex::default(),
+            memory: Holding::new(&env.memory.state),
+            checkpoint_bytes: AtomicU64::new(0),
+            missing: Mutex::default(),
+            announcements: Mutex::default(),
+            mailbox: Mutex::default(),
+            ended: watch::Sender::new(false),
+            applied: Notify::new(),
+            reassigned: Notify::new(),
+            env,
+        }))
+    }
+
+    /// Joins the replica to its group.
+    pub fn attach(&self, group: Group) {
+        self.log.set(Log::Group(group)).ok();
+    }
+
+    /// Makes a memory stream of a lone server work without a log.
+    pub fn attach_volatile(&self) {
+        self.log.set(Log::Volatile(Mutex::new(0))).ok();
+        self.role.send_replace(Role::Leader { term: 1 });
+    }
+
+    /// Whether its log is open.
+    pub(crate) fn is_attached(&self) -> bool {
+        self.log.get().is_some()
+    }
+
+    pub(crate) fn this(&self) -> Option<Arc<Replica>> {
+        self.this.upgrade()
+    }
+
+    pub fn key(&self) -> StreamKey {
+        self.assignment.read().key()
+    }
+
+    /// Takes note of what the cluster wants of the stream now.
+    pub fn reassign(&self, assignment: Assignment) {
+        *self.assignment.write() = assignment;
+        self.reassigned.notify_one();
+    }
+
+    pub fn account(&self) -> String {
+        self.assignment.read().account.clone()
+    }
+
+    pub fn group(&self) -> Option<&Group> {
+        match self.log.get()? {
+            Log::Group(group) => Some(group),
+            Log::Volatile(_) => None,
+        }
+    }
+
+    pub fn role_changes(&self) -> watch::Receiver<Role> {
+        self.role.subscribe()
+    }
+
+    /// Returns when this replica has stopped for good.
+    pub async fn ended(&self) {
+        // The sender lives as long as this replica.
+        self.ended.subscribe().wait_for(|ended| *ended).await.ok();
+    }
+
+    pub fn has_ended(&self) -> bool {
+        *self.ended.borrow()
+    }
+
+    pub fn is_leader(&self) -> bool {
+        matches!(*self.role.borrow(), Role::Leader { .. })
+    }
+
+    /// Whether what is read here is up to date; see [`Group::confirm_leader`].
+    pub async fn confirm_leader(&self) -> bool {
+        match self.group() {
+            Some(group) => group.confirm_leader().await,
+            None => true,
+        }
+    }
+
+    /// The stream's time if this replica leads, nanoseconds since 1970. Whatever waits in the stream and its
+    /// consumers waits by this clock.
+    pub fn now_ns(&self) -> i64 {
+        self.clock.read().at(self.env.now_ns())
+    }
+
+    /// How long nobody else leads; see [`Group::lease`].
+    pub fn lease(&self) -> Lease {
+        self.group().map_or(Lease::Endless, Group::lease)
+    }
+
+    /// Has others confirm that this replica leads, for another while.
+    pub async fn renew_lease(&self) -> bool {
+        match self.group() {
+            Some(group) => group.renew_lease().await,
+            None => true,
+        }
+    }
+
+    /// Who leads, if known.
+    pub fn leader(&self) -> Option<NodeId> {
+        match *self.role.borrow() {
+            Role::Leader { .. } => Some(self.env.node()),
+            Role::Follower { leader } => leader.or_else(|| self.group()?.leader()),
+        }
+    }
+
+    /// Reads the replicated state.
+    pub fn read<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> T {
+        read(&blocking::read(&self.state).machine)
+    }
+
+    /// Whether work that visits much of the stream would hold up other tasks.
+    pub fn is_large(&self) -> bool {
+        self.read(is_large)
+    }
+
+    pub fn is_merging(&self) -> bool {
+        blocking::read(&self.state).is_merging
+    }
+
+    /// Reports its memory to the server's budget.
+    pub fn update_memory(&self) {
+        self.memory.set(self.read(StreamMachine::memory_bytes));
+    }
+
+    /// Disk space that the next checkpoints would free, besides the log.
+    pub fn reclaimable_bytes(&self) -> u64 {
+        let pages = self.directory.pages.count();
+        self.read(|machine| {
+            machine.store().reclaimable_bytes()
+                + pages.saturating_sub(machine.page_count()) as u64 * pages::FILE_BYTES
+        })
+    }
+
+    /// What a checkpoint writes whatever has changed.
+    pub fn checkpoint_bytes(&self) -> u64 {
+        self.checkpoint_bytes.load(Ordering::Relaxed)
+    }
+
+    /// At least as many as the publishes that are proposed and not applied, atomic batches aside.
+    pub fn publishes_in_flight(&self) -> usize {
+        self.proposals.lock().len() * jetstream::command::MAX_BATCH_MESSAGES
+    }
+
+    /// Whether the stream is to be made of a backup that has not come completely.
+    pub fn awaits_backup(&self) -> bool {
+        self.read(|machine| machine.restoration() != Restoration::Complete)
+    }
+
+    pub fn config(&self) -> StreamConfig {
+        self.read(|machine| machine.config().clone())
+    }
+
+    /// Why the replica is out of service, if it is.
+    pub fn failure(&self) -> Option<String> {
+        blocking::read(&self.state).failed.clone()
+    }
+
+    fn mailbox(&self) -> Option<Arc<Mailbox>> {
+        self.mailbox.lock().clone()
+    }
+
+    pub(crate) fn set_mailbox(&self, mailbox: Option<Arc<Mailbox>>) {
+        *self.mailbox.lock() = mailbox;
+    }
+
+    /// Has the create request answered by whichever replica leads first.
+    pub fn announce(&self, reply: ReplyTo) {
+        self.announcements.lock().push(reply);
+    }
+
+    pub(crate) fn take_announcements(&self) -> Vec<ReplyTo> {
+        std::mem::take(&mut self.announcements.lock())
+    }
+
+    /// Proposes an action and waits until it is applied; `None` if that will not be known.
+    pub async fn request(&self, action: Action) -> Option<Result<Answer, ApiError>> {
+        self.decide(action).await.ok()
+    }
+
+    /// The same. Says why there is no outcome.
+    pub async fn decide(&self, action: Action) -> Decision {
+        if !action.is_readable() {
+            return Ok(Err(ApiError::BAD_REQUEST));
+        }
+        let mut roles = self.role_changes();
+        let (sender, outcome) = oneshot::channel();
+        match self.propose(action, Some(Waiter::Request(sender))) {
+            Ok(()) => {}
+            Err(ProposeError::NotLeader { .. } | ProposeError::Closed) => {
+                return Err(Undecided::Refused);
+            }
+            Err(ProposeError::Full) => return Ok(Err(ApiError::STORAGE_RESOURCES_EXCEEDED)),
+            Err(ProposeError::TooLarge { .. }) => return Ok(Err(ApiError::BAD_REQUEST)),
+            Err(ProposeError::Busy) => return Ok(Err(ApiError::CLUSTER_NOT_AVAIL)),
+        }
+        let is_over = async {
+            let leads = |role: &Role| matches!(role, Role::Leader { .. });
+            roles.wait_for(|role| !leads(role)).await.ok();
+            // The next leader may have it in its log.
+            tokio::time::sleep(AFTERMATH).await;
+        };
+        tokio::select! {
+            biased;
+            outcome = outcome => outcome.unwrap_or(Err(Undecided::Unknown)),
+            () = is_over => Err(Undecided::Unknown),
+        }
+    }
+
+    /// When this replica stopped to lead last; `None` if it never has.
+    pub fn leadership_ended(&self) -> Option<Instant> {
+        *self.leadership_ended.lock()
+    }
+
+    /// Whether nobody waits here for what this replica has proposed or deferred.
+    pub fn is_settled(&self) -> bool {
+        self.unproposed.is_empty() && self.proposals.lock().is_empty()
+    }
+
+    /// Hands a command to the log. The waiter learns the outcome when it is applied here.
+    pub fn propose(&self, action: Action, waiter: Option<Waiter>) -> Result<(), ProposeError> {
+        self.propose_by(Group::propose, action, waiter)
+    }
+
+    /// The same, the given way.
+    fn propose_by(
+        &self,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        let proposal = waiter.map(|waiter| self.proposals.lock().register(waiter));
+        let command = Command {
+            time_ns: self.now_ns(),
+            proposal,
+            action,
+        };
+        let outcome = match self.log.get() {
+            Some(Log::Group(group)) => propose(group, command.encode()),
+            Some(Log::Volatile(index)) => {
+                self.apply_here(index, command);
+                Ok(())
+            }
+            None => Err(ProposeError::Closed),
+        };
+        if let (Err(_), Some(id)) = (&outcome, proposal) {
+            self.proposals.lock().take(id);
+        }
+        outcome
+    }
+
+    /// The role's number, for [`Replica::propose_as`]; to be read before the role.
+    pub(crate) fn role_count(&self) -> u64 {
+        self.role_count.load(Ordering::Acquire)
+    }
+
+    /// Proposes what was made of the state as of a leadership, unless that has ended: under another
+    /// one it would not follow what it was made of.
+    pub(crate) fn propose_as(
+        &self,
+        role_count: u64,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        match self.role_count() == role_count {
+            true => self.propose_by(propose, action, waiter),
+            false => Err(ProposeError::NotLeader { leader: None }),
+        }
+    }
+
+    fn apply_here(&self, index: &Mutex<u64>, command: Command) {
+        // The lock also orders concurrent proposals.
+        let mut index = blocking::lock(index);
+        *index += 1;
+        self.apply_commands([(*index, Ok(command))].into_iter());
+    }
+
+    /// What the stream uses, with all its replicas, and what its consumers do.
+    pub fn usage(&self) -> TierUsage {
+        let replicas = self.assignment.read().replicas.len().max(1) as u64;
+        self.read(|machine| {
+            let bytes = machine.store().bytes() * replicas;
+            let (file_bytes, memory_bytes) = match machine.config().storage {
+                Storage::File => (bytes, 0),
+                Storage::Memory => (0, bytes),
+            };
+            let config = machine.config();
+            let stream = Usage {
+                memory_bytes,
+                file_bytes,
+                streams: 1,
+                consumers: 0,
+            };
+            let mut usage = TierUsage::from([(replicas_of(config), stream)]);
+            for (replicas, count) in machine.consumers().replica_counts(config) {
+                usage.entry(replicas).or_default().consumers += count as u64;
+            }
+            usage
+        })
+    }
+
+    /// What the account and this server may still store of streams like this.
+    pub fn share(&self) -> Share {
+        self.share.read().clone()
+    }
+
+    pub(crate) fn set_share(&self, share: Share) {
+        *self.share.write() = share;
+    }
+
+    /// Puts back a damaged message with a replica's copy.
+    pub fn repair(&self, message: StoredMessage) -> Result<(), messages::Error> {
+        blocking::write(&self.state)
+            .machine
+            .store_mut()
+            .repair(message)
+    }
+
+    /// The damaged message that stopped this replica, if one did.
+    pub(crate) fn missing(&self) -> Option<u64> {
+        *self.missing.lock()
+    }
+
+    /// Makes durable what was repaired in a replica that has applied nothing since it was opened.
+    pub(crate) async fn store_as_opened(self: &Arc<Self>) -> Result<(), MachineError> {
+        let Some(seal) = self.directory.seal_at_open() else {
+            return Ok(());
+        };
+        let replica = self.clone();
+        let store = move || Machine::checkpoint(&*replica, seal);
+        self.env.consensus.blocking(store).await
+    }
+
+    /// Whether new publishes must be refused because the device is full.
+    pub fn is_full(&self) -> bool {
+        self.env.wal.is_full() || self.read(|machine| machine.store().is_full())
+    }
+
+    /// Makes everything applied durable and drops the log before it. False if that cannot be done now.
+    pub async fn checkpoint(&self) -> bool {
+        let Some(group) = self.group() else {
+            return false;
+        };
+        let mut done = group.checkpoint().await;
+        let lacks_room = || self.read(|machine| machine.store().is_full());
+        if done.is_err() && lacks_room() && self.take_room_of_log().await {
+            done = group.checkpoint().await;
+        }
+        if let Err(error) = &done {
+            let (account, stream) = self.key();
+            tracing::warn!(account, stream, %error, "checkpoint failed, will be tried again");
+        }
+        done.is_ok()
+    }
+
+    /// Has the log give up what it holds ready for itself: without checkpoints it could only grow. False if that is
+    /// nothing.
+    async fn take_room_of_log(&self) -> bool {
+        let wal = self.env.wal.clone();
+        let give_up = move || wal.give_up_spare().map_err(MachineError::new);
+        let given_up = self.env.consensus.blocking(give_up).await;
+        given_up.unwrap_or(false)
+    }
+
+    /// Stops taking part. Data stay.
+    pub async fn shutdown(&self) {
+        if let Some(group) = self.group() {
+            group.shutdown().await;
+        }
+    }
+
+    /// Has everybody know that this replica works no more.
+    pub(crate) fn end(&self) {
+        self.ended.send_replace(true);
+    }
+
+    /// Waits for a segment that is being stored anew. No other is until the guard is dropped.
+    pub(crate) async fn pause_repacking(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.repacking.lock().await
+    }
+
+    /// Stops at once and for good. Data stay.
+    pub async fn close(&self) {
+        self.ended.send_replace(true);
+        drop(self.repacking.lock().await);
+        if let Some(group) = self.group() {
+            group.halt().await;
+        }
+    }
+
+    /// Stops and deletes everything this server has of the stream.
+    pub async fn remove(&self) {
+        self.ended.send_replace(true);
+        drop(self.repacking.lock().await);
+        let (share, bytes) = (self.share(), self.read(|machine| machine.store().bytes()));
+        share.count_here(bytes, 0);
+        if self.is_leader() {
+            share.count(bytes, 0);
+        }
+        if let Some(group) = self.group() {
+            group.remove().await.ok();
+        }
+        let assignment = self.assignment.read().clone();
+        if let Err(error) = Self::discard(&self.env, &assignment).await {
+            let (account, stream) = self.key();
+            tracing::warn!(account, stream, %error, "could not delete all files of the stream");
+        }
+    }
+
+    /// Deletes the files of a replica that is not open.
+    pub async fn discard(env: &Arc<Env>, assignment: &Assignment) -> Result<(), MachineError> {
+        Self::discard_group(env, assignment.group_id()).await
+    }
+
+    /// The same, of a stream that may be gone.
+    pub(crate) async fn discard_group(env: &Arc<Env>, group: GroupId) -> Result<(), MachineError> {
+        crate::replica::archive::note_deletion(env, group.0);
+        let files = env.clone();
+        // A large stream has thousands of them.
+        let delete = move || {
+            let directory = Directory::new(&files.options.store_dir, group);
+            directory.delete(&*files.fs).map_err(MachineError::new)
+        };
+        env.consensus.blocking(delete).await
+    }
+}

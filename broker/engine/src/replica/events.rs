@@ -1,0 +1,65 @@
+//! What the log changed, as far as live deliveries care.
+
+use std::sync::Arc;
+
+use jetstream::{ApiError, Effect};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// All that a replica knows of the leadership above it: where to leave what the log changed.
+#[derive(Default)]
+pub struct Mailbox {
+    pub events: Mutex<Vec<ChangeEvent>>,
+    /// Consumers with the sequence at which a purge has the stream begin for them. Filled under the lock of the state.
+    pub purges: Mutex<Vec<(String, u64)>>,
+    pub wake: Arc<Notify>,
+}
+
+impl Mailbox {
+    pub fn post(&self, event: ChangeEvent) {
+        self.events.lock().push(event);
+        self.wake.notify_one();
+    }
+}
+
+/// A change that live deliveries have to follow.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ChangeEvent {
+    /// Which ones is told by the journal of the store.
+    MessagesChanged,
+    ConsumerChanged(String),
+    ConsumerDeleted(String),
+    ConfigUpdated,
+    /// A stretch of this source came through the log; `stalled` tells why the stream could not
+    /// take all of it.
+    Copied {
+        source: String,
+        stalled: Option<ApiError>,
+    },
+    /// Somebody may have started or stopped to listen where this consumer delivers.
+    InterestChanged(String),
+}
+
+impl ChangeEvent {
+    /// The live side of an effect; `None` for effects that answer clients.
+    pub fn from_effect(effect: Effect) -> Option<ChangeEvent> {
+        Some(match effect {
+            Effect::NewMessages { .. } | Effect::Removed(_) | Effect::ConsumersPurged(_) => {
+                ChangeEvent::MessagesChanged
+            }
+            Effect::ConsumerCreated { name } | Effect::ConsumerUpdated { name } => {
+                ChangeEvent::ConsumerChanged(name)
+            }
+            Effect::ConsumerDeleted { name } => ChangeEvent::ConsumerDeleted(name),
+            Effect::ConfigUpdated => ChangeEvent::ConfigUpdated,
+            Effect::Copied { source, stalled } => ChangeEvent::Copied { source, stalled },
+            Effect::Published { .. }
+            | Effect::Judged { .. }
+            | Effect::BatchTold { .. }
+            | Effect::Answered(_)
+            | Effect::Republish { .. } => {
+                return None;
+            }
+        })
+    }
+}

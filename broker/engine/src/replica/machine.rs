@@ -1,0 +1,569 @@
+//! Committed commands become state, and their effects reach whoever waits.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use consensus::{Machine, MachineError, Role, SnapshotReader, SnapshotWriter};
+use jetstream::api::publish::PubAckWriter;
+use jetstream::codec::Damaged;
+use jetstream::command::Action;
+use jetstream::config::Retention;
+use jetstream::consumer::config::DeliverPolicy;
+use jetstream::stream::Answer;
+use jetstream::{ApiError, Command, Effect, StreamMachine};
+use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::batch::{PublishBatch, Unanswered};
+use super::directory::Sealed;
+use super::error::store_error;
+use super::events::ChangeEvent;
+use super::{Replica, State, is_large, snapshot};
+use crate::bus::Outgoing;
+use crate::clock::StreamClock;
+use crate::level::Level;
+use crate::replica::proposals::{Decision, Undecided, Waiter};
+
+impl Machine for Replica {
+    fn apply(&self, index: u64, command: Bytes) {
+        self.apply_batch(&mut vec![(index, command)]);
+    }
+
+    fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) {
+        let commands = commands.drain(..);
+        self.apply_commands(commands.map(|(index, bytes)| (index, Command::decode(bytes))));
+    }
+
+    fn role(&self, role: Role) {
+        self.role_count.fetch_add(1, Ordering::AcqRel);
+        match role {
+            // All that was ever proposed here and is in the log has been applied.
+            Role::Leader { .. } => {
+                self.proposals.lock().forget_all();
+                let stream_ns = self.read(|machine| machine.now_ns());
+                *self.clock.write() = StreamClock::new(stream_ns, self.env.now_ns());
+            }
+            Role::Follower { .. } if self.is_leader() => {
+                *self.leadership_ended.lock() = Some(Instant::now());
+            }
+            Role::Follower { .. } => {}
+        }
+        self.role.send_replace(role);
+    }
+
+    fn refused(&self, command: Bytes) {
+        if let Ok(command) = Command::decode(command) {
+            let waiter = command
+                .proposal
+                .and_then(|id| self.proposals.lock().take(id));
+            match (command.action, waiter) {
+                (
+                    Action::PublishBatch(publishes)
+                    | Action::FastBatch {
+                        messages: publishes,
+                        ..
+                    },
+                    Some(Waiter::Publishers(replies, unanswered, traces)),
+                ) => {
+                    self.defer(PublishBatch {
+                        publishes,
+                        replies,
+                        unanswered,
+                        traces,
+                    });
+                }
+                (_, Some(Waiter::Request(requester))) => {
+                    requester.send(Err(Undecided::Refused)).ok();
+                }
+                (Action::Copy(copied), _) => {
+                    if let Some(mailbox) = self.mailbox() {
+                        let (source, stalled) = (copied.source, Some(ApiError::CLUSTER_NOT_AVAIL));
+                        mailbox.post(ChangeEvent::Copied { source, stalled });
+                    }
+                }
+                _ => {}
+            }
+        }
+        self.applied.notify_waiters();
+    }
+
+    fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError> {
+        // Nobody else changes the state until the end, but while the device is waited for it can be read.
+        let state = self.state.upgradable_read();
+        if state.is_merging {
+            return Err(MachineError::passing("a snapshot is being installed"));
+        }
+        if let Some(reason) = &state.failed {
+            // What was not applied must not count as done.
+            return Err(MachineError::new(reason.as_str()));
+        }
+        let placed = self.directory.make_durable(&*self.env.fs);
+        placed.map_err(store_error)?;
+        let is_paged = self.env.level.get() >= Level::V2 || self.directory.pages.count() > 0;
+        let mut pages = self.directory.pages.open(&*self.env.fs);
+        // Without space for pages the ids stay in the state, so that it is the store that reports a full volume.
+        let paged = is_paged.then(|| state.machine.encode_paged_state(&mut pages));
+        let machine = paged
+            .and_then(Result::ok)
+            .unwrap_or_else(|| state.machine.encode_state());
+        self.checkpoint_bytes
+            .store(machine.len() as u64, Ordering::Relaxed);
+        let blob = Sealed {
+            consensus: seal,
+            machine,
+        }
+        .encode();
+        let mut state = RwLockUpgradableReadGuard::upgrade(state);
+        let begun = state.machine.store_mut().begin_checkpoint(&blob);
+        let checkpoint = begun.map_err(store_error)?;
+        let state = RwLockWriteGuard::downgrade_to_upgradable(state);
+        let done = checkpoint.run();
+        let mut state = RwLockUpgradableReadGuard::upgrade(state);
+        let ended = state.machine.store_mut().end_checkpoint(done);
+        drop(state);
+        ended.map(|()| pages.checkpointed()).map_err(store_error)
+    }
+
+    fn seal(&self) -> Option<Bytes> {
+        self.directory.seal_at_open()
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn SnapshotReader>, MachineError> {
+        let replica = self
+            .this
+            .upgrade()
+            .ok_or_else(|| MachineError::new("replica is closing"))?;
+        if let Some(reason) = self.failure() {
+            return Err(MachineError::new(reason));
+        }
+        Ok(Box::new(snapshot::Reader::new(replica)))
+    }
+
+    fn receive(&self) -> Result<Box<dyn SnapshotWriter>, MachineError> {
+        let replica = self
+            .this
+            .upgrade()
+            .ok_or_else(|| MachineError::new("replica is closing"))?;
+        Ok(Box::new(snapshot::Writer::new(replica)))
+    }
+
+    fn resume_point(&self) -> Bytes {
+        snapshot::resume_point(self)
+    }
+}
+
+/// Whether applying an action may take long.
+fn may_visit_many(action: &Action, machine: &StreamMachine) -> bool {
+    let may = match action {
+        Action::Purge(purge) => {
+            purge.filter.is_empty()
+                || !subject::is_literal(&purge.filter)
+                || machine.store().subject_count(&purge.filter) >= super::LARGE_MESSAGES
+        }
+        Action::UpdateConfig(_) | Action::RememberIds(_) => true,
+        Action::CreateConsumer { config, .. } => {
+            config.deliver_policy == DeliverPolicy::LastPerSubject && config.has_wildcards()
+        }
+        Action::UpdateConsumer { .. } | Action::DeleteConsumer { .. } => {
+            machine.config().retention != Retention::Limits
+        }
+        _ => false,
+    };
+    may && is_large(machine)
+}
+
+/// Growth after which a stream reports its memory without waiting to be asked.
+const MEMORY_REPORT_MESSAGES: u64 = 4096;
+const MEMORY_REPORT_BYTES: u64 = 1 << 20;
+/// Room for a usual publish acknowledgement, so that writing one allocates once.
+const PUBLISH_ACK_BYTES: usize = 96;
+
+/// Who waits for the outcome of a request.
+type Requester = oneshot::Sender<Decision>;
+
+/// What applying a run of commands leaves to do once the state is unlocked.
+#[derive(Default)]
+struct Outcome {
+    messages: Vec<Outgoing>,
+    republished: Vec<Outgoing>,
+    unanswered: Vec<Unanswered>,
+    events: Vec<ChangeEvent>,
+    purges: Vec<(String, u64)>,
+    answers: Vec<(Requester, Result<Answer, ApiError>)>,
+}
+
+impl Replica {
+    pub(super) fn apply_commands(
+        &self,
+        commands: impl Iterator<Item = (u64, Result<Command, Damaged>)>,
+    ) {
+        let mut outcome = Outcome::default();
+        let is_leader = self.is_leader();
+        {
+            let mut state = crate::blocking::write(&self.state);
+            let seq_before = state.machine.store().last_seq();
+            let bytes_before = state.machine.store().bytes();
+            let mut effects = Vec::new();
+            for (index, command) in commands {
+                // A snapshot may have brought the machine beyond the position of the log.
+                if index <= state.machine.applied_index() || state.failed.is_some() {
+                    continue;
+                }
+                let command = match command {
+                    Ok(command) => command,
+                    Err(error) => {
+                        // Every replica reads the same bytes: going on would make replicas differ
+                        // from what a newer version would have done.
+                        self.fail(
+                            &mut state,
+                            format!("command {index} cannot be read: {error}"),
+                        );
+                        break;
+                    }
+                };
+                if let Action::DeleteMsg {
+                    no_erase: false, ..
+                } = command.action
+                {
+                    state.erased_until = index;
+                }
+                let is_long = may_visit_many(&command.action, &state.machine);
+                if let Err(error) = crate::blocking::run(is_long, || {
+                    state.machine.apply(index, &command, &mut effects)
+                }) {
+                    if let (messages::Error::Archived { .. }, Some(archive)) =
+                        (&error, &self.env.archive)
+                    {
+                        // It is opened again with all its messages here.
+                        archive.keep_home(self.assignment.read().group);
+                    }
+                    if let messages::Error::Damaged { seq } = &error {
+                        *self.missing.lock() = Some(*seq);
+                    }
+                    self.fail(&mut state, format!("its message store failed: {error}"));
+                    break;
+                }
+                let mut waiter = command
+                    .proposal
+                    .and_then(|id| self.proposals.lock().take(id));
+                if state.machine.config().no_ack
+                    && let Some(Waiter::Publishers(replies, ..)) = &mut waiter
+                {
+                    // Publishers to such a stream may have used a reply subject of their own.
+                    replies.fill(None);
+                }
+                if let Some(Waiter::Publishers(_, _, traces)) = &waiter
+                    && !traces.is_empty()
+                {
+                    traces.tell(&state.machine, &command.action, &effects);
+                }
+                outcome.take(&self.acks, waiter, is_leader, &mut effects);
+            }
+            if !outcome.purges.is_empty()
+                && let Some(mailbox) = self.mailbox()
+            {
+                mailbox.purges.lock().append(&mut outcome.purges);
+            }
+            if state.machine.store().last_seq() / MEMORY_REPORT_MESSAGES
+                != seq_before / MEMORY_REPORT_MESSAGES
+                || state.machine.store().bytes() / MEMORY_REPORT_BYTES
+                    > bytes_before / MEMORY_REPORT_BYTES
+            {
+                self.memory.set(state.machine.memory_bytes());
+            }
+            self.batches.set(state.machine.open_batch_count());
+            let bytes = state.machine.store().bytes();
+            if bytes != bytes_before {
+                let share = self.share.read();
+                share.count_here(bytes_before, bytes);
+                if is_leader {
+                    share.count(bytes_before, bytes);
+                }
+            }
+        }
+        // First: who is told of something here may ask at once what consumers make of it.
+        let mailbox = self.mailbox().filter(|_| !outcome.events.is_empty());
+        if let Some(mailbox) = &mailbox {
+            mailbox.events.lock().append(&mut outcome.events);
+        }
+        // Whoever hears that a message is stored may look for its copy at once.
+        outcome.republished.append(&mut outcome.messages);
+        if !outcome.republished.is_empty() {
+            self.env.bus.publish(&self.account(), &outcome.republished);
+        }
+        drop(outcome.unanswered);
+        if let Some(mailbox) = mailbox {
+            mailbox.wake.notify_one();
+        }
+        for (requester, answer) in outcome.answers {
+            requester.send(Ok(answer)).ok();
+        }
+        self.applied.notify_waiters();
+    }
+
+    fn fail(&self, state: &mut State, reason: String) {
+        let (account, stream) = self.key();
+        tracing::error!(account, stream, reason, "stream replica stopped");
+        state.failed = Some(reason);
+    }
+}
+
+impl Outcome {
+    fn take(
+        &mut self,
+        acks: &PubAckWriter,
+        waiter: Option<Waiter>,
+        is_leader: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        let mut publishers = Vec::new();
+        let mut request = None;
+        match waiter {
+            Some(Waiter::Publishers(replies, unanswered, _)) => {
+                publishers = replies;
+                self.unanswered.push(unanswered);
+            }
+            Some(Waiter::Confirmations(replies)) => self.messages.extend(replies),
+            Some(Waiter::Request(sender)) => request = Some(sender),
+            None => {}
+        }
+        // Nobody waits for what schedules make and other streams bring.
+        let republishes = is_leader || !publishers.is_empty() || request.is_some();
+        for effect in effects.drain(..) {
+            match effect {
+                Effect::Published { position, outcome } => {
+                    // An atomic batch has one publisher, whichever message decided.
+                    let reply = match &publishers[..] {
+                        [only] => Some(only),
+                        each => each.get(position),
+                    };
+                    if let Some(Some(reply)) = reply {
+                        let mut ack = Vec::with_capacity(PUBLISH_ACK_BYTES);
+                        acks.write(&outcome, &mut ack);
+                        self.messages.push(Outgoing::new(reply.clone(), ack));
+                    }
+                }
+                Effect::BatchTold { position, reply } => {
+                    if let Some(Some(to)) = publishers.get(position) {
+                        let mut text = Vec::with_capacity(PUBLISH_ACK_BYTES);
+                        acks.write_batch_reply(&reply, &mut text);
+                        self.messages.push(Outgoing::new(to.clone(), text));
+                    }
+                }
+                Effect::Answered(answer) => {
+                    if let Some(requester) = request.take() {
+                        self.answers.push((requester, answer));
+                    }
+                }
+                Effect::Republish {
+                    subject,
+                    headers,
+                    payload,
+                } if republishes => {
+                    self.republished.push(Outgoing {
+                        subject,
+                        shown: None,
+                        reply: None,
+                        headers,
+                        payload,
+                    });
+                }
+                Effect::Republish { .. } => {}
+                Effect::ConsumersPurged(purges) => {
+                    self.purges.extend(purges);
+                    self.events.push(ChangeEvent::MessagesChanged);
+                }
+                other => self.events.extend(ChangeEvent::from_effect(other)),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, OnceLock, Weak};
+
+    use jetstream::consumer::ConsumerConfig;
+    use jetstream::{Publish, StreamConfig};
+    use parking_lot::Mutex;
+    use storage::fs::SimFs;
+
+    use super::*;
+    use crate::bus::{Bus, Handler, SubscriptionId};
+    use crate::leader::{Leader, LocalStream};
+    use crate::replica::traces::Traces;
+    use crate::testing;
+
+    const CONSUMER: &str = "C";
+
+    /// A publisher that asks what the consumer has to do as soon as it hears anything.
+    #[derive(Default)]
+    struct Curious {
+        replica: OnceLock<Weak<LocalStream>>,
+        pending: Mutex<Vec<u64>>,
+    }
+
+    impl Bus for Curious {
+        fn subscribe(&self, _: &str, _: &str, _: Arc<dyn Handler>) -> SubscriptionId {
+            SubscriptionId(0)
+        }
+
+        fn unsubscribe(&self, _: SubscriptionId) {}
+
+        fn publish(&self, _: &str, _: &[Outgoing]) {
+            let replica = self.replica.get().and_then(Weak::upgrade);
+            let replica = replica.expect("the stream is there");
+            let leadership = replica.leadership().expect("it is led here");
+            let pending = leadership.with_consumers(&replica, |consumers| {
+                let delivery = consumers.inspect(&replica, CONSUMER).expect("it is there");
+                delivery.live_info().num_pending
+            });
+            self.pending.lock().push(pending);
+        }
+
+        fn has_interest(&self, _: &str, _: &str) -> bool {
+            false
+        }
+    }
+
+    #[tokio::test]
+    async fn who_is_told_that_a_message_is_stored_finds_it_with_consumers() {
+        let curious = Arc::new(Curious::default());
+        let (engine, _start) = testing::lone_server_on(curious.clone());
+        let assignment = testing::assignment(StreamConfig {
+            subjects: vec!["a".into()],
+            ..StreamConfig::default()
+        });
+        let replica = Replica::open(engine.env().clone(), assignment).expect("it opens");
+        let replica = LocalStream::new(replica);
+        assert!(curious.replica.set(Arc::downgrade(&replica)).is_ok());
+        replica.role(Role::Leader { term: 1 });
+        let _leader = Leader::start(&replica, 1);
+        let apply = |index, proposal, action| {
+            let command = Command {
+                time_ns: engine.env().now_ns(),
+                proposal,
+                action,
+            };
+            replica.apply(index, command.encode());
+        };
+        let config = ConsumerConfig {
+            durable_name: CONSUMER.into(),
+            ..ConsumerConfig::default()
+        };
+        let create = Action::CreateConsumer {
+            name: CONSUMER.into(),
+            config: Box::new(config),
+        };
+        apply(1, None, create);
+        let reply = Some(Bytes::from_static(b"_INBOX.1"));
+        let publisher = Waiter::Publishers(vec![reply], Unanswered::default(), Traces::default());
+        let proposal = replica.proposals.lock().register(publisher);
+        let message = Publish {
+            subject: Bytes::from_static(b"a"),
+            ..Publish::default()
+        };
+        apply(2, Some(proposal), Action::PublishBatch(vec![message]));
+        assert_eq!(*curious.pending.lock(), [1]);
+    }
+
+    #[tokio::test]
+    async fn increments_that_were_stored_are_so_again_when_their_counter_was_damaged_since() {
+        let (engine, _start) = testing::lone_server();
+        let env = engine.env();
+        let open = || {
+            let assignment = testing::assignment(StreamConfig {
+                allow_msg_counter: true,
+                ..StreamConfig::default()
+            });
+            Replica::open(env.clone(), assignment).expect("it opens")
+        };
+        let increment = Command {
+            time_ns: env.now_ns(),
+            proposal: None,
+            action: Action::PublishBatch(vec![Publish {
+                subject: "a".into(),
+                headers: "NATS/1.0\r\nNats-Incr: 5\r\n\r\n".into(),
+                payload: Bytes::new(),
+            }]),
+        };
+        let last_seq = |replica: &Replica| replica.read(|machine| machine.store().last_seq());
+        let replica = open();
+        replica.apply(1, increment.encode());
+        Machine::checkpoint(&*replica, Bytes::new()).expect("durable");
+        replica.apply(2, increment.encode());
+        assert_eq!(last_seq(&replica), 2);
+        drop(replica);
+
+        let streams = env.options.store_dir.join("streams");
+        assert!(testing::damage(&*env.fs, &streams, br#"{"val":"5"}"#));
+        let replica = open();
+        assert_eq!(last_seq(&replica), 1);
+        for index in 2..=3 {
+            replica.apply(index, increment.encode());
+            assert_eq!(last_seq(&replica), index);
+        }
+        let stored = replica.read(|machine| machine.store().get(3));
+        let stored = stored.expect("readable").expect("there");
+        assert_eq!(
+            wire::headers::get(&stored.headers, "Weir-Counter-Lost"),
+            Some(&b"1"[..])
+        );
+    }
+
+    /// Until the first checkpoint the log has everything, and who creates a stream waits for the log alone.
+    #[tokio::test]
+    async fn the_directories_of_a_new_stream_become_durable_with_its_first_checkpoint() {
+        for seed in 0..20 {
+            let disk = SimFs::new(seed);
+            let (engine, _start) = testing::lone_server_with(&disk);
+            let open = || {
+                let assignment = testing::assignment(StreamConfig::default());
+                Replica::open(engine.env().clone(), assignment).expect("it opens")
+            };
+            let publish = Command {
+                time_ns: engine.env().now_ns(),
+                proposal: None,
+                action: Action::PublishBatch(vec![Publish {
+                    subject: Bytes::from_static(b"a"),
+                    ..Publish::default()
+                }]),
+            };
+            let synced = disk.counters().dir_syncs;
+            let replica = open();
+            assert_eq!(disk.counters().dir_syncs, synced);
+            replica.apply(1, publish.encode());
+            Machine::checkpoint(&*replica, Bytes::new()).expect("durable");
+            drop(replica);
+            disk.crash();
+            assert_eq!(open().read(|machine| machine.store().last_seq()), 1);
+        }
+    }
+
+    /// The clock of the server that led before was a day ahead.
+    #[tokio::test]
+    async fn a_leader_goes_on_with_the_time_of_the_stream() {
+        let (engine, _start) = testing::lone_server();
+        let assignment = testing::assignment(StreamConfig::default());
+        let replica = Replica::open(engine.env().clone(), assignment).expect("it opens");
+        let tick = Command {
+            time_ns: engine.env().now_ns() + 86_400_000_000_000,
+            proposal: None,
+            action: Action::Tick,
+        };
+        replica.apply(1, tick.encode());
+        replica.role(Role::Leader { term: 1 });
+        assert!(replica.now_ns() >= tick.time_ns);
+    }
+
+    #[tokio::test]
+    async fn a_command_of_another_version_stops_the_replica_and_nothing_else() {
+        let (engine, _start) = testing::lone_server();
+        let assignment = testing::assignment(StreamConfig::default());
+        let replica = Replica::open(engine.env().clone(), assignment).expect("it opens");
+        replica.apply(1, Bytes::from_static(b"\xff"));
+        assert!(replica.failure().is_some());
+        assert!(Machine::checkpoint(&*replica, Bytes::new()).is_err());
+    }
+}

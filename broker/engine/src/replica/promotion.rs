@@ -1,0 +1,148 @@
+//! Carries a mirror's duplicate window over its promotion to a regular stream.
+//!
+//! A mirror with a duplicate window records message ids as it copies. That misses mirrors without a
+//! window and messages copied below feature level 2, so the leader also reads the stored messages:
+//!
+//! 1. It detaches the mirror. With no origin and no subjects, the stream gets no more messages.
+//! 2. It proposes the ids it reads. Replicas do not read them at apply, because a message can be
+//!    archived or corrupt on one of them.
+//! 3. The caller proposes the new configuration.
+//!
+//! No client can configure a detached stream, so a new leader that finds one repeats step 2.
+
+use bytes::Bytes;
+use jetstream::StreamConfig;
+use jetstream::command::{Action, MAX_BATCH_BYTES, MAX_BATCH_IDS, MessageId};
+use jetstream::stream::message_id;
+use messages::{Error, Filters, StoredMessage};
+
+use crate::level::Level;
+use crate::replica::Replica;
+
+/// Upper bound of what a command needs for one id besides its text, bytes.
+const ID_OVERHEAD_BYTES: usize = 32;
+
+/// Whether the stream is a mirror that records the ids of the messages it copies.
+pub fn tracks_ids(replica: &Replica) -> bool {
+    replica.env.level.get() >= Level::V2
+        && replica.read(|machine| {
+            machine.config().mirror.is_some() && machine.config().duplicate_window_ns > 0
+        })
+}
+
+/// Fills the duplicate window if the assigned configuration promotes a mirror. `None` if the log did
+/// not take a step; the configuration must then wait for the next attempt.
+pub async fn prepare(replica: &Replica) -> Option<()> {
+    let wanted = replica.assignment.read().config.clone();
+    let current = replica.config();
+    let is_detached =
+        current.mirror.is_none() && current.subjects.is_empty() && current.sources.is_empty();
+    let is_promotion = wanted.mirror.is_none() && (current.mirror.is_some() || is_detached);
+    if !is_promotion || wanted.duplicate_window_ns == 0 {
+        return Some(());
+    }
+    if !is_detached {
+        if replica.env.level.get() < Level::V2 {
+            let (account, stream) = replica.key();
+            tracing::warn!(
+                account,
+                stream,
+                "mirror promoted with an empty duplicate window: feature level is below 2"
+            );
+            return Some(());
+        }
+        let detached = StreamConfig {
+            mirror: None,
+            duplicate_window_ns: wanted.duplicate_window_ns,
+            ..current
+        };
+        commit(replica, Action::UpdateConfig(Box::new(detached))).await?;
+    }
+    let mut scan = Scan::new(replica, wanted.duplicate_window_ns);
+    while let Some(ids) = scan.next_batch().await {
+        commit(replica, Action::RememberIds(ids)).await?;
+    }
+    if scan.unreadable > 0 {
+        let (account, stream) = replica.key();
+        tracing::warn!(
+            account,
+            stream,
+            messages = scan.unreadable,
+            "mirror promoted without the ids of unreadable messages"
+        );
+    }
+    Some(())
+}
+
+async fn commit(replica: &Replica, action: Action) -> Option<()> {
+    replica.request(action).await?.ok().map(drop)
+}
+
+/// Reads the ids of the messages within the duplicate window.
+struct Scan<'a> {
+    replica: &'a Replica,
+    next_seq: u64,
+    last_seq: u64,
+    unreadable: u64,
+}
+
+impl<'a> Scan<'a> {
+    fn new(replica: &'a Replica, window_ns: i64) -> Self {
+        replica.read(|machine| {
+            let store = machine.store();
+            let first_seq = store.seq_at_time(machine.now_ns().saturating_sub(window_ns));
+            Scan {
+                replica,
+                // `Nats-Expected-Last-Msg-Id` refers to the last message, however old it is.
+                next_seq: first_seq.unwrap_or(0).min(store.last_seq()),
+                last_seq: store.last_seq(),
+                unreadable: 0,
+            }
+        })
+    }
+
+    async fn next_batch(&mut self) -> Option<Vec<MessageId>> {
+        let max_bytes =
+            MAX_BATCH_BYTES.min(self.replica.env.consensus.limits().command_bytes_max / 2);
+        let everything = Filters::everything();
+        let (mut ids, mut bytes) = (Vec::new(), 0);
+        while ids.len() < MAX_BATCH_IDS
+            && bytes < max_bytes
+            && let Some(seq) = self
+                .replica
+                .read(|machine| machine.store().next_matching(&everything, self.next_seq))
+            && seq <= self.last_seq
+        {
+            self.next_seq = seq + 1;
+            if let Some(message) = self.read(seq).await
+                && let Some(id) = message_id(&message.headers)
+            {
+                bytes += id.len() + ID_OVERHEAD_BYTES;
+                ids.push(MessageId {
+                    id: Bytes::copy_from_slice(id),
+                    seq,
+                    time_ns: message.time_ns,
+                });
+            }
+            tokio::task::consume_budget().await;
+        }
+        (!ids.is_empty()).then_some(ids)
+    }
+
+    /// Promotion is a failover, so after one failed recovery it waits for no further ones.
+    async fn read(&mut self, seq: u64) -> Option<StoredMessage> {
+        let replica = self.replica;
+        let get = || replica.read(|machine| machine.store().get(seq));
+        let is_recovered = match get() {
+            Ok(message) => return message,
+            Err(_) if self.unreadable > 0 => false,
+            Err(Error::Archived { .. }) => replica.bring_back(seq).await.is_ok(),
+            Err(_) => crate::replica::repair::repair(replica, seq).await,
+        };
+        if is_recovered && let Ok(message) = get() {
+            return message;
+        }
+        self.unreadable += 1;
+        None
+    }
+}

@@ -1,0 +1,111 @@
+//! The sending side of a snapshot.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use consensus::{MachineError, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader};
+use jetstream::codec::Reader as Fields;
+use messages::{MessageStore, ReadLimits};
+
+use super::record::{
+    RESUMED, put_damaged, put_deleted, put_message, put_record, put_state, put_summary, read_seq,
+};
+use crate::replica::Replica;
+
+/// Messages read under one lock.
+const BATCH: ReadLimits = ReadLimits {
+    messages_max: 4096,
+    bytes_max: SNAPSHOT_CHUNK_MAX_BYTES / 2,
+};
+
+/// Reads a replica from front to back.
+pub struct Reader {
+    replica: Arc<Replica>,
+    next_seq: u64,
+    out: BytesMut,
+    complete: bool,
+    is_resumed: bool,
+}
+
+impl Reader {
+    pub fn new(replica: Arc<Replica>) -> Self {
+        Reader {
+            replica,
+            next_seq: 0,
+            out: BytesMut::new(),
+            complete: false,
+            is_resumed: false,
+        }
+    }
+
+    fn read_more(&mut self) -> Result<(), MachineError> {
+        let replica = self.replica.clone();
+        let state = replica.state.read();
+        if state.is_merging || state.failed.is_some() {
+            return Err(MachineError::new("replica is out of service"));
+        }
+        let store = state.machine.store();
+        let batch = store.read_batch(self.next_seq, BATCH);
+        let batch = match batch {
+            Ok(batch) => batch,
+            Err(messages::Error::Damaged { seq }) => return self.tell_damaged(store, seq),
+            Err(messages::Error::Archived { seq }) => {
+                crate::replica::archive::request(&replica, seq);
+                return Err(MachineError::passing(messages::Error::Archived { seq }));
+            }
+            Err(error) => return Err(MachineError::new(error)),
+        };
+        for message in &batch {
+            self.next_seq = message.seq + 1;
+            put_message(&mut self.out, message);
+        }
+        if self.next_seq > store.last_seq() || batch.is_empty() {
+            match self.is_resumed {
+                true => put_summary(&mut self.out, &state),
+                false => store
+                    .deleted()
+                    .for_each(|range| put_deleted(&mut self.out, &range)),
+            }
+            put_state(&mut self.out, &state);
+            self.complete = true;
+        }
+        Ok(())
+    }
+
+    /// Sends what is known of a message that cannot be read. The receiver may get its content from another
+    /// replica, unless there is none.
+    fn tell_damaged(&mut self, store: &dyn MessageStore, seq: u64) -> Result<(), MachineError> {
+        let (here, group) = (self.replica.env.node(), self.replica.group());
+        if group.is_some_and(|group| group.members().voters.iter().all(|voter| *voter == here)) {
+            store.give_up(seq);
+        }
+        let known = store.damaged_message(seq);
+        put_damaged(&mut self.out, &known.ok_or_else(|| gone(seq))?);
+        self.next_seq = seq + 1;
+        Ok(())
+    }
+}
+
+fn gone(seq: u64) -> MachineError {
+    MachineError::new(format!("message {seq} is gone"))
+}
+
+impl SnapshotReader for Reader {
+    fn resume(&mut self, point: Bytes) {
+        if let Ok(after_seq) = read_seq(&mut Fields::new(point.clone())) {
+            put_record(&mut self.out, RESUMED, &point);
+            (self.next_seq, self.is_resumed) = (after_seq + 1, true);
+        }
+    }
+
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, MachineError> {
+        while self.out.len() < BATCH.bytes_max / 2 && !self.complete {
+            self.read_more()?;
+        }
+        if self.out.is_empty() {
+            return Ok(None);
+        }
+        let length = self.out.len().min(SNAPSHOT_CHUNK_MAX_BYTES);
+        Ok(Some(self.out.split_to(length).freeze()))
+    }
+}

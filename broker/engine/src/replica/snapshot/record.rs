@@ -1,0 +1,160 @@
+//! The records of a snapshot: `length: u32 LE, tag: u8, body`, cut into chunks anywhere. A snapshot that does not start
+//! with a version record is version 1.
+
+use std::ops::RangeInclusive;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use jetstream::codec::{Damaged, Reader as Fields, Writer as FieldWriter};
+use messages::{DamagedMessage, StoredMessage};
+use storage::format::Format;
+
+use crate::replica::State;
+
+pub(super) const FORMAT: Format = Format::new("stream snapshot", 1);
+pub(super) const VERSION: u8 = 0;
+pub(super) const MESSAGE: u8 = 1;
+pub(super) const DELETED: u8 = 2;
+pub(super) const STATE: u8 = 3;
+pub(super) const DAMAGED: u8 = 4;
+// The next two are sent only to a receiver that has named a resume point.
+/// First: the sequence up to which messages are left out.
+pub(super) const RESUMED: u8 = 5;
+/// In place of all `DELETED` records: a [`Summary`].
+pub(super) const SUMMARY: u8 = 6;
+
+/// Longest record of a snapshot, in bytes: the largest message, or the machine's state.
+pub(super) const RECORD_BYTES_MAX: usize = 1 << 30;
+const FIELD_BYTES_MAX: usize = messages::MESSAGE_SIZE_BYTES_MAX as usize;
+
+pub(super) struct End {
+    pub first_seq: u64,
+    pub last_seq: u64,
+    pub machine: Bytes,
+}
+
+/// Which messages the sender has.
+#[derive(Default)]
+pub(super) struct Summary {
+    /// `None` from a sender that left nothing out.
+    pub messages: Option<u64>,
+    /// No command after this index has erased a message.
+    pub erased_until: u64,
+    pub gaps: Vec<RangeInclusive<u64>>,
+}
+
+pub(super) fn put_summary(out: &mut BytesMut, state: &State) {
+    let (store, mut body, mut previous) = (state.machine.store(), FieldWriter::default(), 0);
+    body.u64(store.state().messages);
+    body.u64(state.erased_until);
+    for gap in store.deleted() {
+        body.u64(gap.start() - previous);
+        body.u64(gap.end() - gap.start());
+        previous = *gap.end();
+    }
+    put_record(out, SUMMARY, &body.finish());
+}
+
+pub(super) fn read_summary(fields: &mut Fields) -> Result<Summary, Damaged> {
+    let (messages, erased_until) = (
+        Some(fields.u64("message count")?),
+        fields.u64("last erasure")?,
+    );
+    let (mut gaps, mut end) = (Vec::new(), 0u64);
+    while fields.remaining() > 0 {
+        let start = end.saturating_add(fields.u64("gap")?);
+        end = start.saturating_add(fields.u64("gap")?);
+        gaps.push(start..=end);
+    }
+    Ok(Summary {
+        messages,
+        erased_until,
+        gaps,
+    })
+}
+
+pub(super) fn put_record(out: &mut BytesMut, tag: u8, body: &[u8]) {
+    out.put_u32_le(1 + body.len() as u32);
+    out.put_u8(tag);
+    out.put_slice(body);
+}
+
+pub(super) fn put_message(out: &mut BytesMut, message: &StoredMessage) {
+    let size = message.subject.len() + message.headers.len() + message.payload.len();
+    let mut body = FieldWriter::with_capacity(size + 48);
+    body.u64(message.seq);
+    body.i64(message.time_ns);
+    body.bytes(&message.subject);
+    body.bytes(&message.headers);
+    body.bytes(&message.payload);
+    put_record(out, MESSAGE, &body.finish());
+}
+
+/// A sequence that has a successor.
+pub(super) fn read_seq(fields: &mut Fields) -> Result<u64, Damaged> {
+    match fields.u64("sequence")? {
+        u64::MAX => Err(fields.damaged("sequence")),
+        seq => Ok(seq),
+    }
+}
+
+pub(super) fn read_message(fields: &mut Fields) -> Result<StoredMessage, Damaged> {
+    Ok(StoredMessage {
+        seq: read_seq(fields)?,
+        time_ns: fields.i64("time")?,
+        subject: fields.bytes(FIELD_BYTES_MAX, "subject")?,
+        headers: fields.bytes(FIELD_BYTES_MAX, "headers")?,
+        payload: fields.bytes(FIELD_BYTES_MAX, "payload")?,
+    })
+}
+
+pub(super) fn put_damaged(out: &mut BytesMut, message: &DamagedMessage) {
+    let subject = message.subject.as_deref().unwrap_or_default();
+    let mut body = FieldWriter::with_capacity(subject.len() + 48);
+    body.u64(message.seq);
+    body.i64(message.time_ns);
+    body.u64(message.size_bytes);
+    body.bool(message.is_lost);
+    // No message has an empty subject.
+    body.bytes(subject);
+    put_record(out, DAMAGED, &body.finish());
+}
+
+pub(super) fn read_damaged(fields: &mut Fields) -> Result<DamagedMessage, Damaged> {
+    Ok(DamagedMessage {
+        seq: read_seq(fields)?,
+        time_ns: fields.i64("time")?,
+        size_bytes: fields.u64("size")?,
+        is_lost: fields.bool("loss")?,
+        subject: Some(fields.bytes(FIELD_BYTES_MAX, "subject")?)
+            .filter(|subject| !subject.is_empty()),
+    })
+}
+
+pub(super) fn put_deleted(out: &mut BytesMut, range: &RangeInclusive<u64>) {
+    let mut body = FieldWriter::with_capacity(20);
+    body.u64(*range.start());
+    body.u64(*range.end());
+    put_record(out, DELETED, &body.finish());
+}
+
+pub(super) fn read_deleted(fields: &mut Fields) -> Result<RangeInclusive<u64>, Damaged> {
+    Ok(fields.u64("first deleted")?..=fields.u64("last deleted")?)
+}
+
+pub(super) fn put_state(out: &mut BytesMut, state: &State) {
+    let held = state.machine.store().state();
+    let machine = state.machine.encode_state();
+    let mut body = FieldWriter::with_capacity(machine.len() + 48);
+    body.u64(held.first_seq);
+    body.u64(held.last_seq);
+    body.bytes(&machine);
+    put_record(out, STATE, &body.finish());
+}
+
+pub(super) fn read_end(fields: &mut Fields) -> Result<End, Damaged> {
+    Ok(End {
+        first_seq: fields.u64("first sequence")?,
+        last_seq: read_seq(fields)?,
+        machine: fields.bytes(RECORD_BYTES_MAX, "machine state")?,
+    })
+}

@@ -1,0 +1,496 @@
+//! The receiving side of a snapshot.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use consensus::{Machine, MachineError, SnapshotWriter};
+use jetstream::StreamMachine;
+use jetstream::codec::{Reader as Fields, Writer as FieldWriter};
+use messages::{
+    DamagedMessage, Erase, Filters, MemoryStore, MessageStore, ReadLimits, StoredMessage,
+};
+use tokio::time::Instant;
+
+use super::record::{self, End, RECORD_BYTES_MAX, Summary};
+use crate::replica::directory::Sealed;
+use crate::replica::error::store_error;
+use crate::replica::{Replica, State};
+
+/// Messages merged or removed under one lock.
+const BATCH: ReadLimits = ReadLimits {
+    messages_max: 4096,
+    bytes_max: 1 << 20,
+};
+/// Merged bytes after which their staged copies are deleted.
+const MERGED_BYTES_MAX: u64 = 16 << 20;
+/// With more messages that may have to be erased, the whole store is replaced instead.
+const ERASURES_MAX: u64 = 65_536;
+/// How long a broken transfer can be resumed.
+const STAGING_TTL: Duration = Duration::from_secs(600);
+
+/// What transfers to this replica have left for the next.
+#[derive(Default)]
+pub(in crate::replica) struct Staging {
+    /// Numbers the writers; only the latest may write.
+    writer: u64,
+    staged: Option<Staged>,
+    /// What this replica has is not a prefix of its leader's messages.
+    needs_everything: bool,
+}
+
+/// The sender's messages after `after_seq`, as far as they have come.
+struct Staged {
+    generation: u64,
+    store: Box<dyn MessageStore>,
+    after_seq: u64,
+    used: Instant,
+}
+
+impl Staged {
+    fn last_seq(&self) -> u64 {
+        self.after_seq.max(self.store.last_seq())
+    }
+}
+
+impl Staging {
+    /// Up to where the replica's own messages can be kept.
+    fn own_seq(&self, replica: &Replica) -> u64 {
+        let state = replica.state.read();
+        if self.needs_everything || state.failed.is_some() {
+            0
+        } else {
+            state.machine.store().last_seq()
+        }
+    }
+
+    fn discard(&mut self, replica: &Replica) {
+        if let Some(Staged { generation, .. }) = self.staged.take() {
+            replica.directory.give_up(&*replica.env.fs, generation);
+        }
+    }
+
+    /// Prepares for the messages after `after_seq`.
+    fn begin(&mut self, replica: &Replica, after_seq: u64) -> Result<(), MachineError> {
+        if after_seq > 0
+            && self
+                .staged
+                .as_ref()
+                .is_some_and(|staged| after_seq <= staged.last_seq())
+        {
+            return Ok(());
+        }
+        self.discard(replica);
+        if after_seq > self.own_seq(replica) {
+            return Err(MachineError::new(
+                "snapshot leaves out messages that are not here",
+            ));
+        }
+        let assignment = replica.assignment.read().clone();
+        let (generation, store) = replica
+            .directory
+            .next_store(&replica.env, &assignment)
+            .map_err(MachineError::new)?;
+        self.staged = Some(Staged {
+            generation,
+            store,
+            after_seq,
+            used: Instant::now(),
+        });
+        Ok(())
+    }
+}
+
+pub(in crate::replica) fn resume_point(replica: &Replica) -> Bytes {
+    let (staging, mut point) = (replica.staging.lock(), FieldWriter::default());
+    point.u64(
+        staging
+            .own_seq(replica)
+            .max(staging.staged.as_ref().map_or(0, Staged::last_seq)),
+    );
+    point.finish()
+}
+
+impl Replica {
+    /// Deletes what a transfer has left that nobody resumed.
+    pub fn expire_staging(&self) {
+        if let Some(mut staging) = self.staging.try_lock()
+            && staging
+                .staged
+                .as_ref()
+                .is_some_and(|staged| staged.used.elapsed() > STAGING_TTL)
+        {
+            crate::blocking::run(true, || staging.discard(self));
+        }
+    }
+}
+
+/// Receives one transfer.
+pub struct Writer {
+    replica: Arc<Replica>,
+    number: u64,
+    has_begun: bool,
+    input: BytesMut,
+    summary: Summary,
+    complete: Option<Complete>,
+}
+
+/// A transfer that is all here.
+struct Complete {
+    end: End,
+    staged: Staged,
+    /// The received state over an empty store, until it is in force.
+    machine: Option<StreamMachine>,
+    /// How own messages that the sender has not are removed. `None` if no own message stays.
+    merge: Option<Erase>,
+}
+
+impl Writer {
+    pub fn new(replica: Arc<Replica>) -> Self {
+        let number = {
+            let mut staging = replica.staging.lock();
+            staging.writer += 1;
+            staging.writer
+        };
+        Writer {
+            replica,
+            number,
+            has_begun: false,
+            input: BytesMut::new(),
+            summary: Summary::default(),
+            complete: None,
+        }
+    }
+
+    fn record(
+        &mut self,
+        staging: &mut Staging,
+        tag: u8,
+        fields: &mut Fields,
+    ) -> Result<(), MachineError> {
+        if tag == record::VERSION {
+            let version = fields.u8("version").map_err(MachineError::new)?;
+            return record::FORMAT
+                .check(version.into())
+                .map_err(MachineError::new);
+        }
+        if !std::mem::replace(&mut self.has_begun, true) {
+            if tag == record::RESUMED {
+                return staging.begin(
+                    &self.replica,
+                    record::read_seq(fields).map_err(MachineError::new)?,
+                );
+            }
+            staging.begin(&self.replica, 0)?;
+        }
+        let staged = staging
+            .staged
+            .as_mut()
+            .ok_or_else(|| MachineError::new("snapshot is over"))?;
+        match tag {
+            record::MESSAGE => append(
+                &mut *staged.store,
+                &record::read_message(fields).map_err(MachineError::new)?,
+            )?,
+            record::DAMAGED => {
+                let message = record::read_damaged(fields).map_err(MachineError::new)?;
+                match self.own_copy(&message)? {
+                    Some(own) => append(&mut *staged.store, &own)?,
+                    None if message.seq <= staged.store.last_seq() => {}
+                    None => staged.store.append_damaged(&message).map_err(store_error)?,
+                }
+            }
+            record::DELETED => self
+                .summary
+                .gaps
+                .push(record::read_deleted(fields).map_err(MachineError::new)?),
+            record::SUMMARY => {
+                self.summary = record::read_summary(fields).map_err(MachineError::new)?
+            }
+            record::STATE => {
+                let end = record::read_end(fields).map_err(MachineError::new)?;
+                let machine =
+                    StreamMachine::decode_state(end.machine.clone(), Box::new(MemoryStore::new()))
+                        .map_err(MachineError::new)?;
+                self.summary
+                    .gaps
+                    .insert(0, 0..=end.first_seq.saturating_sub(1));
+                for gap in &self.summary.gaps {
+                    while remove_some(&mut *staged.store, gap, Erase::No)? {}
+                }
+                let merge = self.plan(staged, &end, &machine);
+                staging.needs_everything = merge.is_err();
+                let merge = merge.inspect_err(|_| staging.discard(&self.replica))?;
+                self.complete = staging.staged.take().map(|staged| Complete {
+                    end,
+                    staged,
+                    machine: Some(machine),
+                    merge,
+                });
+            }
+            _ => return Err(MachineError::new("snapshot has an unknown record")),
+        }
+        Ok(())
+    }
+
+    /// Checks that own and staged messages add up to the sender's. Returns [`Complete::merge`].
+    fn plan(
+        &self,
+        staged: &Staged,
+        end: &End,
+        received: &StreamMachine,
+    ) -> Result<Option<Erase>, MachineError> {
+        let mismatch = || {
+            Err(MachineError::new(
+                "replica cannot catch up incrementally; asking for a full snapshot",
+            ))
+        };
+        let Some(messages) = self.summary.messages else {
+            return if staged.after_seq == 0 {
+                Ok(None)
+            } else {
+                mismatch()
+            };
+        };
+        if staged.store.last_seq() > end.last_seq {
+            return mismatch();
+        }
+        if staged.store.state().messages == messages {
+            return Ok(None);
+        }
+        let state = self.replica.state.read();
+        let (own, everything) = (state.machine.store(), Filters::everything());
+        let doomed: u64 = self
+            .summary
+            .gaps
+            .iter()
+            .map(|gap| present(own, gap, &everything).count() as u64)
+            .sum();
+        let total =
+            own.state().messages + staged.store.count_matching(&everything, own.last_seq() + 1);
+        let applied = state.machine.applied_index();
+        let must_erase = self.summary.erased_until > applied && !state.machine.config().deny_delete;
+        if state.failed.is_some()
+            || applied > received.applied_index()
+            || own.last_seq() > end.last_seq
+            || total.checked_sub(doomed) != Some(messages)
+            || must_erase && doomed > ERASURES_MAX
+        {
+            return mismatch();
+        }
+        Ok(Some(if must_erase { Erase::Yes } else { Erase::No }))
+    }
+
+    /// What this replica has of a message that the sender cannot read. It may be the only copy, and the store that it
+    /// is in is about to go.
+    ///
+    /// # Errors
+    /// It is archived. It will be here when the sender begins anew, or is known to be lost.
+    fn own_copy(&self, damaged: &DamagedMessage) -> Result<Option<StoredMessage>, MachineError> {
+        let own = match self
+            .replica
+            .read(|machine| machine.store().get(damaged.seq))
+        {
+            Ok(own) => own,
+            Err(error @ messages::Error::Archived { seq }) => {
+                crate::replica::archive::request(&self.replica, seq);
+                return Err(MachineError::passing(error));
+            }
+            Err(_) => None,
+        };
+        Ok(own.filter(|own| {
+            let subject = damaged.subject.as_ref();
+            subject.is_none_or(|subject| *subject == own.subject)
+        }))
+    }
+}
+
+impl Complete {
+    /// Puts the staged store in the place of the replica's.
+    fn replace(&mut self, replica: &Replica, seal: Bytes) -> Result<(), MachineError> {
+        let Staged {
+            store, generation, ..
+        } = &mut self.staged;
+        store.skip_to(self.end.last_seq + 1);
+        store
+            .checkpoint(
+                &Sealed {
+                    consensus: seal,
+                    machine: self.end.machine.clone(),
+                }
+                .encode(),
+            )
+            .map_err(store_error)?;
+        // The old store's files go away with the switch: the lock keeps readers out meanwhile.
+        let mut state = replica.state.write();
+        replica
+            .directory
+            .switch_to(&*replica.env.fs, *generation)
+            .map_err(store_error)?;
+        if let Some(mut machine) = self.machine.take() {
+            machine.swap_store(store);
+            *state = State::new(machine);
+        }
+        Ok(())
+    }
+
+    /// Moves the staged messages into the replica's store. A crash before the checkpoint returns that to its last one.
+    fn merge(
+        &mut self,
+        replica: &Replica,
+        gaps: &[RangeInclusive<u64>],
+        erase: Erase,
+        seal: Bytes,
+    ) -> Result<(), MachineError> {
+        if self.machine.is_some() {
+            if let Some(reason) = replica.failure() {
+                return Err(MachineError::new(reason));
+            }
+            replica.state.write().is_merging = true;
+            for gap in gaps {
+                while remove_some(replica.state.write().machine.store_mut(), gap, erase)? {}
+            }
+            while self.merge_batch(replica)? {}
+        }
+        if let Some(mut machine) = self.machine.take() {
+            let mut state = replica.state.write();
+            let mut store: Box<dyn MessageStore> = Box::new(MemoryStore::new());
+            state.machine.swap_store(&mut store);
+            store.skip_to(self.end.last_seq + 1);
+            machine.swap_store(&mut store);
+            *state = State::new(machine);
+        }
+        replica
+            .directory
+            .give_up(&*replica.env.fs, self.staged.generation);
+        Machine::checkpoint(replica, seal)
+    }
+
+    /// False when nothing is left.
+    fn merge_batch(&mut self, replica: &Replica) -> Result<bool, MachineError> {
+        let staged = &mut self.staged.store;
+        let next_seq = replica.read(|machine| machine.store().last_seq()) + 1;
+        staged.compact(next_seq).map_err(store_error)?;
+        // It only frees space, so a failure does not matter.
+        if staged.reclaimable_bytes() >= MERGED_BYTES_MAX {
+            staged.checkpoint(b"").ok();
+        }
+        let batch = staged.read_batch(next_seq, BATCH);
+        let mut state = replica.state.write();
+        let own = state.machine.store_mut();
+        match batch {
+            Ok(batch) if batch.is_empty() => return Ok(false),
+            Ok(batch) => batch.iter().try_for_each(|message| append(own, message))?,
+            Err(error @ messages::Error::Damaged { seq }) => own
+                .append_damaged(&staged.damaged_message(seq).ok_or(store_error(error))?)
+                .map_err(store_error)?,
+            Err(error) => return Err(store_error(error)),
+        }
+        if own.is_full() {
+            Err(store_error(messages::Error::Full))
+        } else {
+            Ok(true)
+        }
+    }
+}
+
+/// Skips what an earlier transfer has brought.
+fn append(store: &mut dyn MessageStore, message: &StoredMessage) -> Result<(), MachineError> {
+    let StoredMessage {
+        seq,
+        time_ns,
+        subject,
+        headers,
+        payload,
+    } = message;
+    if *seq <= store.last_seq() {
+        return Ok(());
+    }
+    store
+        .append(*seq, *time_ns, subject, headers, payload)
+        .map_err(store_error)
+}
+
+fn present(
+    store: &dyn MessageStore,
+    range: &RangeInclusive<u64>,
+    everything: &Filters,
+) -> impl Iterator<Item = u64> {
+    let next = |seq: u64| {
+        store
+            .next_matching(everything, seq)
+            .filter(|seq| range.contains(seq))
+    };
+    std::iter::successors(next(*range.start()), move |seq| next(seq + 1))
+}
+
+/// Removes a batch of the messages in a range; true if there may be more.
+fn remove_some(
+    store: &mut dyn MessageStore,
+    range: &RangeInclusive<u64>,
+    erase: Erase,
+) -> Result<bool, MachineError> {
+    let seqs: Vec<u64> = present(store, range, &Filters::everything())
+        .take(BATCH.messages_max)
+        .collect();
+    for seq in &seqs {
+        store.remove(*seq, erase).map_err(store_error)?;
+    }
+    Ok(seqs.len() == BATCH.messages_max)
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        // After a failed switch the disk may name this generation, so only a later change deletes it.
+        if let Some(complete) = &self.complete {
+            self.replica.directory.release(complete.staged.generation);
+        }
+    }
+}
+
+impl SnapshotWriter for Writer {
+    fn chunk(&mut self, chunk: Bytes) -> Result<(), MachineError> {
+        let replica = self.replica.clone();
+        let mut staging = replica.staging.lock();
+        if staging.writer != self.number {
+            return Err(MachineError::new("another transfer has begun"));
+        }
+        self.input.extend_from_slice(&chunk);
+        while let Some(head) = self.input.first_chunk::<4>() {
+            let length = u32::from_le_bytes(*head) as usize;
+            if length == 0 || length > RECORD_BYTES_MAX {
+                return Err(MachineError::new(
+                    "snapshot has a record of impossible length",
+                ));
+            }
+            if self.input.len() < 4 + length {
+                break;
+            }
+            self.input.advance(4);
+            let mut record = self.input.split_to(length).freeze();
+            self.record(&mut staging, record.get_u8(), &mut Fields::new(record))?;
+        }
+        if let Some(staged) = &mut staging.staged {
+            staged.used = Instant::now();
+            // What cannot be written would pile up in memory.
+            if staged.store.is_full() {
+                staging.discard(&replica);
+                return Err(store_error(messages::Error::Full));
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, seal: Bytes) -> Result<(), MachineError> {
+        let complete = self
+            .complete
+            .as_mut()
+            .ok_or_else(|| MachineError::new("snapshot ended before its state"))?;
+
+        match complete.merge {
+            Some(erase) => complete.merge(&self.replica, &self.summary.gaps, erase, seal),
+            None => complete.replace(&self.replica, seal),
+        }
+    }
+}

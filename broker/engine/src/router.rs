@@ -1,0 +1,100 @@
+//! Gets requests to the leader that answers them, while it is elsewhere or changing.
+//!
+//! [`lookup`] says who leads. What arrives while nobody does is buffered, then [offered](offer) to the next leader and
+//! [retried](retry) until a deadline, after which its client gets an error. The kinds of traffic differ in what may
+//! safely be repeated: API [`requests`], [`publishes`], [`pulls`] and direct [`gets`].
+
+mod gets;
+mod job;
+pub(crate) mod lookup;
+pub(crate) mod publishes;
+pub(crate) mod pulls;
+mod queue;
+mod recent;
+mod reply;
+mod requests;
+mod stream;
+pub(crate) mod waiting_pulls;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::NodeId;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use crate::bus::{Bus, SubscriptionId};
+use crate::cluster::Cluster;
+use crate::env::Env;
+use crate::peer::Question;
+
+pub use job::Job;
+pub use queue::RequestQueue;
+pub use requests::Admission;
+pub use stream::StreamRoutes;
+
+/// Time between two attempts to reach a leader.
+const RETRY: Duration = Duration::from_millis(10);
+/// How long a leader may take to say whether it takes something.
+const OFFER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Most bytes of all API requests that wait for a leader.
+const PARKED_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Most requests that wait for the interest in their replies.
+const AWAITING_INTEREST_MAX: usize = 16 * 1024;
+
+pub struct Router {
+    cluster: Arc<Cluster>,
+    /// API requests for this server's workers.
+    pub queue: RequestQueue,
+    parked: Arc<Semaphore>,
+    awaiting_interest: Arc<Semaphore>,
+    handled: recent::Known,
+    pub proposed: recent::Proposed,
+}
+
+impl Router {
+    pub fn new(cluster: Arc<Cluster>) -> Arc<Router> {
+        Arc::new(Router {
+            queue: RequestQueue::new(
+                cluster.env.offer().ceilings.max_waiting_requests,
+                cluster.env.memory.queues.limit(),
+            ),
+            cluster,
+            parked: Arc::new(Semaphore::new(PARKED_BYTES_MAX)),
+            awaiting_interest: Arc::new(Semaphore::new(AWAITING_INTEREST_MAX)),
+            handled: recent::Known::default(),
+            proposed: recent::Proposed::default(),
+        })
+    }
+}
+
+/// Whether the leader took it; `None` if that is unknown.
+async fn offer(env: &Env, leader: NodeId, question: Question) -> Option<bool> {
+    serde_json::from_slice(
+        &env.peers
+            .call(leader, question.encode(), OFFER_TIMEOUT)
+            .await?,
+    )
+    .ok()
+}
+
+/// Pauses before another attempt; false if it is too late for one.
+async fn retry(deadline: Instant) -> bool {
+    let is_in_time = Instant::now() < deadline;
+    if is_in_time {
+        tokio::time::sleep(RETRY).await;
+    }
+    is_in_time
+}
+
+/// Subscriptions that end when this is dropped.
+struct Listening {
+    bus: Arc<dyn Bus>,
+    ids: Vec<SubscriptionId>,
+}
+
+impl Drop for Listening {
+    fn drop(&mut self) {
+        self.ids.iter().for_each(|id| self.bus.unsubscribe(*id));
+    }
+}

@@ -1,0 +1,147 @@
+//! One request of the API.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use jetstream::ApiError;
+use jetstream::api::stream::ConfigRequest;
+use jetstream::json::{self, Unknown};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::bus::Incoming;
+use crate::meta::{Audit, ReplyTo};
+use crate::peer::{Forwarded, ForwardedRequest, RequestKey};
+
+/// A request waiting for a worker.
+#[derive(Debug, Clone)]
+pub struct Job {
+    pub account: String,
+    pub subject: String,
+    pub reply: String,
+    pub headers: Bytes,
+    pub payload: Bytes,
+    /// The client of this server that asks; 0 if it is not one of them.
+    pub connection: u64,
+    /// Who asks, as the server describes clients; null as long as nobody needs to know.
+    pub client: Value,
+    /// Somebody listens to what is asked and answered.
+    pub is_audited: bool,
+    /// Fields that nobody knows are passed over.
+    pub is_tolerated: bool,
+    /// Another server got it, too late.
+    pub is_passed: bool,
+    /// How long it waits for a leader, once it had to.
+    pub waits_until: Option<Instant>,
+}
+
+impl Job {
+    pub fn key(&self) -> RequestKey {
+        RequestKey {
+            account: self.account.clone(),
+            subject: self.subject.clone(),
+        }
+    }
+
+    pub fn audit(&self) -> Audit {
+        Audit {
+            subject: self.subject.clone(),
+            request: String::from_utf8_lossy(&self.payload).into_owned(),
+        }
+    }
+
+    /// The memory that it takes.
+    pub fn size(&self) -> usize {
+        size_of::<Job>()
+            + self.subject.len()
+            + self.reply.len()
+            + self.headers.len()
+            + self.payload.len()
+    }
+
+    pub fn reply_to(&self) -> ReplyTo {
+        ReplyTo {
+            account: self.account.clone(),
+            subject: self.reply.clone(),
+            client: self.client.clone(),
+            audit: self.is_audited.then(|| Box::new(self.audit())),
+        }
+    }
+
+    /// What the request says, read by a function that refuses unknown fields.
+    pub fn read<T: DeserializeOwned>(
+        &self,
+        parse: impl Fn(&[u8]) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        self.read_or(parse, json::parse_tolerantly)
+    }
+
+    /// The same for requests that need not say anything: what is not meant to be JSON says nothing.
+    pub fn read_if_any<T: DeserializeOwned + Default>(&self) -> Result<T, ApiError> {
+        match json::is_structured(&self.payload) {
+            true => self.read(json::parse),
+            false => Ok(T::default()),
+        }
+    }
+
+    /// The same for requests that are a stream's configuration.
+    pub fn read_config(&self) -> Result<ConfigRequest, ApiError> {
+        self.read_or(
+            |text| ConfigRequest::parse(text, Unknown::Shown),
+            |text| ConfigRequest::parse(text, Unknown::PassedOver),
+        )
+    }
+
+    fn read_or<T>(
+        &self,
+        strictly: impl Fn(&[u8]) -> Result<T, ApiError>,
+        tolerantly: impl Fn(&[u8]) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        strictly(&self.payload).or_else(|error| {
+            if !self.is_tolerated {
+                return Err(error);
+            }
+            let (account, subject) = (&self.account, &self.subject);
+            tracing::warn!("Invalid JetStream request '{account} > {subject}': {error}");
+            tolerantly(&self.payload)
+        })
+    }
+}
+
+impl ForwardedRequest {
+    pub(crate) fn new(job: &Job, patience: Duration) -> ForwardedRequest {
+        let request = Incoming {
+            account: &job.account,
+            subject: job.subject.as_bytes(),
+            reply: Some(job.reply.as_bytes()),
+            headers: &job.headers,
+            payload: &job.payload,
+            connection: 0,
+            trace: None,
+        };
+        ForwardedRequest {
+            account: job.account.clone(),
+            request: Forwarded::copy(&request),
+            patience,
+        }
+    }
+
+    pub(crate) fn job(&self) -> Option<Job> {
+        let request = self.request.as_incoming(&self.account);
+        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
+        Some(Job {
+            account: self.account.clone(),
+            subject: text(request.subject)?,
+            reply: text(request.reply?)?,
+            headers: Bytes::copy_from_slice(request.headers),
+            payload: Bytes::copy_from_slice(request.payload),
+            connection: 0,
+            client: Value::Null,
+            is_audited: false,
+            is_tolerated: false,
+            is_passed: true,
+            waits_until: Some(Instant::now() + self.patience),
+        })
+    }
+}

@@ -1,0 +1,134 @@
+//! Who answers a request, as far as this server knows.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{Group, NodeId};
+use jetstream::api::{ApiRequest, Verb};
+
+use crate::cluster::Cluster;
+use crate::leader::LocalStream;
+
+/// How much later a request may come to one server than to another.
+const SKEW: Duration = Duration::from_secs(1);
+
+/// The leader of a stream; `None` also while this replica was the last one known to lead.
+pub fn stream_leader(replica: &LocalStream) -> Option<NodeId> {
+    replica
+        .leader()
+        .filter(|leader| replica.is_leader() || *leader != replica.env.node())
+}
+
+/// Whether a request may be answered by the next leader. Who is asked to let another one lead is not.
+pub fn may_wait(verb: Verb) -> bool {
+    let is_for_leader = matches!(
+        verb,
+        Verb::StreamLeaderStepDown | Verb::ConsumerLeaderStepDown | Verb::StreamSnapshot
+    );
+    !is_for_leader && !verb.is_system_only()
+}
+
+/// Whether a request changes nothing, so that it may be answered twice.
+pub fn is_read(verb: Verb) -> bool {
+    use Verb::*;
+    matches!(
+        verb,
+        AccountInfo
+            | StreamNames
+            | StreamList
+            | StreamInfo
+            | StreamMsgGet
+            | ConsumerNames
+            | ConsumerList
+            | ConsumerInfo
+    )
+}
+
+/// Whether a stream's leader answers, and not that of all streams.
+pub fn is_for_stream(verb: Verb) -> bool {
+    use Verb::*;
+    matches!(
+        verb,
+        StreamInfo
+            | StreamPurge
+            | StreamMsgGet
+            | StreamMsgDelete
+            | ConsumerCreate
+            | ConsumerDurableCreate
+            | ConsumerNames
+            | ConsumerList
+            | ConsumerInfo
+            | ConsumerDelete
+            | ConsumerPause
+            | ConsumerUnpin
+            | ConsumerReset
+    )
+}
+
+/// Whether this server answers the request now.
+pub fn is_answered_here(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> bool {
+    answering(cluster, account, request).contains(&cluster.env().node())
+}
+
+/// The servers one of which answers the request now, as far as this one can tell; none while nobody leads.
+pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> Vec<NodeId> {
+    if !cluster.is_ready() {
+        return Vec::new();
+    }
+    let is_known = || {
+        cluster
+            .meta
+            .read(|meta| meta.stream(account, request.stream).is_some())
+    };
+    if !is_for_stream(request.verb) || !is_known() {
+        return cluster.meta_leader().into_iter().collect();
+    }
+    let here = cluster.env.node();
+    match cluster.replica(account, request.stream) {
+        Some(replica) if replica.is_leader() => vec![here],
+        Some(replica) => {
+            let leader = replica.leader().filter(|node| cluster.hears(*node));
+            leader.into_iter().collect()
+        }
+        None => match cluster
+            .meta
+            .read(|meta| meta.stream(account, request.stream).cloned())
+        {
+            // It was deleted this moment.
+            None => Vec::new(),
+            // It is about to be opened here.
+            Some(stream)
+                if stream.is_held_by(here) && cluster.offline.reason(&stream.key()).is_none() =>
+            {
+                Vec::new()
+            }
+            // Others know who leads.
+            Some(stream) => stream.replicas,
+        },
+    }
+}
+
+/// What leaders have sent to this server's replica of the group that decides, see [`Group::taken`].
+pub fn taken(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> u64 {
+    let replica = cluster
+        .replica(account, request.stream)
+        .filter(|_| is_for_stream(request.verb));
+    match replica {
+        Some(replica) => replica.group().map_or(0, Group::taken),
+        None => cluster.meta().group().map_or(0, |group| group.taken()),
+    }
+}
+
+/// Whether this server answered such requests until a moment ago.
+pub fn has_just_led(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> bool {
+    let meta = cluster.meta();
+    let ended = match is_for_stream(request.verb)
+        && meta.read(|meta| meta.stream(account, request.stream).is_some())
+    {
+        true => cluster
+            .replica(account, request.stream)
+            .and_then(|replica| replica.leadership_ended()),
+        false => meta.leadership_ended(),
+    };
+    ended.is_some_and(|ended| ended.elapsed() < SKEW)
+}

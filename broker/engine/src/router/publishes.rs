@@ -1,0 +1,108 @@
+//! Forwards publishes that a leader could not get into its log to the next leader.
+//!
+//! Only what was refused or never proposed is forwarded, and each batch has an id by which the next leader recognises it
+//! when its answer got lost. So nothing is stored twice. A publisher gets an error only for what is certainly not stored.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use jetstream::ApiError;
+use jetstream::fast::Place;
+use tokio::time::Instant;
+
+use super::lookup::stream_leader;
+use super::{offer, retry};
+use crate::leader::LocalStream;
+use crate::peer::{BatchId, Forwarded, Question};
+
+/// How long the next leader is looked for.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Forwards what was deferred, or puts it into this replica's own inbox if it leads again.
+pub async fn forward(replica: &LocalStream, in_doubt: &mut Option<consensus::NodeId>) {
+    let deadline = Instant::now() + PATIENCE;
+    while let Some((number, messages)) = replica.unproposed.front() {
+        let batch = Some(BatchId {
+            start: replica.env.options.start_id,
+            number,
+        });
+        let is_over = match stream_leader(replica) {
+            None => false,
+            // Whoever did not answer may have the batch, so nobody else may get it.
+            Some(leader) if in_doubt.is_some_and(|asked| asked != leader) => true,
+            Some(leader) if leader == replica.env.node() => accept(replica, None, &messages),
+            Some(leader) => {
+                let group = replica.assignment.read().group;
+                let earlier = in_doubt.replace(leader);
+                let answer = offer(
+                    &replica.env,
+                    leader,
+                    Question::Publish {
+                        group,
+                        batch,
+                        messages: messages.clone(),
+                    },
+                )
+                .await;
+                if answer.is_some() {
+                    *in_doubt = earlier;
+                }
+                answer == Some(true)
+            }
+        };
+        if !is_over && retry(deadline).await {
+            continue;
+        }
+        if in_doubt.take().is_none() && !is_over {
+            refuse(replica, &messages, ApiError::CLUSTER_NOT_AVAIL);
+        }
+        replica.unproposed.pop();
+    }
+}
+
+/// Takes forwarded publishes as if they came from their publishers, unless the batch came before; false
+/// unless this replica leads.
+pub fn accept(replica: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) -> bool {
+    let Some(leadership) = replica.leadership() else {
+        return false;
+    };
+    if id.is_some_and(|id| !replica.unproposed.accept(id)) {
+        return true;
+    }
+    let account = replica.account();
+    for (at, message) in messages
+        .iter()
+        .enumerate()
+        .filter(|(_, message)| !may_end_batch(message))
+    {
+        let message = message.as_incoming(&account);
+        match leadership
+            .order
+            .hand_over(&message, || leadership.inbox.publish(&message))
+        {
+            Some(Ok(())) => {}
+            None => refuse(replica, &messages[at..=at], ApiError::CLUSTER_NOT_AVAIL),
+            Some(Err(_)) => {
+                refuse(replica, &messages[at..], ApiError::STREAM_TOO_MANY_REQUESTS);
+                break;
+            }
+        }
+    }
+    true
+}
+
+/// A fast batch learns of its gaps by its own protocol, and would end on an error.
+fn refuse(replica: &LocalStream, messages: &[Forwarded], error: ApiError) {
+    let replies = messages
+        .iter()
+        .filter_map(|message| message.reply.as_deref())
+        .filter(|reply| Place::parse(reply).is_none());
+    replica.refuse(replies.map(Bytes::copy_from_slice), error);
+}
+
+/// Whether later messages of the same fast batch may have come first, and their publisher takes gaps. It
+/// rather has one than a batch that ends because its messages are out of order.
+fn may_end_batch(message: &Forwarded) -> bool {
+    let reply = message.reply.as_deref().unwrap_or_default();
+    Place::parse(reply).is_some_and(|place| place.takes_gaps)
+}

@@ -1,0 +1,175 @@
+//! Pull requests while a stream has no leader.
+//!
+//! A client that is told that nobody is there asks again only when it has missed heartbeats, half a minute later. So the replicas
+//! keep what comes until one of them leads, and pass it on.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::lookup::stream_leader;
+use super::{Listening, RETRY, Router, offer, reply};
+use crate::bus::{Handler, Incoming, Outgoing};
+use crate::leader::LocalStream;
+use crate::leader::nobody_listens;
+
+use crate::leader::inbox::{Request, RequestKind};
+use crate::peer::{Forwarded, Question};
+
+/// Requests that wait for a leader; clients ask again for what comes on top.
+const WAITING_MAX: usize = 10_000;
+/// Requests that are passed on together.
+const BATCH: usize = 256;
+/// How long a request waits until its client is told that nobody is there.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a new leader's interest may take to be known everywhere.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// The group of all who take pull requests of one stream: the leader, and while there is none the others.
+pub(super) const PULL_GROUP: &str = "_sys_";
+
+/// Where clients ask the consumers of a stream for messages.
+pub(super) fn pull_subject(stream: &str) -> String {
+    format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.*")
+}
+
+/// Takes pull requests from now on until the stream has had a leader for a moment.
+pub struct PullBuffer {
+    waiting: mpsc::Sender<Parked>,
+    task: JoinHandle<()>,
+}
+
+struct Parked {
+    request: Forwarded,
+    since: Instant,
+}
+
+impl PullBuffer {
+    /// Goes on with `former` if it still works.
+    pub fn start(
+        router: &Arc<Router>,
+        replica: &Arc<LocalStream>,
+        former: Option<PullBuffer>,
+    ) -> PullBuffer {
+        if let Some(former) = former.filter(PullBuffer::works) {
+            return former;
+        }
+        let (waiting, requests) = mpsc::channel(WAITING_MAX);
+        let (account, stream) = replica.key();
+        let handler = Arc::new(Hold(waiting.clone()));
+        let bus = replica.env.bus.clone();
+        let id = bus.subscribe_in_group(&account, &pull_subject(&stream), PULL_GROUP, handler);
+        let listening = Listening { bus, ids: vec![id] };
+        let task = tokio::spawn(run(router.clone(), replica.clone(), listening, requests));
+        PullBuffer { waiting, task }
+    }
+
+    fn works(&self) -> bool {
+        !self.waiting.is_closed()
+    }
+
+    /// Keeps a request that came too late for a leader here.
+    pub fn hold(&self, request: Request) {
+        hold(&self.waiting, request);
+    }
+}
+
+impl Drop for PullBuffer {
+    fn drop(&mut self) {
+        // Once it takes nothing more it ends by itself, when everything is passed on.
+        if self.works() {
+            self.task.abort();
+        }
+    }
+}
+
+struct Hold(mpsc::Sender<Parked>);
+
+impl Handler for Hold {
+    fn deliver(&self, message: &Incoming<'_>) {
+        hold(&self.0, Request::new(RequestKind::Pull, message));
+    }
+}
+
+fn hold(waiting: &mpsc::Sender<Parked>, request: Request) {
+    let request = request.into_forwarded();
+    let since = Instant::now();
+    waiting.try_send(Parked { request, since }).ok();
+}
+
+async fn run(
+    router: Arc<Router>,
+    replica: Arc<LocalStream>,
+    listening: Listening,
+    mut requests: mpsc::Receiver<Parked>,
+) {
+    let mut roles = replica.role_changes();
+    let mut end = Instant::now() + LINGER;
+    let mut parked = Vec::new();
+    loop {
+        tokio::select! {
+            biased;
+            () = replica.ended() => return,
+            // The sender lives as long as the replica.
+            _ = roles.changed() => end = Instant::now() + LINGER,
+            _ = requests.recv_many(&mut parked, BATCH) => place(&router, &replica, &mut parked).await,
+            () = sleep_until(end) => match replica.leader() {
+                Some(_) => break,
+                None => end = Instant::now() + LINGER,
+            },
+        }
+    }
+    drop(listening);
+    requests.close();
+    while requests.recv_many(&mut parked, BATCH).await > 0 {
+        place(&router, &replica, &mut parked).await;
+    }
+}
+
+/// Gives requests to whoever leads; those that waited too long are refused.
+async fn place(router: &Router, replica: &LocalStream, parked: &mut Vec<Parked>) {
+    while !parked.is_empty() {
+        let requests: Vec<Forwarded> = parked.iter().map(|parked| parked.request.clone()).collect();
+        if take(router, replica, &requests) || pass_on(replica, requests).await {
+            return parked.clear();
+        }
+        let is_over =
+            |parked: &mut Parked| replica.has_ended() || parked.since.elapsed() >= PATIENCE;
+        let refused = parked.extract_if(.., is_over);
+        let refusals = refused.filter_map(|parked| refusal(parked.request));
+        let refusals: Vec<Outgoing> = refusals.collect();
+        replica.env.bus.publish(&replica.account(), &refusals);
+        sleep(RETRY).await;
+    }
+}
+
+fn refusal(request: Forwarded) -> Option<Outgoing> {
+    let account = String::new();
+    let message = request.as_incoming(&account);
+    let reply = Bytes::copy_from_slice(message.reply?);
+    Some(nobody_listens(message.subject, reply))
+}
+
+/// Takes requests as if they came from their clients; false unless this replica leads.
+pub fn take(router: &Router, replica: &LocalStream, requests: &[Forwarded]) -> bool {
+    let Some(leadership) = replica.leadership() else {
+        return false;
+    };
+    let account = replica.account();
+    for request in requests {
+        let message = request.as_incoming(&account);
+        reply::take(router, &leadership, RequestKind::Pull, &message);
+    }
+    true
+}
+
+async fn pass_on(replica: &LocalStream, requests: Vec<Forwarded>) -> bool {
+    let leader = stream_leader(replica).filter(|leader| *leader != replica.env.node());
+    let Some(leader) = leader else { return false };
+    let group = replica.assignment.read().group;
+    offer(&replica.env, leader, Question::Pulls { group, requests }).await == Some(true)
+}

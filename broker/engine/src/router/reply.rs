@@ -1,0 +1,112 @@
+//! Requests that come before the interest in their answers.
+//!
+//! A client subscribes and asks at once. Both reach the leader in this order unless the request was passed on by
+//! another replica: then it may be the first, and its answer would go nowhere.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::Router;
+use crate::bus::{Bus, Incoming};
+use crate::leader::Leadership;
+use crate::leader::inbox::RequestKind;
+use crate::peer::Forwarded;
+
+/// How much longer the interest may take. Whoever has not been heard of then is gone.
+const GRACE: Duration = Duration::from_secs(1);
+/// Time between the first two looks at the interest. Each next one is twice as long, up to the second: who is not
+/// heard of soon is mostly gone.
+const LOOK_MIN: Duration = Duration::from_millis(1);
+const LOOK_MAX: Duration = Duration::from_millis(50);
+
+/// Has the leader take a request that another replica passed on, once it can be answered.
+pub fn take(
+    router: &Router,
+    leadership: &Arc<Leadership>,
+    kind: RequestKind,
+    message: &Incoming<'_>,
+) {
+    let bus = &router.cluster.env.bus;
+    let place = match is_awaited(&**bus, message) {
+        true => None,
+        false => router.awaiting_interest.clone().try_acquire_owned().ok(),
+    };
+    let Some(place) = place else {
+        return leadership.inbox.request_or_refuse(&**bus, kind, message);
+    };
+    let request = Forwarded::copy(message);
+    let (bus, leadership, account) = (bus.clone(), leadership.clone(), message.account.to_owned());
+    tokio::spawn(async move {
+        let request = request.as_incoming(&account);
+        if let Some(reply) = reply(&request) {
+            until_awaited(&*bus, &account, reply).await;
+        }
+        leadership.inbox.request_or_refuse(&*bus, kind, &request);
+        drop(place);
+    });
+}
+
+/// Returns once somebody listens for the answer, or surely is gone.
+pub async fn until_awaited(bus: &dyn Bus, account: &str, reply: &str) {
+    let end = Instant::now() + GRACE;
+    let mut pause = LOOK_MIN;
+    while !bus.has_interest(account, reply) && Instant::now() < end {
+        sleep(pause).await;
+        pause = (2 * pause).min(LOOK_MAX);
+    }
+}
+
+/// Whether somebody listens for the answer, as far as this server knows.
+fn is_awaited(bus: &dyn Bus, message: &Incoming<'_>) -> bool {
+    reply(message).is_none_or(|reply| bus.has_interest(message.account, reply))
+}
+
+fn reply<'a>(message: &Incoming<'a>) -> Option<&'a str> {
+    message
+        .reply
+        .and_then(|reply| std::str::from_utf8(reply).ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+    use crate::bus::{Handler, Outgoing, SubscriptionId};
+
+    /// Hears of a subscriber only after so many looks.
+    struct Late {
+        after: usize,
+        looks: AtomicUsize,
+    }
+
+    impl Bus for Late {
+        fn subscribe(&self, _: &str, _: &str, _: Arc<dyn Handler>) -> SubscriptionId {
+            SubscriptionId(0)
+        }
+
+        fn unsubscribe(&self, _: SubscriptionId) {}
+
+        fn publish(&self, _: &str, _: &[Outgoing]) {}
+
+        fn has_interest(&self, _: &str, _: &str) -> bool {
+            self.looks.fetch_add(1, Ordering::Relaxed) >= self.after
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_is_about_to_be_heard_of_waits_little_and_who_is_gone_costs_little() {
+        let wait = async |after| {
+            let looks = AtomicUsize::new(0);
+            let (bus, begun) = (Late { after, looks }, Instant::now());
+            until_awaited(&bus, "A", "inbox").await;
+            (begun.elapsed(), bus.looks.into_inner())
+        };
+        assert_eq!(wait(0).await, (Duration::ZERO, 1));
+        assert!(wait(2).await.0 <= Duration::from_millis(5));
+        let (waited, looks) = wait(usize::MAX).await;
+        assert!(waited >= GRACE && waited <= GRACE + 2 * LOOK_MAX && looks < 40);
+    }
+}

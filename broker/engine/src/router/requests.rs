@@ -1,0 +1,213 @@
+//! API requests between two leaders.
+//!
+//! Every server hears every request and only the leader answers. While there is none, each server parks the request. During
+//! a handover it may reach the next leader too early and the last one too late, so the last one forwards it. The next
+//! one skips a copy of what it got from the client; what comes from clients is always done.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::NodeId;
+use jetstream::ApiError;
+use jetstream::api::{self, ApiRequest};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use super::lookup::{
+    answering, has_just_led, is_answered_here, is_for_stream, is_read, may_wait, taken,
+};
+use super::{Job, Router, offer, reply, retry};
+use crate::bus::Outgoing;
+use crate::peer::{ForwardedRequest, Question};
+
+/// How long a request waits: a little less than clients do, so that nothing is done for those that gave up.
+const PATIENCE: Duration = Duration::from_secs(4);
+/// What each parked request counts at least, so that there are not too many.
+const MIN_BYTES: usize = 8 * 1024;
+
+/// What to do with a request that is not parked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Admission {
+    Serve,
+    /// It is a forwarded copy of one that was served.
+    Duplicate,
+    /// This server led until a moment ago. If it has no answer, the next leader is to be asked.
+    Late,
+    /// It waited for a leader in vain. If this server has no answer, nobody has.
+    Overdue,
+}
+
+impl Router {
+    /// Parks a request that cannot be answered yet, to be queued again later. Gives back what is to be handled now.
+    pub fn park(self: &Arc<Self>, mut job: Job) -> Option<Job> {
+        let (cluster, request) = (&self.cluster, ApiRequest::parse(&job.subject)?);
+        if !may_wait(request.verb)
+            || !cluster.env.is_clustered()
+            || cluster.is_unavailable()
+            || !answering(cluster, &job.account, &request).is_empty()
+        {
+            return Some(job);
+        }
+        let deadline = *job.waits_until.get_or_insert(Instant::now() + PATIENCE);
+        let Some(permit) = self.reserve(&job).filter(|_| Instant::now() < deadline) else {
+            return Some(job);
+        };
+        let router = self.clone();
+        cluster.spawn(async move {
+            router.await_leader(job, deadline).await;
+            drop(permit);
+        });
+        None
+    }
+
+    fn reserve(&self, job: &Job) -> Option<OwnedSemaphorePermit> {
+        let permits = u32::try_from(job.size().max(MIN_BYTES)).ok()?;
+        self.parked.clone().try_acquire_many_owned(permits).ok()
+    }
+
+    /// Who answers the request after a pause; nobody if the deadline comes first.
+    async fn next_leaders(&self, job: &Job, deadline: Instant) -> Vec<NodeId> {
+        while let Some(request) = ApiRequest::parse(&job.subject)
+            && retry(deadline).await
+        {
+            let leaders = answering(&self.cluster, &job.account, &request);
+            if !leaders.is_empty() {
+                return leaders;
+            }
+        }
+        Vec::new()
+    }
+
+    async fn await_leader(self: &Arc<Self>, job: Job, deadline: Instant) {
+        let Some(request) = ApiRequest::parse(&job.subject) else {
+            return;
+        };
+        let cluster = &self.cluster;
+        // A server that has just been started may be the only one that got it: others do not hear its clients yet.
+        let is_starting = !cluster.is_ready() && job.connection != 0;
+        let has_led = has_just_led(cluster, &job.account, &request);
+        let taken_before = taken(cluster, &job.account, &request);
+        let connected_before = cluster.peers_up.lock().clone();
+        let leaders = self.next_leaders(&job, deadline).await;
+        let (here, is_read) = (cluster.env.node(), is_read(request.verb));
+        if has_led && !leaders.is_empty() && !leaders.contains(&here) {
+            return self.forward(job);
+        }
+        // To do a change again might undo what came after it. So it is passed on only to who cannot have got it, and
+        // done here only if no other leader can have done it.
+        let has_missed =
+            |node: &NodeId| *node != here && (is_read || !connected_before.contains(node));
+        if is_starting && !leaders.is_empty() && leaders.iter().all(has_missed) {
+            let request = Outgoing {
+                reply: Some(Bytes::from(job.reply)),
+                headers: job.headers,
+                ..Outgoing::new(job.subject, job.payload)
+            };
+            cluster.env.bus.publish(&job.account, &[request]);
+        } else if is_read || taken(cluster, &job.account, &request) == taken_before {
+            self.queue.add(job);
+        }
+    }
+
+    /// Has a request answered by whoever leads next: the others kept silent when it came, because this server led.
+    pub fn forward(self: &Arc<Self>, mut job: Job) {
+        // If it is done here after all, that is the first time.
+        job.is_passed = false;
+        let deadline = *job.waits_until.get_or_insert(Instant::now() + PATIENCE);
+        let Some(permit) = self.reserve(&job) else {
+            return self.refuse(&job);
+        };
+        let router = self.clone();
+        self.cluster.spawn(async move {
+            router.hand_over(job, deadline).await;
+            drop(permit);
+        });
+    }
+
+    async fn hand_over(&self, job: Job, deadline: Instant) {
+        let env = &self.cluster.env;
+        loop {
+            let leaders = self.next_leaders(&job, deadline).await;
+            if leaders.is_empty() {
+                return self.refuse(&job);
+            }
+            if leaders.contains(&env.node()) {
+                return self.queue.add(job);
+            }
+            for leader in leaders {
+                let request =
+                    ForwardedRequest::new(&job, deadline.saturating_duration_since(Instant::now()));
+                if offer(env, leader, Question::Request { request }).await == Some(true) {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Takes a request that another server forwards; false unless this one can answer it now.
+    pub fn accept(self: &Arc<Self>, request: &ForwardedRequest) -> bool {
+        let Some(job) = request.job().filter(|job| self.answers(job)) else {
+            return false;
+        };
+        let router = self.clone();
+        self.cluster.spawn(async move {
+            reply::until_awaited(&*router.cluster.env.bus, &job.account, &job.reply).await;
+            router.queue.add(job);
+        });
+        true
+    }
+
+    pub fn admit(&self, job: &Job, request: &ApiRequest<'_>) -> Admission {
+        let cluster = &self.cluster;
+        if !cluster.env.is_clustered()
+            || !may_wait(request.verb)
+            || job.account == cluster.system_account()
+        {
+            return Admission::Serve;
+        }
+        let leaders = answering(cluster, &job.account, request);
+        if leaders.is_empty()
+            && job
+                .waits_until
+                .is_some_and(|deadline| deadline <= Instant::now())
+        {
+            return Admission::Overdue;
+        }
+        if !leaders.contains(&cluster.env.node()) {
+            return match has_just_led(cluster, &job.account, request) {
+                true => Admission::Late,
+                false => Admission::Serve,
+            };
+        }
+        if !self.handled.add(job) {
+            return Admission::Duplicate;
+        }
+        if !is_for_stream(request.verb) && !is_read(request.verb) {
+            self.proposed.add(job);
+        }
+        Admission::Serve
+    }
+
+    /// Refuses a request for which no queue has space, unless another server answers it.
+    pub fn shed(&self, job: &Job) {
+        if self.answers(job) {
+            self.refuse(job);
+        }
+    }
+
+    fn answers(&self, job: &Job) -> bool {
+        ApiRequest::parse(&job.subject)
+            .is_some_and(|request| is_answered_here(&self.cluster, &job.account, &request))
+    }
+
+    fn refuse(&self, job: &Job) {
+        if let Some(request) = ApiRequest::parse(&job.subject) {
+            let refusal = api::refuse(request.verb.response_name(), &ApiError::CLUSTER_NOT_AVAIL);
+            self.cluster
+                .env
+                .bus
+                .publish(&job.account, &[Outgoing::new(job.reply.clone(), refusal)]);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Switches one stream's traffic as its replica changes roles.
+
+use std::sync::Arc;
+
+use consensus::NodeId;
+use jetstream::consumer::End;
+
+use super::gets::{Relay, TO_LEADER};
+use super::pulls::{PULL_GROUP, PullBuffer, pull_subject};
+use super::{Listening, Router, publishes, reply, waiting_pulls};
+use crate::bus::{Handler, Incoming};
+use crate::leader::LocalStream;
+use crate::leader::inbox::RequestKind;
+use crate::leader::{Leader, Leadership};
+
+pub struct StreamRoutes {
+    router: Arc<Router>,
+    replica: Arc<LocalStream>,
+    /// Kept while this replica leads: its interest is known to the others already when it follows again.
+    relay: Option<Relay>,
+    pulls: Option<PullBuffer>,
+    to_leader: Option<Listening>,
+    /// The server that may have the oldest deferred publishes although it did not answer.
+    in_doubt: Option<NodeId>,
+}
+
+impl StreamRoutes {
+    pub fn new(router: Arc<Router>, replica: Arc<LocalStream>) -> Self {
+        StreamRoutes {
+            router,
+            replica,
+            relay: None,
+            pulls: None,
+            to_leader: None,
+            in_doubt: None,
+        }
+    }
+
+    /// Directs pull requests, relayed gets and deferred publishes to the leader on this server.
+    pub async fn lead(&mut self, leadership: &Arc<Leadership>) {
+        let (bus, (account, stream)) = (self.replica.env.bus.clone(), self.replica.key());
+        let handler = |kind| {
+            Arc::new(ToLeader {
+                kind,
+                router: self.router.clone(),
+                leadership: leadership.clone(),
+            })
+        };
+        let mut ids = vec![bus.subscribe_in_group(
+            &account,
+            &pull_subject(&stream),
+            PULL_GROUP,
+            handler(RequestKind::Pull),
+        )];
+        if self.replica.env.is_clustered() {
+            let subjects = ["", ".>"].map(|rest| format!("{TO_LEADER}DIRECT.GET.{stream}{rest}"));
+            ids.extend(
+                subjects.map(|subject| {
+                    bus.subscribe(&account, &subject, handler(RequestKind::DirectGet))
+                }),
+            );
+            self.router.cluster.spawn(waiting_pulls::invite(
+                self.replica.clone(),
+                leadership.clone(),
+            ));
+        }
+        self.to_leader = Some(Listening { bus, ids });
+        publishes::forward(&self.replica, &mut self.in_doubt).await;
+    }
+
+    /// Ends a leadership, and keeps what came too late for it for the next leader.
+    pub fn step_down(&mut self, leader: Leader, why: End) {
+        let has_successor = why == End::LeadershipChange && !self.replica.has_ended();
+        // First, so that somebody listens at every moment.
+        if has_successor {
+            self.buffer_pulls();
+        }
+        self.to_leader = None;
+        let requests = leader.stop(why).into_iter();
+        if let Some(pulls) = self.pulls.as_ref().filter(|_| has_successor) {
+            requests
+                .filter(|request| request.kind == RequestKind::Pull)
+                .for_each(|request| pulls.hold(request));
+        }
+        waiting_pulls::dismissed(&self.router.cluster, &self.replica);
+    }
+
+    /// Directs everything to the leader on another server, once there is one. Never ends.
+    pub async fn follow(&mut self) {
+        self.relay
+            .get_or_insert_with(|| Relay::start(&self.replica));
+        self.buffer_pulls();
+        loop {
+            publishes::forward(&self.replica, &mut self.in_doubt).await;
+            self.replica.unproposed.arrived.notified().await;
+        }
+    }
+
+    fn buffer_pulls(&mut self) {
+        self.pulls = Some(PullBuffer::start(
+            &self.router,
+            &self.replica,
+            self.pulls.take(),
+        ));
+    }
+}
+
+/// Takes requests that may have come by way of another server.
+struct ToLeader {
+    kind: RequestKind,
+    router: Arc<Router>,
+    leadership: Arc<Leadership>,
+}
+
+impl Handler for ToLeader {
+    fn deliver(&self, message: &Incoming<'_>) {
+        match message.connection {
+            0 => reply::take(&self.router, &self.leadership, self.kind, message),
+            // What clients of this server listen to is known.
+            _ => self.leadership.inbox.request_or_refuse(
+                &*self.router.cluster.env.bus,
+                self.kind,
+                message,
+            ),
+        }
+    }
+}
