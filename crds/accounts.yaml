@@ -424,7 +424,7 @@ spec:
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   memoryStore:
-                    description: 'Bytes of streams in memory, counted like those in files. Default: none.'
+                    description: 'Bytes of streams in memory, counted like those in files. They also use the volume. Default: none.'
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
@@ -471,7 +471,7 @@ spec:
                       pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true
                     memoryStore:
-                      description: 'Bytes of streams in memory, counted like those in files. Default: none.'
+                      description: 'Bytes of streams in memory, counted like those in files. They also use the volume. Default: none.'
                       minimum: 0.0
                       pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true

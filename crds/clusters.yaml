@@ -212,7 +212,7 @@ spec:
                         type: integer
                     type: object
                   memoryStore:
-                    description: 'Bytes of streams in memory. Default: servers take three quarters of their memory.'
+                    description: 'Bytes of streams in memory; they also count as bytes in files. Default: servers take three quarters of their memory.'
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
@@ -1083,7 +1083,7 @@ spec:
                           type: object
                         size:
                           default: 10Gi
-                          description: Size of the volume. It can grow if the storage class allows it.
+                          description: Size of the volume, which memory streams use too. It can grow if the storage class allows it.
                           maxLength: 32
                           pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                           type: string
@@ -1241,7 +1241,7 @@ spec:
                     type: object
                   size:
                     default: 10Gi
-                    description: Size of the volume. It can grow if the storage class allows it.
+                    description: Size of the volume, which memory streams use too. It can grow if the storage class allows it.
                     maxLength: 32
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string

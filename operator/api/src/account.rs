@@ -202,7 +202,7 @@ pub struct JetStreamLimits {
     /// Bytes of streams in files, all replicas counted; in a tier each stream is counted once. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file_store: Option<Quantity>,
-    /// Bytes of streams in memory, counted like those in files. Default: none.
+    /// Bytes of streams in memory, counted like those in files. They also use the volume. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_store: Option<Quantity>,
     /// Number of streams, buckets included. Default: unlimited.

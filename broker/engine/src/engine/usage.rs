@@ -46,11 +46,18 @@ impl Watch {
     /// Finds out what this server may still store, and says so when that is nothing any more.
     fn look_here(&mut self, engine: &Engine) {
         let was_used_up = std::mem::take(&mut self.used_up);
-        for storage in [Storage::File, Storage::Memory] {
-            let left = offered(engine.env(), storage).map(|offered| {
+        let left_of = |storage| {
+            offered(engine.env(), storage).map(|offered| {
                 let used = bytes_here(engine, storage);
                 i64::try_from(offered).unwrap_or(i64::MAX) - i64::try_from(used).unwrap_or(i64::MAX)
-            });
+            })
+        };
+        let media = [Storage::File, Storage::Memory].map(|medium| (medium, left_of(medium)));
+        for storage in [Storage::File, Storage::Memory] {
+            let needed = media
+                .iter()
+                .filter(|(medium, _)| occupies(engine.env(), storage, *medium));
+            let left = needed.filter_map(|(_, left)| *left).min();
             engine.shared.quotas.of_server(storage).set(left);
             if left.is_some_and(|left| left < 0) {
                 self.used_up.push(storage);
@@ -137,14 +144,21 @@ pub(super) fn settle_offer(cluster: &Arc<Cluster>) {
     }
 }
 
-/// Bytes of messages in all replicas on this server.
-fn bytes_here(cluster: &Arc<Cluster>, storage: Storage) -> u64 {
+/// Whether streams of a storage type take space on a medium. In a cluster, memory streams are on disk too.
+fn occupies(env: &Env, storage: Storage, medium: Storage) -> bool {
+    storage == medium || medium == Storage::File && env.is_clustered()
+}
+
+/// Bytes of messages that the replicas on this server have on a medium.
+fn bytes_here(cluster: &Arc<Cluster>, medium: Storage) -> u64 {
     let replicas = cluster.replicas();
     let sizes = replicas.iter().map(|replica| {
-        replica.read(|machine| match machine.config().storage == storage {
-            true => machine.store().bytes(),
-            false => 0,
-        })
+        replica.read(
+            |machine| match occupies(cluster.env(), machine.config().storage, medium) {
+                true => machine.store().bytes(),
+                false => 0,
+            },
+        )
     });
     sizes.sum()
 }

@@ -69,7 +69,7 @@ pub struct Pool {
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Size of the volume. It can grow if the storage class allows it.
+    /// Size of the volume, which memory streams use too. It can grow if the storage class allows it.
     #[serde(default = "default_volume")]
     #[schemars(schema_with = "quantity::short_text")]
     pub size: Quantity,

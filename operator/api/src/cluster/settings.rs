@@ -34,7 +34,7 @@ pub struct JetStream {
     /// Bytes of streams in files, those in the archive included. Default: nine tenths of the volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file_store: Option<Quantity>,
-    /// Bytes of streams in memory. Default: servers take three quarters of their memory.
+    /// Bytes of streams in memory; they also count as bytes in files. Default: servers take three quarters of their memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_store: Option<Quantity>,
     /// The JetStream domain.
