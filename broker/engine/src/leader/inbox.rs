@@ -26,8 +26,8 @@ use jetstream::consumer::status;
 const MAX_WAITING_REQUESTS: usize = 200_000;
 /// Most bytes of them, and of the messages that are only followed.
 const MAX_REQUEST_BYTES: usize = 64 * 1024 * 1024;
-/// Memory that a waiting publish takes besides its text.
-const PUBLISH_OVERHEAD_BYTES: usize = 64;
+/// Memory that a publish takes besides its text until it is answered: its command, outcome and acknowledgement.
+const PUBLISH_OVERHEAD_BYTES: usize = 512;
 /// Longest time that [`Inbox::settle`] waits.
 pub const SETTLE_MAX: Duration = Duration::from_secs(2);
 
