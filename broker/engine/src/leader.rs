@@ -342,7 +342,7 @@ fn round(replica: &Arc<Replica>, leadership: &Arc<Leadership>, outbox: &mut Outb
             true => consumers.run(replica, &mut messages),
             false => Rest::Nothing,
         };
-        consumers.collect(&mut outbox.progress);
+        consumers.collect(replica, &mut outbox.progress);
         rest
     });
     deliver(replica, leadership, &messages);

@@ -14,9 +14,12 @@ use std::sync::Arc;
 
 use jetstream::ApiError;
 use jetstream::command::ConsumerProgress;
+use jetstream::config::Retention;
 use jetstream::consumer::delivery::Step;
 use jetstream::consumer::feed::{Feed, Subscription};
-use jetstream::consumer::{Action, ConsumerConfig, Delivery, End, State, validate_reset};
+use jetstream::consumer::{
+    AckPolicy, Action, ConsumerConfig, Delivery, End, State, validate_reset,
+};
 use jetstream::registry::Registry;
 use jetstream::timestamp::Timestamp;
 use messages::Filters;
@@ -35,6 +38,8 @@ const MAX_ROUND_BYTES: usize = 256 * 1024;
 /// Distant deadlines of push consumers are rounded up to this, so that their heartbeats share wake-ups.
 const TIMER_SLACK_NS: i64 = 20_000_000;
 const DISTANT_NS: i64 = 1_000_000_000;
+/// How long the progress of ordered consumers may wait, so that a watched put costs one log entry instead of two.
+const ORDERED_PROGRESS_DELAY_NS: i64 = 10_000_000;
 
 /// All deliveries of the stream, and which of them have something to do.
 #[derive(Default)]
@@ -46,6 +51,9 @@ pub struct Consumers {
     ready: Queue,
     /// Consumers that may have progress to be collected.
     touched: Queue,
+    /// Ordered consumers among them, which are collected together at `deferred_until_ns`.
+    deferred: Queue,
+    deferred_until_ns: Option<i64>,
     /// Consumers whose progress may not be applied yet.
     unapplied: Queue,
     deadlines: BTreeSet<(i64, u32)>,
@@ -430,11 +438,30 @@ impl Consumers {
     }
 
     /// Moves progress out, for the log.
-    pub fn collect(&mut self, into: &mut Collected) {
+    pub fn collect(&mut self, replica: &Replica, into: &mut Collected) {
+        let is_due = !self.confirmations.is_empty()
+            || self
+                .deferred_until_ns
+                .is_some_and(|due_ns| due_ns <= replica.now_ns());
+        if is_due {
+            self.deferred_until_ns = None;
+            while let Some(id) = self.deferred.pop() {
+                self.touched.push(id);
+            }
+        }
         while let Some(id) = self.touched.pop() {
             let Some((name, consumer)) = self.all.get_mut(id) else {
                 continue;
             };
+            if !is_due
+                && consumer.is_ordered()
+                && replica.read(|machine| machine.config().retention == Retention::Limits)
+            {
+                self.deferred.push(id);
+                self.deferred_until_ns
+                    .get_or_insert_with(|| replica.now_ns() + ORDERED_PROGRESS_DELAY_NS);
+                continue;
+            }
             while let Some(progress) = consumer.delivery.take_progress() {
                 self.unapplied.push(id);
                 into.progress.push(ConsumerProgress {
@@ -454,7 +481,13 @@ impl Consumers {
         let timers = [self.deadlines.first(), self.inactivity_checks.first()];
         let timers = timers.into_iter().flatten().map(|(due_ns, _)| *due_ns);
         let poll = (!self.polled.is_empty()).then_some(self.next_interest_poll_ns);
-        Some(timers.chain(poll).min().unwrap_or(i64::MAX))
+        Some(
+            timers
+                .chain(poll)
+                .chain(self.deferred_until_ns)
+                .min()
+                .unwrap_or(i64::MAX),
+        )
     }
 
     /// Says goodbye to waiting clients.
@@ -501,6 +534,15 @@ impl Consumers {
 }
 
 impl Consumer {
+    /// Whether it is configured as clients configure ordered consumers. They detect what a new leader repeats.
+    fn is_ordered(&self) -> bool {
+        let config = self.delivery.config();
+        config.ack_policy == AckPolicy::None
+            && config.mem_storage
+            && config.flow_control
+            && config.durable_name.is_empty()
+    }
+
     fn next_deadline(&self, now_ns: i64) -> Option<i64> {
         let due_ns = self.delivery.next_deadline()?;
         let has_slack =
