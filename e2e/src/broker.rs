@@ -50,6 +50,8 @@ pub struct Setup {
     pub extra: String,
     /// A tmpfs of this many bytes as the parent of the store directory, seen by the broker alone.
     pub disk_bytes: Option<u64>,
+    /// The memory limit that the broker is told of; nothing enforces it.
+    pub memory_bytes: Option<u64>,
 }
 
 impl Setup {
@@ -65,6 +67,7 @@ impl Setup {
             routes: None,
             extra: String::new(),
             disk_bytes: None,
+            memory_bytes: None,
         }
     }
 
@@ -131,6 +134,11 @@ impl Broker {
         let child = command
             .arg("-c")
             .arg(&config)
+            .envs(
+                setup
+                    .memory_bytes
+                    .map(|bytes| ("GOMEMLIMIT", bytes.to_string())),
+            )
             .args(["--ports_file_dir"])
             .arg(files.path())
             .stdin(std::process::Stdio::null())
