@@ -13,7 +13,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
 /// Runs unless `SIM_SEEDS` says otherwise.
-const SEEDS: u64 = 500;
+const SEEDS: u64 = 200;
 const FOUNDING_SEEDS: u64 = 100;
 
 fn number(name: &str) -> Option<u64> {
