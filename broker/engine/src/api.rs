@@ -195,7 +195,8 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     let Some(mut job) = api.router.park(job) else {
         return;
     };
-    let Some(request) = ApiRequest::parse(&job.subject) else {
+    let subject = job.subject.clone();
+    let Some(request) = ApiRequest::parse(&subject) else {
         return;
     };
     job.is_audited = audit::is_wanted(api.env(), &job.account);
@@ -215,7 +216,8 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     } else if api::demands_higher_level(&job.headers) {
         refuse_level(api)
     } else {
-        match api.router.admit(&job, &request) {
+        match api.router.admit(&mut job, &request).await {
+            Admission::InDoubt => ApiError::CLUSTER_NOT_AVAIL.into(),
             Admission::Duplicate => Outcome::Silent,
             admission => match (dispatch(api, &job, &request).await, admission) {
                 (Outcome::Silent, Admission::Late) => Outcome::Leaderless,

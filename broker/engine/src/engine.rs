@@ -246,6 +246,9 @@ impl Engine {
             Question::Asker { reply, request } => {
                 serde_json::to_vec(&crate::api::audit::client_here(self, &reply, &request))
             }
+            Question::Executed { request } => {
+                serde_json::to_vec(&self.router.has_executed(&request))
+            }
             Question::Request { request } => serde_json::to_vec(&self.router.accept(&request)),
             Question::Message { group, seq } => {
                 let copy = match self.replica_of_group(group) {

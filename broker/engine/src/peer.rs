@@ -112,6 +112,8 @@ pub enum Question {
     },
     /// To the leader that answers it: a request of the API that came to the asking server when it led no more.
     Request { request: ForwardedRequest },
+    /// From a new leader: whether the asked server has executed this request, as a boolean.
+    Executed { request: ForwardedRequest },
     /// Whether clients of the asked server that listen on a subject have too much unread, as a boolean.
     Congested { account: String, subject: String },
     /// A stored message, to repair a damaged copy.

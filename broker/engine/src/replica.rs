@@ -75,6 +75,7 @@ pub struct Replica {
     role: watch::Sender<Role>,
     /// Counts changes of the role.
     role_count: AtomicU64,
+    elected: Mutex<Option<Instant>>,
     leadership_ended: Mutex<Option<Instant>>,
     /// As of the last leadership here.
     clock: RwLock<StreamClock>,
@@ -175,6 +176,7 @@ impl Replica {
             state: RwLock::new(state),
             role: watch::Sender::new(Role::Follower { leader: None }),
             role_count: AtomicU64::new(0),
+            elected: Mutex::default(),
             leadership_ended: Mutex::default(),
             clock: RwLock::default(),
             log: OnceLock::new(),
@@ -392,6 +394,11 @@ impl Replica {
     /// When this replica stopped to lead last; `None` if it never has.
     pub fn leadership_ended(&self) -> Option<Instant> {
         *self.leadership_ended.lock()
+    }
+
+    /// When the current leadership began, if it is here.
+    pub fn leader_since(&self) -> Option<Instant> {
+        self.is_leader().then(|| *self.elected.lock())?
     }
 
     /// Whether nobody waits here for what this replica has proposed or deferred.

@@ -4,13 +4,14 @@
 //! [retried](retry) until a deadline, after which its client gets an error. The kinds of traffic differ in what may
 //! safely be repeated: API [`requests`], [`publishes`], [`pulls`] and direct [`gets`].
 
+mod executions;
 mod gets;
 mod job;
 pub(crate) mod lookup;
+mod proposed;
 pub(crate) mod publishes;
 pub(crate) mod pulls;
 mod queue;
-mod recent;
 mod reply;
 mod requests;
 mod stream;
@@ -28,7 +29,7 @@ use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::peer::Question;
 
-pub use job::Job;
+pub use job::{Job, Routing};
 pub use queue::RequestQueue;
 pub use requests::Admission;
 pub use stream::StreamRoutes;
@@ -48,8 +49,8 @@ pub struct Router {
     pub queue: RequestQueue,
     parked: Arc<Semaphore>,
     awaiting_interest: Arc<Semaphore>,
-    handled: recent::Known,
-    pub proposed: recent::Proposed,
+    executions: executions::Executions,
+    pub proposed: proposed::Proposed,
 }
 
 impl Router {
@@ -62,8 +63,8 @@ impl Router {
             cluster,
             parked: Arc::new(Semaphore::new(PARKED_BYTES_MAX)),
             awaiting_interest: Arc::new(Semaphore::new(AWAITING_INTEREST_MAX)),
-            handled: recent::Known::default(),
-            proposed: recent::Proposed::default(),
+            executions: executions::Executions::default(),
+            proposed: proposed::Proposed::default(),
         })
     }
 }

@@ -144,8 +144,7 @@ pub fn job(call: &str) -> Job {
         client: serde_json::Value::Null,
         is_audited: false,
         is_tolerated: false,
-        is_passed: false,
-        waits_until: None,
+        routing: crate::router::Routing::arriving(),
     }
 }
 

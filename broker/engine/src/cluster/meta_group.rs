@@ -58,6 +58,7 @@ pub struct MetaGroup {
     stored_level: Mutex<Level>,
     changes: mpsc::UnboundedSender<Change>,
     role: watch::Sender<Role>,
+    elected: Mutex<Option<Instant>>,
     leadership_ended: Mutex<Option<Instant>>,
     group: RwLock<Option<Group>>,
     /// Held while members come or go.
@@ -92,6 +93,7 @@ impl MetaGroup {
             seal: Mutex::new(seal),
             changes,
             role: watch::Sender::new(Role::Follower { leader: None }),
+            elected: Mutex::default(),
             leadership_ended: Mutex::default(),
             group: RwLock::default(),
             changing: tokio::sync::Mutex::default(),
@@ -131,6 +133,11 @@ impl MetaGroup {
     /// When this server stopped to lead last; `None` if it never has.
     pub fn leadership_ended(&self) -> Option<Instant> {
         *self.leadership_ended.lock()
+    }
+
+    /// When the current leadership began, if it is here.
+    pub fn leader_since(&self) -> Option<Instant> {
+        self.is_leader().then(|| *self.elected.lock())?
     }
 
     pub fn role_changes(&self) -> watch::Receiver<Role> {
@@ -294,7 +301,9 @@ impl Machine for MetaGroup {
     fn role(&self, role: Role) {
         self.underway.lock().clear();
         self.refused.lock().clear();
-        if self.is_leader() && !matches!(role, Role::Leader { .. }) {
+        if matches!(role, Role::Leader { .. }) {
+            *self.elected.lock() = Some(Instant::now());
+        } else if self.is_leader() {
             *self.leadership_ended.lock() = Some(Instant::now());
         }
         if !self.has_failed.load(Ordering::Acquire) || !matches!(role, Role::Leader { .. }) {

@@ -40,6 +40,7 @@ impl Machine for Replica {
         match role {
             // All that was ever proposed here and is in the log has been applied.
             Role::Leader { .. } => {
+                *self.elected.lock() = Some(Instant::now());
                 self.proposals.lock().forget_all();
                 let stream_ns = self.read(|machine| machine.now_ns());
                 *self.clock.write() = StreamClock::new(stream_ns, self.env.now_ns());

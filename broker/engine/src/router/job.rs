@@ -30,10 +30,33 @@ pub struct Job {
     pub is_audited: bool,
     /// Fields that nobody knows are passed over.
     pub is_tolerated: bool,
-    /// Another server got it, too late.
-    pub is_passed: bool,
-    /// How long it waits for a leader, once it had to.
-    pub waits_until: Option<Instant>,
+    pub routing: Routing,
+}
+
+/// What the router knows of one copy of a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Routing {
+    pub(super) arrived: Instant,
+    /// How long it waits for a leader, once it was parked or forwarded.
+    pub(super) waits_until: Option<Instant>,
+    /// It was queued for so long that a leader may have executed it and failed meanwhile.
+    pub(super) is_delayed: bool,
+    /// Its client has sent the same with the same reply subject before, so copies cannot be told apart.
+    pub(super) is_repeat: bool,
+    /// This copy is the one that this server executes.
+    pub(super) is_claimed: bool,
+}
+
+impl Routing {
+    pub fn arriving() -> Routing {
+        Routing {
+            arrived: Instant::now(),
+            waits_until: None,
+            is_delayed: false,
+            is_repeat: false,
+            is_claimed: false,
+        }
+    }
 }
 
 impl Job {
@@ -140,8 +163,10 @@ impl ForwardedRequest {
             client: Value::Null,
             is_audited: false,
             is_tolerated: false,
-            is_passed: true,
-            waits_until: Some(Instant::now() + self.patience),
+            routing: Routing {
+                waits_until: Some(Instant::now() + self.patience),
+                ..Routing::arriving()
+            },
         })
     }
 }

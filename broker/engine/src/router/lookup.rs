@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use consensus::{Group, NodeId};
 use jetstream::api::{ApiRequest, Verb};
+use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::leader::LocalStream;
 
 /// How much later a request may come to one server than to another.
 const SKEW: Duration = Duration::from_secs(1);
+/// The same over a congested route.
+const SKEW_MAX: Duration = Duration::from_secs(5);
 
 /// The leader of a stream; `None` also while this replica was the last one known to lead.
 pub fn stream_leader(replica: &LocalStream) -> Option<NodeId> {
@@ -131,4 +134,27 @@ pub fn has_just_led(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<
         false => meta.leadership_ended(),
     };
     ended.is_some_and(|ended| ended.elapsed() < SKEW)
+}
+
+/// If this server took over shortly before a request arrived, or since: when, and who may have led before.
+pub fn recent_predecessors(
+    cluster: &Arc<Cluster>,
+    account: &str,
+    request: &ApiRequest<'_>,
+    arrived: Instant,
+) -> Option<(Instant, Vec<NodeId>)> {
+    let of = |elected: Instant, group: &Group| {
+        (arrived < elected + SKEW_MAX && group.taken() > 0).then(|| {
+            let members = group.members().voters.into_iter();
+            (
+                elected,
+                members.filter(|node| *node != cluster.env.node()).collect(),
+            )
+        })
+    };
+    if !is_for_stream(request.verb) {
+        return of(cluster.meta().leader_since()?, &cluster.meta().group()?);
+    }
+    let replica = cluster.replica(account, request.stream)?;
+    of(replica.leader_since()?, replica.group()?)
 }

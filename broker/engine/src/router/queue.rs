@@ -209,8 +209,7 @@ impl Handler for RequestQueue {
             client: Value::Null,
             is_audited: false,
             is_tolerated: false,
-            is_passed: false,
-            waits_until: None,
+            routing: super::Routing::arriving(),
         };
         if job.connection != 0 {
             self.note_asker(&job);

@@ -1,8 +1,8 @@
 //! API requests between two leaders.
 //!
 //! Every server hears every request and only the leader answers. While there is none, each server parks the request. During
-//! a handover it may reach the next leader too early and the last one too late, so the last one forwards it. The next
-//! one skips a copy of what it got from the client; what comes from clients is always done.
+//! a handover it may reach the next leader too early and the last one too late, so the last one forwards it. A
+//! leader executes only the first copy that it gets, and a new one first asks whether its predecessor executed it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::lookup::{
-    answering, has_just_led, is_answered_here, is_for_stream, is_read, may_wait, taken,
+    answering, has_just_led, is_answered_here, is_for_stream, is_read, may_wait,
+    recent_predecessors, taken,
 };
 use super::{Job, Router, offer, reply, retry};
 use crate::bus::Outgoing;
@@ -25,13 +26,17 @@ use crate::peer::{ForwardedRequest, Question};
 const PATIENCE: Duration = Duration::from_secs(4);
 /// What each parked request counts at least, so that there are not too many.
 const MIN_BYTES: usize = 8 * 1024;
+/// No failover is quicker than this.
+const FAILOVER_MIN: Duration = Duration::from_millis(50);
 
 /// What to do with a request that is not parked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
     Serve,
-    /// It is a forwarded copy of one that was served.
+    /// Another copy of it was served.
     Duplicate,
+    /// A leader that cannot be asked may have executed it.
+    InDoubt,
     /// This server led until a moment ago. If it has no answer, the next leader is to be asked.
     Late,
     /// It waited for a leader in vain. If this server has no answer, nobody has.
@@ -42,14 +47,20 @@ impl Router {
     /// Parks a request that cannot be answered yet, to be queued again later. Gives back what is to be handled now.
     pub fn park(self: &Arc<Self>, mut job: Job) -> Option<Job> {
         let (cluster, request) = (&self.cluster, ApiRequest::parse(&job.subject)?);
-        if !may_wait(request.verb)
-            || !cluster.env.is_clustered()
-            || cluster.is_unavailable()
-            || !answering(cluster, &job.account, &request).is_empty()
-        {
+        if !may_wait(request.verb) || !cluster.env.is_clustered() {
             return Some(job);
         }
-        let deadline = *job.waits_until.get_or_insert(Instant::now() + PATIENCE);
+        if job.routing.waits_until.is_none() {
+            job.routing.is_repeat = self.executions.hear(&job);
+            job.routing.is_delayed = job.routing.arrived.elapsed() >= FAILOVER_MIN;
+        }
+        if cluster.is_unavailable() || !answering(cluster, &job.account, &request).is_empty() {
+            return Some(job);
+        }
+        let deadline = *job
+            .routing
+            .waits_until
+            .get_or_insert(Instant::now() + PATIENCE);
         let Some(permit) = self.reserve(&job).filter(|_| Instant::now() < deadline) else {
             return Some(job);
         };
@@ -112,9 +123,15 @@ impl Router {
 
     /// Has a request answered by whoever leads next: the others kept silent when it came, because this server led.
     pub fn forward(self: &Arc<Self>, mut job: Job) {
-        // If it is done here after all, that is the first time.
-        job.is_passed = false;
-        let deadline = *job.waits_until.get_or_insert(Instant::now() + PATIENCE);
+        if std::mem::take(&mut job.routing.is_claimed) {
+            self.executions.replace(&job, false);
+        } else if !job.routing.is_repeat && self.executions.contains(&job) {
+            return;
+        }
+        let deadline = *job
+            .routing
+            .waits_until
+            .get_or_insert(Instant::now() + PATIENCE);
         let Some(permit) = self.reserve(&job) else {
             return self.refuse(&job);
         };
@@ -158,7 +175,42 @@ impl Router {
         true
     }
 
-    pub fn admit(&self, job: &Job, request: &ApiRequest<'_>) -> Admission {
+    /// Whether this server executed a request that a new leader has got too.
+    pub fn has_executed(&self, request: &ForwardedRequest) -> bool {
+        request
+            .job()
+            .is_some_and(|job| self.executions.contains(&job))
+    }
+
+    /// Why a new leader must not execute a request, if an earlier one did or may have.
+    async fn ask_predecessors(&self, job: &Job, request: &ApiRequest<'_>) -> Option<Admission> {
+        let cluster = &self.cluster;
+        if is_read(request.verb) || job.routing.is_repeat {
+            return None;
+        }
+        let (elected, others) =
+            recent_predecessors(cluster, &job.account, request, job.routing.arrived)?;
+        let ask = |node| {
+            let question = Question::Executed {
+                request: ForwardedRequest::new(job, Duration::ZERO),
+            };
+            async move {
+                match cluster.hears(node) {
+                    true => offer(&cluster.env, node, question).await,
+                    false => None,
+                }
+            }
+        };
+        let answers = futures::future::join_all(others.into_iter().map(ask)).await;
+        if answers.contains(&Some(true)) {
+            return Some(Admission::Duplicate);
+        }
+        (answers.contains(&None) && job.routing.is_delayed && job.routing.arrived < elected)
+            .then_some(Admission::InDoubt)
+    }
+
+    /// Decides what becomes of a request, and claims it if it is executed here.
+    pub async fn admit(&self, job: &mut Job, request: &ApiRequest<'_>) -> Admission {
         let cluster = &self.cluster;
         if !cluster.env.is_clustered()
             || !may_wait(request.verb)
@@ -166,9 +218,13 @@ impl Router {
         {
             return Admission::Serve;
         }
+        if let Some(admission) = self.ask_predecessors(job, request).await {
+            return admission;
+        }
         let leaders = answering(cluster, &job.account, request);
         if leaders.is_empty()
             && job
+                .routing
                 .waits_until
                 .is_some_and(|deadline| deadline <= Instant::now())
         {
@@ -180,9 +236,10 @@ impl Router {
                 false => Admission::Serve,
             };
         }
-        if !self.handled.add(job) {
+        if self.executions.replace(job, true) && !job.routing.is_repeat {
             return Admission::Duplicate;
         }
+        job.routing.is_claimed = true;
         if !is_for_stream(request.verb) && !is_read(request.verb) {
             self.proposed.add(job);
         }
