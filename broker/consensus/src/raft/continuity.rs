@@ -17,37 +17,37 @@ use tokio::sync::Notify;
 use crate::Machine;
 use crate::in_flight::Permit;
 
+const INTERRUPTED: u64 = 1;
+
 /// The present stretch of one replica's proposals.
 #[derive(Debug, Default)]
 pub(crate) struct Continuity {
-    stretch: AtomicU64,
-    is_interrupted: AtomicBool,
+    /// Twice the stretch, plus [`INTERRUPTED`]. One word, so that only ending the present stretch interrupts.
+    state: AtomicU64,
     pub(super) interrupted: Notify,
 }
 
 impl Continuity {
     /// To be read before [`Continuity::is_interrupted`].
     pub(super) fn stretch(&self) -> u64 {
-        self.stretch.load(Ordering::Acquire)
+        self.state.load(Ordering::Acquire) / 2
     }
 
     /// Whether nothing can be proposed, although openraft may lead.
     pub(super) fn is_interrupted(&self) -> bool {
-        self.is_interrupted.load(Ordering::Acquire)
+        self.state.load(Ordering::Acquire) & INTERRUPTED != 0
     }
 
     /// Begins another stretch. Nothing of the former one may be on its way.
     pub(super) fn resume(&self) {
-        self.is_interrupted.store(false, Ordering::Release);
+        self.state.fetch_and(!INTERRUPTED, Ordering::AcqRel);
     }
 
     fn end(&self, stretch: u64) {
-        // The flag first: who reads the new number must not propose under it yet.
-        self.is_interrupted.store(true, Ordering::Release);
-        let (now, next) = (Ordering::AcqRel, stretch + 1);
+        let (present, next) = (2 * stretch, 2 * (stretch + 1) + INTERRUPTED);
         if self
-            .stretch
-            .compare_exchange(stretch, next, now, Ordering::Acquire)
+            .state
+            .compare_exchange(present, next, Ordering::AcqRel, Ordering::Acquire)
             .is_ok()
         {
             self.interrupted.notify_one();
@@ -102,5 +102,23 @@ impl Proposal {
     pub(super) fn refuse(&self) {
         self.continuity.end(self.stretch);
         self.machine.refused(self.command.clone());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_refusal_does_not_interrupt_the_next_stretch() {
+        let continuity = Continuity::default();
+        continuity.end(0);
+        assert!(continuity.is_interrupted());
+        continuity.resume();
+        continuity.end(0);
+        assert_eq!(
+            (continuity.stretch(), continuity.is_interrupted()),
+            (1, false)
+        );
     }
 }
