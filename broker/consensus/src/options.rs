@@ -102,6 +102,11 @@ impl Timing {
         }
     }
 
+    /// What the short waits of a failover are extended by; nothing with the defaults.
+    pub(crate) fn slow_link_delay(&self) -> Duration {
+        self.lease().saturating_sub(Timing::default().lease())
+    }
+
     pub(crate) fn lease(&self) -> Duration {
         Duration::from_millis(self.lease_ms)
     }

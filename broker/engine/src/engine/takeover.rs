@@ -14,7 +14,8 @@ use crate::peer::Question;
 const SETTLE: Duration = Duration::from_millis(60);
 /// How often the others are asked. Later the elections have begun by themselves.
 const ATTEMPTS: usize = 5;
-const ASK_TIMEOUT: Duration = Duration::from_millis(250);
+/// Covers slow links; the wait ends as soon as a majority agrees.
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The connection to a server broke.
 pub(super) async fn server_lost(cluster: Arc<Cluster>, lost: NodeId) {
@@ -55,7 +56,9 @@ async fn is_missed_by_most(cluster: &Arc<Cluster>, lost: NodeId) -> bool {
         }
     }
     let mut missed = 1;
-    while let Some(answered) = calls.join_next().await {
+    while missed * 2 <= servers.len()
+        && let Some(answered) = calls.join_next().await
+    {
         if let Ok(Some(answer)) = answered
             && serde_json::from_slice::<bool>(&answer).unwrap_or(false)
         {

@@ -134,7 +134,8 @@ impl Replica {
                 true => voters.len() as u32,
                 false => turn as u32,
             };
-            tokio::time::sleep(TAKE_OVER_TURN * turn).await;
+            tokio::time::sleep((TAKE_OVER_TURN + self.options.timing.slow_link_delay()) * turn)
+                .await;
             let turn = self.electing.lock().await;
             // Once openraft answers, it has told whom this replica voted for.
             self.raft.is_initialized().await.ok();
@@ -169,7 +170,12 @@ impl Replica {
         let others = voters.iter().filter(|voter| **voter != self.options.node);
         let calls = others.map(|voter| {
             let transport = &self.options.transport;
-            transport.call(*voter, Lane::Vote, request.clone(), ANSWER_MAX)
+            transport.call(
+                *voter,
+                Lane::Vote,
+                request.clone(),
+                ANSWER_MAX + self.options.timing.slow_link_delay(),
+            )
         });
         let answers = futures::future::join_all(calls).await.into_iter().flatten();
         answers
