@@ -8,8 +8,10 @@
 //! machine that also runs the load. Clients speak the protocol over plain sockets, so that they cost
 //! little themselves. The rows named `floor` need no server: a bare relay carries the same bytes.
 
+mod applications;
 mod client;
 mod connections;
+mod deployment;
 mod floods;
 mod flow;
 mod growth;
@@ -183,5 +185,5 @@ fn main() -> Outcome<()> {
         }
         println!("{row}");
     }
-    Ok(())
+    applications::run([first, second], rounds, parts)
 }

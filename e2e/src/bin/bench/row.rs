@@ -7,14 +7,17 @@ pub type Figures = Vec<(&'static str, f64)>;
 
 /// All runs of one scenario on up to two servers. Shown as medians and their ratio.
 pub struct Row {
-    name: &'static str,
+    name: String,
     runs: [Vec<Figures>; 2],
 }
 
 impl Row {
-    pub fn new(name: &'static str) -> Row {
+    pub fn new(name: &str) -> Row {
         let runs = [Vec::new(), Vec::new()];
-        Row { name, runs }
+        Row {
+            name: name.to_owned(),
+            runs,
+        }
     }
 
     /// Adds what a run on server `at` (0 or 1) measured.
@@ -23,8 +26,9 @@ impl Row {
     }
 
     fn keys(&self) -> impl Iterator<Item = &'static str> {
-        self.runs[0]
-            .first()
+        self.runs
+            .iter()
+            .find_map(|runs| runs.first())
             .into_iter()
             .flatten()
             .map(|(key, _)| *key)

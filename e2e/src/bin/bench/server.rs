@@ -12,6 +12,7 @@ use crate::websocket::WebSocket;
 use crate::{Outcome, tls};
 
 const START_DEADLINE: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
 /// Between two attempts to reach a server that starts.
 const RETRY: Duration = Duration::from_millis(1);
 /// Clock ticks a second, in which Linux counts a process's CPU.
@@ -60,6 +61,35 @@ pub struct Server {
 impl Server {
     /// Starts a server and waits until it answers.
     pub fn start(program: &str, setup: &Setup) -> Outcome<Server> {
+        Server::start_with(program, setup, setup.rest)
+    }
+
+    /// Starts a cluster, or a standalone server if `count` is 1. Servers are named by their positions.
+    pub fn start_all(program: &str, setup: &Setup, count: usize) -> Outcome<Vec<Server>> {
+        if count == 1 {
+            return Ok(vec![Server::start(program, setup)?]);
+        }
+        let ports = (0..count)
+            .map(|_| free_port())
+            .collect::<Outcome<Vec<_>>>()?;
+        let routes: Vec<String> = ports
+            .iter()
+            .map(|port| format!("nats://127.0.0.1:{port}"))
+            .collect();
+        let config = |(at, port)| {
+            format!(
+                "server_name: s{at}\ncluster {{ name: bench, listen: \"127.0.0.1:{port}\", routes: {routes:?} }}"
+            )
+        };
+        ports
+            .iter()
+            .enumerate()
+            .map(config)
+            .map(|rest| Server::start_with(program, setup, &rest))
+            .collect()
+    }
+
+    fn start_with(program: &str, setup: &Setup, rest: &str) -> Outcome<Server> {
         let port = free_port()?;
         let dir = std::env::temp_dir().join(format!("weir-bench-{}-{port}", std::process::id()));
         std::fs::create_dir_all(&dir)?;
@@ -73,7 +103,7 @@ impl Server {
                 setup.access == Access::Deflate
             ),
         };
-        let (store, jetstream, rest) = (dir.display(), setup.jetstream, setup.rest);
+        let (store, jetstream) = (dir.display(), setup.jetstream);
         std::fs::write(
             dir.join("server.conf"),
             format!("{access}\njetstream {{ store_dir: \"{store}\"\n{jetstream}\n}}\n{rest}\n"),
@@ -90,10 +120,15 @@ impl Server {
         Ok(server)
     }
 
-    /// Kills the server, starts it again on the same data and returns when that was.
-    pub fn restart(&mut self) -> Outcome<Instant> {
+    pub fn kill(&mut self) -> Outcome<()> {
         self.child.kill()?;
         self.child.wait()?;
+        Ok(())
+    }
+
+    /// Kills the server, starts it again on the same data and returns when that was.
+    pub fn restart(&mut self) -> Outcome<Instant> {
+        self.kill()?;
         let started = Instant::now();
         self.child = spawn(&self.program, &self.dir)?;
         Ok(started)
@@ -119,8 +154,14 @@ impl Server {
 
     /// Connects as a user whose password is the name.
     pub fn connect_as(&self, user: Option<&str>) -> Outcome<Client> {
+        self.connect_with(user, READ_TIMEOUT)
+    }
+
+    /// Connects a client whose reads fail after `timeout`.
+    pub fn connect_with(&self, user: Option<&str>, timeout: Duration) -> Outcome<Client> {
         let socket = TcpStream::connect(("127.0.0.1", self.port))?;
         socket.set_nodelay(true)?;
+        socket.set_read_timeout(Some(timeout))?;
         let link: Box<dyn Link> = match self.access {
             Access::Plain => Box::new(socket),
             Access::Tls => Box::new(tls::Link::open(socket, &self.certificate)?),
