@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use async_nats::{Client, ConnectOptions};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{Cluster, Setup, free_port, until};
+use crate::{Cluster, Setup, free_up_port, until};
 
 /// The [inventory](super::inventory) that the old release reported.
 pub const INVENTORY: &str = "inventory.json";
@@ -43,8 +43,7 @@ pub struct Up {
 
 impl Up {
     pub async fn start(weir: &Path, dir: &Path) -> Up {
-        // It takes consecutive ports, so it keeps away from those that this process hands out next.
-        let port = free_port() + 700;
+        let port = free_up_port();
         let log = dir.join("up.log");
         let child = Command::new(weir)
             .args(["up", "--port", &port.to_string(), "--data"])

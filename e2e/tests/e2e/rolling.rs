@@ -1,6 +1,5 @@
 //! What an operator sees and does who restarts brokers one after the other.
 
-#[path = "rolling/route_tls.rs"]
 mod route_tls;
 
 use e2e::{Cluster, Ledger, create_stream, read_stream, stream_config};

@@ -9,7 +9,7 @@ mod property;
 use e2e::Cluster;
 use tempfile::TempDir;
 
-use crate::client::Client;
+use self::client::Client;
 
 const SERVERS: usize = 3;
 

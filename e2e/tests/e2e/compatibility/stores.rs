@@ -11,7 +11,7 @@ use e2e::{Cluster, Ledger, read_stream};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::unpack;
+use super::unpack;
 
 fn recorded_inventory(dir: &Path) -> Value {
     serde_json::from_slice(&fs::read(dir.join(fixture::INVENTORY)).unwrap()).unwrap()

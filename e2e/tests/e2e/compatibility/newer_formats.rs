@@ -13,7 +13,7 @@ use e2e::{Broker, Cluster};
 use serde_json::{Value, json};
 use storage::fs::{DiskFs, read_either_copy, write_file_twice};
 
-use crate::unpack;
+use super::unpack;
 
 const NEWER_JSON: &[u8] = br#"{"version":9,"layout":"unknown"}"#;
 /// Covers what fixtures have in their files, but not all the zeros of a log segment.

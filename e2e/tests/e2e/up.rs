@@ -6,12 +6,10 @@ use std::process::{Child, Command, Output, Stdio};
 
 use async_nats::connection::State;
 use async_nats::{Client, ConnectErrorKind, ConnectOptions};
-use e2e::{free_port, until, weir};
+use e2e::{free_up_port, until, weir};
 use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Brokers of one run take neighbouring ports: runs at the same time keep this distance.
-const PORTS_APART: u16 = 500;
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/orders.yaml");
 
 /// Runs `weir up --once` with data in `dir` and returns when it has ended.
@@ -39,7 +37,7 @@ fn text(bytes: &[u8]) -> String {
 #[test]
 fn the_example_comes_up_and_is_still_there_the_next_time() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
-    let port = free_port();
+    let port = free_up_port();
     let first = up(Path::new(EXAMPLE), dir.path(), port, "3");
     let said = text(&first.stdout);
     assert!(first.status.success(), "{said}{}", text(&first.stderr));
@@ -68,7 +66,7 @@ fn more_brokers_take_over_what_one_has() {
     let small = dir.path().join("small.yaml");
     let example = std::fs::read_to_string(EXAMPLE).expect("the example is there");
     std::fs::write(&small, example.replace("replicas: 3", "replicas: 1")).expect("room for a file");
-    let port = free_port() + 2 * PORTS_APART;
+    let port = free_up_port();
     let one = up(&small, dir.path(), port, "1");
     assert!(one.status.success(), "{}", text(&one.stderr));
 
@@ -90,7 +88,7 @@ fn what_cannot_be_had_ends_with_the_reasons() {
     let unreadable = dir.path().join("unreadable.yaml");
     let example = std::fs::read_to_string(EXAMPLE).expect("the example is there");
     std::fs::write(&unreadable, example.replace("maxAge", "maxEdge")).expect("room for a file");
-    let port = free_port() + PORTS_APART;
+    let port = free_up_port();
     let refused = up(&unreadable, dir.path(), port, "1");
     assert!(!refused.status.success());
     assert!(
@@ -127,7 +125,7 @@ impl Drop for Running {
 #[tokio::test]
 async fn old_credentials_are_refused_by_every_broker_and_their_connections_close() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
-    let (file, port) = (dir.path().join("users.yaml"), free_port() + 3 * PORTS_APART);
+    let (file, port) = (dir.path().join("users.yaml"), free_up_port());
     let declare = |users: &[(&str, &str)]| {
         let document = |kind, name, spec| {
             format!(

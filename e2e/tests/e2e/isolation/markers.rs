@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::Servers;
-use crate::client::{Client, fence};
+use super::Servers;
+use super::client::{Client, fence};
 
 const ACCOUNTS: &str = r#"
 A {

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 
-use crate::client::{Client, Message, fence};
-use crate::hostile::{FORGED, Hostile, IMPOSTOR};
-use crate::model::{LOGGED, Place, User, World, any_matches};
-use crate::{SERVERS, Servers};
+use super::client::{Client, Message, fence};
+use super::hostile::{FORGED, Hostile, IMPOSTOR};
+use super::model::{LOGGED, Place, User, World, any_matches};
+use super::{SERVERS, Servers};
 
 const SEEDS: u64 = 6;
 const SEEDS_PER_CLUSTER: usize = 6;

@@ -1,0 +1,14 @@
+//! Scenarios and seeded runs on the simulated cluster. They are one program, because each program has to be linked.
+
+mod absence;
+mod alone;
+mod backups;
+mod clocks;
+mod company;
+mod copying;
+mod damage;
+mod jepsen;
+mod readers;
+mod requests;
+mod scale;
+mod simulation;

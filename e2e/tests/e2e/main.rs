@@ -1,0 +1,24 @@
+//! Tests with real broker processes. They are one program, because each program has to be linked.
+
+mod archive;
+mod at_rest;
+mod chart;
+mod compatibility;
+mod consumers;
+mod copying;
+mod damage;
+mod forming;
+mod full_disk;
+mod handover;
+mod histories;
+mod isolation;
+mod kills;
+mod leaving;
+mod limits;
+mod messages;
+mod moving;
+mod refusals;
+mod restart;
+mod rolling;
+mod switching;
+mod up;
