@@ -115,7 +115,7 @@ impl Decompressor {
                 continue;
             }
             if length > CHUNK_BYTES_MAX {
-                return Err(Error::Damaged("length of a chunk"));
+                return Err(Error::Damaged("invalid chunk length"));
             }
             if self.input.len() < HEAD_BYTES + length {
                 return Ok(None);
@@ -127,7 +127,7 @@ impl Decompressor {
                 }
                 IDENTIFIER_KIND => return Err(Error::NotCompressed),
                 COMPRESSED | UNCOMPRESSED => return data(kind, &chunk[HEAD_BYTES..]).map(Some),
-                _ => return Err(Error::Damaged("kind of a chunk")),
+                _ => return Err(Error::Damaged("unknown chunk type")),
             }
         }
     }
@@ -162,7 +162,7 @@ pub fn decompress(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, Error> {
     let mut content = Vec::new();
     while let Some(block) = decompressor.next_block()? {
         if content.len() + block.len() > bytes_max {
-            return Err(Error::Damaged("length of the whole"));
+            return Err(Error::Damaged("decompressed size exceeds the limit"));
         }
         content.extend(block);
     }
@@ -175,11 +175,11 @@ pub fn decompress(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, Error> {
 fn data(kind: u8, chunk: &[u8]) -> Result<Vec<u8>, Error> {
     let (expected, content) = chunk
         .split_first_chunk::<CHECKSUM_BYTES>()
-        .ok_or(Error::Damaged("length of a chunk"))?;
+        .ok_or(Error::Damaged("invalid chunk length"))?;
     let block = match kind {
         COMPRESSED => block::decode(content, READ_BLOCK_BYTES_MAX)?,
         _ if content.len() <= READ_BLOCK_BYTES_MAX => content.to_vec(),
-        _ => return Err(Error::Damaged("length of a chunk")),
+        _ => return Err(Error::Damaged("invalid chunk length")),
     };
     match checksum::masked(&block) == u32::from_le_bytes(*expected) {
         true => Ok(block),

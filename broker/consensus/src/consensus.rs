@@ -285,7 +285,7 @@ impl Shared {
             Loss::Nothing => {}
             Loss::Possible => tracing::error!(
                 %group,
-                "the damage to the write-ahead log may have taken the latest entries of this group"
+                "WAL corruption may have destroyed the latest entries of this Raft group"
             ),
             Loss::Certain => return Err(OpenError::Damaged(group)),
         }

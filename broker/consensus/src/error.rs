@@ -6,16 +6,16 @@ use crate::{GroupId, NodeId};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Another replica takes proposals.
-    #[error("this server does not lead the group; propose to {leader:?}")]
+    #[error("this server is not the Raft leader; propose to {leader:?}")]
     NotLeader {
         /// Who leads, if known.
         leader: Option<NodeId>,
     },
     /// Too many commands are on their way; try again when some have been applied.
-    #[error("too many commands in flight")]
+    #[error("too many Raft proposals in flight")]
     Busy,
     /// The command is longer than [`Limits::command_bytes_max`](crate::Limits::command_bytes_max).
-    #[error("command of {size} bytes is longer than the limit of {limit} bytes")]
+    #[error("command of {size} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
         /// Length of the command, in bytes.
         size: usize,
@@ -23,10 +23,10 @@ pub enum ProposeError {
         limit: usize,
     },
     /// The disk has no room for more log; free some space.
-    #[error("the disk is full; free some space in the store directory")]
+    #[error("disk is full; free space in the store directory")]
     Full,
     /// The group has been shut down or stopped after an error.
-    #[error("the group is closed")]
+    #[error("Raft group is closed")]
     Closed,
 }
 
@@ -34,17 +34,18 @@ pub enum ProposeError {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The group is already open here.
-    #[error("group {0} is already open")]
+    #[error("Raft group {0} is already open")]
     AlreadyOpen(GroupId),
     /// Entries of the group, or its last checkpoint, were durable and cannot be read any more.
     /// Opening it could take back what was acknowledged: restore the store, or let this replica join
     /// anew.
     #[error(
-        "what is stored of group {0} is damaged: restore the store or let this replica join anew"
+        "stored state of Raft group {0} is corrupt: restore the store or rebuild this replica \
+         from its peers"
     )]
     Damaged(GroupId),
     /// The timing is not usable.
-    #[error("timing is not usable: {0}")]
+    #[error("invalid Raft timing: {0}")]
     Timing(String),
     /// The log or the machine could not be read.
     #[error(transparent)]
@@ -55,7 +56,7 @@ pub enum OpenError {
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// The write-ahead log.
-    #[error("log of group {group}: {reason}")]
+    #[error("WAL error in Raft group {group}: {reason}")]
     Log {
         /// The group.
         group: GroupId,
@@ -63,7 +64,7 @@ pub enum StorageError {
         reason: String,
     },
     /// The machine.
-    #[error("state of group {group}: {reason}")]
+    #[error("state machine error in Raft group {group}: {reason}")]
     Machine {
         /// The group.
         group: GroupId,
@@ -71,7 +72,7 @@ pub enum StorageError {
         reason: String,
     },
     /// The stored state does not fit together; restore the store or let this server join anew.
-    #[error("stored state of group {group} is inconsistent: {reason}")]
+    #[error("stored state of Raft group {group} is inconsistent: {reason}")]
     Inconsistent {
         /// The group.
         group: GroupId,
@@ -84,28 +85,28 @@ pub enum StorageError {
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
     /// Only the leader can do this.
-    #[error("this server does not lead the group; ask {leader:?}")]
+    #[error("this server is not the Raft leader; ask {leader:?}")]
     NotLeader {
         /// Who leads, if known.
         leader: Option<NodeId>,
     },
     /// The wanted node is not a voter of the group, or a group of one has nobody to hand over to.
-    #[error("there is no other voter to hand the leadership to")]
+    #[error("no other voter is available for leadership transfer")]
     NoTarget,
     /// Another change of members is still under way.
-    #[error("another change of members is under way; try again when it is done")]
+    #[error("another membership change is in progress; retry when it completes")]
     InProgress,
     /// The set of members is empty, or a local group was asked to change it.
-    #[error("the group cannot have these members: {0}")]
+    #[error("invalid membership change: {0}")]
     Members(String),
     /// New members are away, and the group cannot do without them.
-    #[error("waits for new members that are away: {0:?}")]
+    #[error("membership change is waiting for new members that are offline: {0:?}")]
     Away(Vec<NodeId>),
     /// It did not happen in time; it may still happen.
-    #[error("not done within {0} ms; it may still happen")]
+    #[error("timed out after {0} ms; the change may still complete")]
     Timeout(u64),
     /// The group has been shut down or stopped after an error.
-    #[error("the group is closed")]
+    #[error("Raft group is closed")]
     Closed,
     /// The log or the machine failed.
     #[error(transparent)]

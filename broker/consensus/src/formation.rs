@@ -166,18 +166,18 @@ impl Formation {
             .flatten()
             .any(|hello| hello.cluster.is_some())
         {
-            return "waits to be let into the cluster".to_owned();
+            return "waiting to be admitted to the cluster".to_owned();
         }
         if let Some(grant) = &self.identity.grant {
             return format!(
-                "waits for server {:?} to found the cluster",
+                "waiting for server {:?} to bootstrap the cluster",
                 grant.initiator_name
             );
         }
         let connected = self.candidates().len();
         let expected = self.expected();
         let needed = expected / 2 + 1;
-        format!("{connected} of {expected} servers are connected, {needed} are needed")
+        format!("{connected} of {expected} servers are connected, quorum is {needed}")
     }
 
     /// Takes in what happened at `now_ms` (any monotonic clock).

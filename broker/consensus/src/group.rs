@@ -363,5 +363,5 @@ impl Group {
 }
 
 fn lives_alone() -> ChangeError {
-    ChangeError::Members("a local group lives on one server".to_owned())
+    ChangeError::Members("an unreplicated group has exactly one member".to_owned())
 }

@@ -37,7 +37,7 @@ impl Kind {
             Some(mark) => Err(StorageError::Inconsistent {
                 group,
                 reason: format!(
-                    "its log is {}, not {self:?}; remove it first",
+                    "log type is {}, expected {self:?}; remove the group first",
                     String::from_utf8_lossy(&mark)
                 ),
             }),
@@ -59,7 +59,7 @@ pub(crate) const REPLICATED_SEAL: u8 = 1;
 
 /// The bits of a seal's first byte that hold its version; the top bit tells the kind.
 const SEAL_VERSION_MASK: u8 = 0x7f;
-const SEAL_FORMAT: Format = Format::new("consensus seal", REPLICATED_SEAL as u32);
+const SEAL_FORMAT: Format = Format::new("Raft checkpoint metadata", REPLICATED_SEAL as u32);
 
 /// Refuses a seal written by a newer release. Machines call it before they change anything they stored.
 pub fn check_seal(seal: &[u8]) -> Result<(), NewerFormat> {

@@ -153,7 +153,7 @@ impl Local {
                 tokio::task::yield_now().await;
             }
             if self.durable.failed.load(Ordering::Acquire) {
-                tracing::error!(group = %self.group, "group stopped: its log failed");
+                tracing::error!(group = %self.group, "Raft group stopped: WAL failure");
                 self.stop.raise();
                 break;
             }
@@ -319,7 +319,7 @@ async fn replay(
     }
     if stored.start > sealed + 1 {
         let reason = format!(
-            "the log begins at index {}, but the last checkpoint is of {sealed}",
+            "log starts at index {}, but the last checkpoint is at index {sealed}",
             stored.start
         );
         return Err(StorageError::Inconsistent { group, reason });
@@ -351,12 +351,12 @@ fn decode_seal(mut from: Bytes) -> Result<u64, Malformed> {
         return Ok(0);
     }
     if take_u8(&mut from)? != LOCAL_SEAL {
-        return Err(Malformed("seal of a local group"));
+        return Err(Malformed("checkpoint metadata of an unreplicated group"));
     }
     let applied = take_varint(&mut from)?;
     expect_end(&from)?;
     if applied == u64::MAX {
-        return Err(Malformed("seal of a local group"));
+        return Err(Malformed("checkpoint metadata of an unreplicated group"));
     }
     Ok(applied)
 }
@@ -378,7 +378,7 @@ fn propose_error(error: wal::Error) -> ProposeError {
         },
         error => {
             if !matches!(error, wal::Error::Closed) {
-                tracing::error!(%error, "log took no command");
+                tracing::error!(%error, "cannot append command to the WAL");
             }
             ProposeError::Closed
         }

@@ -56,7 +56,7 @@ pub enum TransportError {
         to: NodeId,
     },
     /// No answer within the timeout.
-    #[error("server {to:?} did not answer within {timeout_ms} ms")]
+    #[error("server {to:?} did not respond within {timeout_ms} ms")]
     Timeout {
         /// The peer.
         to: NodeId,

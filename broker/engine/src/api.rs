@@ -401,7 +401,9 @@ async fn dispatch_to_stream(
         ConsumerPause => consumers::pause(replica, job, request).await,
         ConsumerReset => consumers::reset(api, replica, job, request),
         ConsumerUnpin => consumers::unpin(replica, job, request),
-        _ => Outcome::Refused(ApiError::stream_general_error("not served by this version")),
+        _ => Outcome::Refused(ApiError::stream_general_error(
+            "not supported by this version",
+        )),
     }
 }
 
@@ -417,7 +419,7 @@ fn of_stream(
                 Some(reason) => Err(offline::refusal(request.verb, &reason).into()),
                 None if replica.read(|machine| machine.is_complete()) => Ok(replica),
                 None if request.verb == Verb::StreamInfo => Ok(replica),
-                None => Err(ApiError::stream_restore("not all of the backup is here").into()),
+                None => Err(ApiError::stream_restore("stream restore is incomplete").into()),
             };
         }
         return Err(Outcome::Silent);

@@ -85,11 +85,11 @@ pub struct ArchiveNumbers {
 /// Why something did not get into the archive, or back.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    #[error("the server has no archive; configure jetstream.archive as it was")]
+    #[error("no archive is configured; restore the previous jetstream.archive configuration")]
     None,
     #[error("object storage: {0}")]
     Storage(#[from] io::Error),
-    #[error("object {0} is not what was stored there")]
+    #[error("archived object {0} is corrupt")]
     Damaged(String),
     #[error(transparent)]
     Store(#[from] messages::Error),
@@ -182,7 +182,7 @@ impl Archive {
         let name = self.name(group, object);
         if let Err(error) = self.storage.delete(name.clone()).await {
             self.counts.failures.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(%error, object = name, "cannot delete an archived segment now");
+            tracing::warn!(%error, object = name, "cannot delete archived segment; will retry");
         }
     }
 

@@ -86,7 +86,7 @@ impl Reading {
             tracing::warn!(
                 ?ahead,
                 probation = ?PROBATION,
-                "the clock is far ahead of what it told before; it is followed if it stays there"
+                "system clock jumped forward; the new time is adopted if it persists"
             );
             monotonic_ns
         });

@@ -33,7 +33,7 @@ pub fn encrypt_files(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<(
     if count > 0 {
         tracing::info!(
             files = count,
-            "encrypting what is stored; messages follow in the background"
+            "encrypting existing store files; messages are encrypted in the background"
         );
     }
     Ok(())

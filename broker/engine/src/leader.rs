@@ -216,7 +216,7 @@ impl Leader {
 
 fn begin(replica: &LocalStream) -> Arc<Leadership> {
     let (account, stream) = replica.key();
-    tracing::debug!(account, stream, "leading stream");
+    tracing::debug!(account, stream, "became stream leader");
     let inbox = Inbox::new(&replica.env.offer().ceilings, &replica.env.memory.queues);
     let mailbox = Arc::new(Mailbox {
         wake: inbox.wake.clone(),

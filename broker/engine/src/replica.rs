@@ -538,7 +538,7 @@ impl Replica {
         }
         if let Err(error) = &done {
             let (account, stream) = self.key();
-            tracing::warn!(account, stream, %error, "checkpoint failed, will be tried again");
+            tracing::warn!(account, stream, %error, "checkpoint failed; will retry");
         }
         done.is_ok()
     }
@@ -593,7 +593,7 @@ impl Replica {
         let assignment = self.assignment.read().clone();
         if let Err(error) = Self::discard(&self.env, &assignment).await {
             let (account, stream) = self.key();
-            tracing::warn!(account, stream, %error, "could not delete all files of the stream");
+            tracing::warn!(account, stream, %error, "cannot delete all stream files");
         }
     }
 

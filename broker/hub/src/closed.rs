@@ -162,9 +162,8 @@ impl Hub {
                 let what = match reason {
                     CloseReason::SlowConsumerPendingBytes => {
                         match connection.out.lock().exhausted_pool {
-                            true => {
-                                "the server's memory for unsent messages is exhausted".to_owned()
-                            }
+                            true => "server memory limit for pending outbound messages exceeded"
+                                .to_owned(),
                             false => format!("MaxPending of {} Exceeded", connection.max_pending),
                         }
                     }

@@ -135,7 +135,7 @@ impl<P: Protocol> Driver<P> {
     pub async fn run(mut self) {
         let mishaps = self.mishaps.clone();
         if mishaps.contain_task(self.turns()).await.is_none() {
-            tracing::error!(cid = self.connection.id, "connection ends with a panic");
+            tracing::error!(cid = self.connection.id, "connection closed after a panic");
             self.connection.close(CloseReason::InternalError);
         }
         mishaps.contain_task(self.say_goodbye()).await;

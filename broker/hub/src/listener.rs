@@ -71,7 +71,7 @@ impl Hub {
                     self.mishaps.contain(|| welcome(stream, peer));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "accept failed, trying again");
+                    tracing::warn!(%error, "accept failed; retrying");
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(ACCEPT_PAUSE_MAX);
                 }

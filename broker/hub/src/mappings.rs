@@ -77,7 +77,7 @@ impl Hub {
     pub(crate) fn renew_mappings(&self) {
         for account in self.accounts() {
             if let Err(error) = self.set_mappings(account.name(), &account.mappings()) {
-                tracing::error!(account = account.name(), %error, "mappings stay as they were");
+                tracing::error!(account = account.name(), %error, "cannot apply subject mappings; keeping the previous ones");
             }
         }
     }

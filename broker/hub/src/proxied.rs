@@ -52,11 +52,11 @@ pub(crate) async fn welcome(hub: Arc<Hub>, mut stream: TcpStream, mut greeting: 
     let header = match timeout(HEADER_TIMEOUT, read(&mut stream)).await {
         Ok(Ok(header)) => header,
         Ok(Err(error)) => {
-            tracing::warn!(%peer, %error, "PROXY protocol header cannot be read");
+            tracing::warn!(%peer, %error, "cannot read PROXY protocol header");
             return;
         }
         Err(_) => {
-            tracing::debug!(%peer, "PROXY protocol header did not come in time");
+            tracing::debug!(%peer, "timed out reading PROXY protocol header");
             return;
         }
     };

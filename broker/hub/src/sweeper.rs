@@ -60,7 +60,7 @@ async fn run(hub: Weak<Hub>) {
             }
             let unlogged = hub.mistakes.take_refused();
             if unlogged > 0 {
-                tracing::warn!("{unlogged} more errors of clients were not logged");
+                tracing::warn!("{unlogged} more client errors were not logged (rate limited)");
             }
         }
     }

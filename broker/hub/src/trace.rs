@@ -97,7 +97,7 @@ impl Arrival<'_> {
         if request.names_an_account {
             tracing::debug!(
                 cid = self.connection.id,
-                "message is not traced: it names the account of its trace, which servers once did"
+                "message not traced: legacy trace origin account header is not supported"
             );
             return unless_rehearsal(Wish::Untraced(disabled(block)));
         }
@@ -115,7 +115,7 @@ impl Arrival<'_> {
         };
         if !is_valid_publish(&destination) {
             let destination = String::from_utf8_lossy(&destination);
-            tracing::debug!(%destination, "message is not traced: that is no subject to publish to");
+            tracing::debug!(%destination, "message not traced: trace destination is not a valid publish subject");
             return unless_rehearsal(Wish::Unseen);
         }
         if !may_publish(&destination) {

@@ -120,7 +120,10 @@ impl WebSocket {
 
     fn pong(&mut self, payload: &[u8]) -> io::Result<()> {
         if self.frames.len() - self.written > MAX_UNREAD_CONTROL_BYTES {
-            return Err(io::Error::new(ErrorKind::InvalidData, "pings without end"));
+            return Err(io::Error::new(
+                ErrorKind::InvalidData,
+                "too many unread WebSocket pongs",
+            ));
         }
         self.writer.pong(payload, &mut self.frames);
         Ok(())

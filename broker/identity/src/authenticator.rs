@@ -109,31 +109,31 @@ pub trait AccountLookup {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AuthError {
-    #[error("credentials are wrong")]
+    #[error("invalid credentials")]
     Refused,
-    #[error("user is unknown")]
+    #[error("unknown user")]
     UnknownUser,
-    #[error("no user token, and this server is in operator mode")]
+    #[error("user JWT is required in operator mode")]
     NoToken,
-    #[error("user token: {0}")]
+    #[error("user JWT: {0}")]
     UserToken(String),
-    #[error("user token is expired or not valid yet")]
+    #[error("user JWT is expired or not yet valid")]
     UserTime,
     #[error("user {user} is revoked in account {account}")]
     UserRevoked { user: String, account: String },
-    #[error("account {0:?} is not known; push its token to the resolver")]
+    #[error("unknown account {0:?}; push its JWT to the resolver")]
     UnknownAccount(String),
-    #[error("account {0} is not among the accounts pinned by the configuration")]
+    #[error("account {0} is not in resolver_pinned_accounts")]
     AccountNotPinned(String),
-    #[error("account token: {0}")]
+    #[error("account JWT: {0}")]
     AccountToken(String),
     #[error("account {0} is not signed by a trusted operator key")]
     AccountNotTrusted(String),
-    #[error("account {0} is expired or not valid yet")]
+    #[error("account {0} is expired or not yet valid")]
     AccountTime(String),
-    #[error("key {0} does not sign users for this account")]
+    #[error("key {0} is not a signing key of this account")]
     UnknownSigner(String),
-    #[error("users of a scoped signing key may have no permissions or limits of their own")]
+    #[error("users issued by a scoped signing key cannot have their own permissions or limits")]
     ScopedUser,
     #[error("permission template {template:?}: {reason}")]
     Template {
@@ -144,7 +144,7 @@ pub enum AuthError {
     Permissions(#[from] MalformedDeny),
     #[error("account does not allow bearer tokens")]
     BearerToken,
-    #[error("user may not connect as {}", .0.name())]
+    #[error("connection type {} is not allowed for this user", .0.name())]
     ConnectionKind(ConnectionKind),
     #[error("nonce: {0}")]
     Nonce(nkey::Error),
@@ -156,11 +156,11 @@ pub enum AuthError {
     ProxyRequired,
     #[error("proxy is not trusted")]
     ProxyNotTrusted,
-    #[error("clients may not choose an account")]
+    #[error("clients cannot select an account")]
     AccountChosen,
-    #[error("authentication service: {0}")]
+    #[error("auth callout: {0}")]
     Service(String),
-    #[error("account {0:?} is not one that the authentication service may choose")]
+    #[error("account {0:?} is not an allowed account of the auth callout")]
     AccountNotAllowed(String),
 }
 

@@ -13,11 +13,11 @@ pub struct Creds {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    #[error("no user token between lines of dashes")]
+    #[error("no user JWT block in the credentials")]
     NoToken,
-    #[error("no seed between lines of dashes")]
+    #[error("no nkey seed block in the credentials")]
     NoSeed,
-    #[error("seed is unusable: {0}")]
+    #[error("invalid seed: {0}")]
     Seed(#[from] nkey::Error),
 }
 

@@ -98,27 +98,29 @@ pub struct Claims<B> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    #[error("token is longer than {TOKEN_SIZE_MAX} bytes")]
+    #[error("JWT exceeds {TOKEN_SIZE_MAX} bytes")]
     TooLong,
-    #[error("token does not have three parts of base64")]
+    #[error("JWT must have three base64-encoded parts")]
     Form,
-    #[error("token header is not supported; only algorithm {ALGORITHM} is")]
+    #[error("unsupported JWT header; the algorithm must be {ALGORITHM}")]
     Header,
-    #[error("token is of version {0}; only versions 1 and {VERSION} are supported, issue it again")]
+    #[error(
+        "unsupported JWT version {0}; only versions 1 and {VERSION} are supported, reissue the JWT"
+    )]
     Version(i64),
-    #[error("token is about {found:?}, not about {expected:?}")]
+    #[error("JWT claim type is {found:?}, expected {expected:?}")]
     Kind {
         expected: &'static str,
         found: String,
     },
-    #[error("token subject or issuer is not a key of the right kind")]
+    #[error("JWT subject or issuer has the wrong nkey type")]
     Key,
-    #[error("token signature: {0}")]
+    #[error("JWT signature: {0}")]
     Signature(#[from] nkey::Error),
     /// The token is well-formed and signed, but invalid.
-    #[error("token claims lack the field {0:?}")]
+    #[error("JWT claims are missing the field {0:?}")]
     Incomplete(&'static str),
-    #[error("token claims: {0}")]
+    #[error("JWT claims: {0}")]
     Claims(#[from] serde_json::Error),
 }
 

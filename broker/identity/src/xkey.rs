@@ -18,11 +18,11 @@ const KEY_BYTES: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    #[error("not a valid public curve key; they are 56 characters and start with X")]
+    #[error("not a valid public curve key (xkey); expected 56 characters starting with X")]
     PublicKey,
-    #[error("message is not sealed, or in a way that is not known")]
+    #[error("message is not xkey-encrypted or has an unknown format")]
     Form,
-    #[error("message cannot be opened: it was sealed with other keys")]
+    #[error("cannot decrypt message: xkey mismatch")]
     Sealed,
 }
 

@@ -21,10 +21,10 @@ pub struct Damaged {
 /// Why input could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Cause {
-    #[error("is damaged")]
+    #[error("is corrupt")]
     Damage,
     /// Nothing is wrong with it, but this version does not know it.
-    #[error("is of a newer version")]
+    #[error("is from a newer version")]
     Newer,
 }
 

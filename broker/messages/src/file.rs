@@ -341,7 +341,7 @@ impl Records for FileRecords {
             Some(message) => Ok(message),
             None if block.data.archived.is_some() => Err(Error::Archived { seq }),
             None => {
-                tracing::error!(seq, dir = %self.dir.display(), "message is damaged on disk");
+                tracing::error!(seq, dir = %self.dir.display(), "message is corrupt on disk");
                 self.damaged.lock().insert(seq);
                 Err(Error::Damaged { seq })
             }

@@ -212,7 +212,7 @@ async fn safety(sources: &Sources, query: &Query) -> Response<Body> {
     let server = query.text("server");
     let options = SafezOptions { server };
     let Some(reliance) = safez::safez(sources, &options).await else {
-        let text = format!("the cluster has no server {:?}\n", options.server);
+        let text = format!("server {:?} not found in the cluster\n", options.server);
         return answer(StatusCode::NOT_FOUND, TEXT, text.into_bytes());
     };
     let mut response = json(&reliance);
@@ -226,7 +226,7 @@ fn prometheus(sources: &Arc<Sources>) -> Response<Body> {
     match metrics::page(sources) {
         Ok(page) => answer(StatusCode::OK, metrics::CONTENT_TYPE, page.into_bytes()),
         Err(error) => {
-            tracing::error!(%error, "metrics cannot be written");
+            tracing::error!(%error, "cannot encode metrics");
             let text = error.to_string().into_bytes();
             answer(StatusCode::INTERNAL_SERVER_ERROR, TEXT, text)
         }
@@ -237,7 +237,7 @@ pub(crate) fn json(page: &impl Serialize) -> Response<Body> {
     match serde_json::to_vec_pretty(page) {
         Ok(body) => for_everyone(answer(StatusCode::OK, "application/json", body)),
         Err(error) => {
-            tracing::error!(%error, "monitoring page cannot be written");
+            tracing::error!(%error, "cannot encode monitoring response");
             let text = error.to_string().into_bytes();
             answer(StatusCode::INTERNAL_SERVER_ERROR, TEXT, text)
         }

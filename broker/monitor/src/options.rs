@@ -66,7 +66,7 @@ impl ConnectionState {
             "closed" => Ok(ConnectionState::Closed),
             "any" | "all" => Ok(ConnectionState::All),
             _ => Err(BadRequest::new(format!(
-                "invalid connection state {text:?}: open, closed or all"
+                "invalid connection state {text:?}: must be open, closed or all"
             ))),
         }
     }

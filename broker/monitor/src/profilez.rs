@@ -66,8 +66,8 @@ pub(crate) async fn take(name: &str, as_text: bool, duration: Duration) -> Resul
         "goroutine" | "threadcreate" if as_text => Ok(threads::text(&threads::all()).into_bytes()),
         "goroutine" | "threadcreate" => Ok(encode::encode(&waits(name, &threads::all()))),
         _ => Err(format!(
-            "Profile {name:?} not found: this server has the profiles cpu, goroutine and \
-             threadcreate, which tell about its threads"
+            "Profile {name:?} not found: available profiles are cpu, goroutine and threadcreate, \
+             all based on OS threads"
         )),
     }
 }
@@ -82,7 +82,7 @@ fn processor(before: &[Thread], after: &[Thread], duration: Duration) -> Profile
             .map_or_else(Default::default, |thread| thread.used);
         let used = [
             ("in user mode", thread.used.0.saturating_sub(user)),
-            ("in the kernel", thread.used.1.saturating_sub(system)),
+            ("in kernel mode", thread.used.1.saturating_sub(system)),
         ];
         for (mode, used) in used.into_iter().filter(|(_, used)| !used.is_zero()) {
             samples.push(Sample {

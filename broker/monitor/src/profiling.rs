@@ -22,10 +22,10 @@ const MAX_SECONDS: u64 = 300;
 
 /// The profiles there are, under the names that Go programs give them.
 const PROFILES: &[(&str, &str)] = &[
-    ("profile", "processor time of each thread over 30 seconds"),
-    ("goroutine?debug=1", "what each thread waits in"),
-    ("threadcreate", "the threads"),
-    ("cmdline", "how the program was started"),
+    ("profile", "CPU time per thread over 30 seconds"),
+    ("goroutine?debug=1", "state and wait channel of each thread"),
+    ("threadcreate", "list of threads"),
+    ("cmdline", "command line of the process"),
 ];
 
 /// Serves profiles until `shutdown` resolves.

@@ -60,7 +60,7 @@ impl Query {
             return Ok(0);
         };
         text.parse()
-            .map_err(|_| invalid(name, text, "a number from 0"))
+            .map_err(|_| invalid(name, text, "a non-negative number"))
     }
 
     /// The `subs` parameter: whether to list subscriptions, and whether with their details.

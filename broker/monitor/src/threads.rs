@@ -53,7 +53,7 @@ fn parse(id: u32, stat: &str, waits_in: &str) -> Option<Thread> {
         state: match rest.trim_start().chars().next()? {
             'R' => "running",
             'S' => "sleeping",
-            'D' => "waiting for the disk",
+            'D' => "disk sleep",
             'T' | 't' => "stopped",
             _ => "ending",
         },
@@ -79,7 +79,7 @@ pub(crate) fn text(threads: &[Thread]) -> String {
         // Writing to a string cannot fail.
         let _ = write!(
             text,
-            "\nthread {id} [{}{separator}{}]:\n{name}\n\t{:.2}s in user mode, {:.2}s in the kernel\n",
+            "\nthread {id} [{}{separator}{}]:\n{name}\n\t{:.2}s in user mode, {:.2}s in kernel mode\n",
             thread.state,
             thread.waits_in,
             user.as_secs_f64(),
@@ -104,7 +104,7 @@ mod tests {
         let used = (Duration::from_millis(170), Duration::from_millis(40));
         assert_eq!(thread.used, used);
         let wanted = "1 threads\n\nthread 42 [sleeping in futex_do_wait]:\nwe (i) r\n\
-                      \t0.17s in user mode, 0.04s in the kernel\n";
+                      \t0.17s in user mode, 0.04s in kernel mode\n";
         assert_eq!(text(&[thread]), wanted);
         assert_eq!(parse(42, "42 (cut off", ""), None);
     }

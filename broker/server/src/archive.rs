@@ -72,7 +72,7 @@ fn storage(options: &options::Archive) -> anyhow::Result<Objects> {
         });
     }
     let Some(place) = url.strip_prefix("s3://") else {
-        bail!("{url:?} is no archive");
+        bail!("invalid archive URL {url:?}: expected s3:// or file://");
     };
     let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
     let credentials = options

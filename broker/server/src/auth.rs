@@ -178,12 +178,12 @@ impl hub::Authenticator for Gate {
             judged.map_err(|error| {
                 match &error {
                     // People who run a service must see what it does wrong.
-                    AuthError::Service(_) => tracing::warn!(%peer, %error, "login refused"),
+                    AuthError::Service(_) => tracing::warn!(%peer, %error, "authentication failed"),
                     AuthError::AccountNotPinned(_) => {
                         self.accounts.unpinned.fetch_add(1, Ordering::Relaxed);
-                        tracing::debug!(%peer, %error, "login refused");
+                        tracing::debug!(%peer, %error, "authentication failed");
                     }
-                    _ => tracing::debug!(%peer, %error, "login refused"),
+                    _ => tracing::debug!(%peer, %error, "authentication failed"),
                 }
                 failure(&error)
             })

@@ -81,7 +81,7 @@ impl Callouts {
         request: &ConnectRequest,
     ) -> anyhow::Result<Answered> {
         let hub = self.hub.get().and_then(Weak::upgrade);
-        let hub = hub.context("the server stops")?;
+        let hub = hub.context("server is shutting down")?;
         let timeout = hub.limits().auth_timeout;
         let user = KeyPair::from_entropy(Kind::User, rand::random()).public_key();
         let question = self.question(&hub, delegation, request, (&user, timeout))?;
@@ -106,10 +106,10 @@ impl Callouts {
         match answer {
             Ok(Ok(bytes)) => Ok(Answered { bytes, user }),
             _ if !is_heard => bail!(
-                "nobody listens on {SUBJECT} in account {}",
+                "no responders on {SUBJECT} in account {}",
                 delegation.account
             ),
-            _ => bail!("no answer in time in account {}", delegation.account),
+            _ => bail!("request timed out in account {}", delegation.account),
         }
     }
 

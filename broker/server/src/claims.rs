@@ -71,7 +71,7 @@ impl Claims {
         let imports = sharing::imported_services(&sharing);
         hub.set_sharing(account, sharing);
         if let Err(error) = hub.set_mappings(account, &mappings) {
-            tracing::warn!(account, %error, "mappings of an account token are not used");
+            tracing::warn!(account, %error, "ignoring invalid subject mappings in account JWT");
         }
         hub.set_message_trace(account, accounts::claimed_message_trace(claims));
         if let Some(engine) = self.jetstream.get()

@@ -25,8 +25,8 @@ pub fn raise_limit(max_connections: u64) {
         tracing::warn!(
             descriptors,
             max_connections,
-            "there are fewer file descriptors than max_connections needs; raise the limit (ulimit -n, LimitNOFILE) \
-             or lower max_connections"
+            "file descriptor limit is too low for max_connections; raise the limit (ulimit -n, \
+             LimitNOFILE) or lower max_connections"
         );
     }
 }

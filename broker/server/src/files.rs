@@ -29,7 +29,7 @@ pub fn urls(scheme: &str, listener: SocketAddr) -> Vec<String> {
         false => vec![listener.ip()],
         true => {
             let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
-                tracing::warn!(%error, "addresses of this host are not known");
+                tracing::warn!(%error, "cannot list network interfaces");
                 Vec::new()
             });
             interfaces.iter().map(|interface| interface.ip()).collect()

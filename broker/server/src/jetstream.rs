@@ -77,7 +77,7 @@ impl JetStream {
         };
         let max_rtt = options.jetstream.max_rtt.unwrap_or(Timing::DEFAULT_RTT);
         let log = OpenLog::open(options, sizing, &fs, &store_dir)?;
-        engine::encrypt_files(&*fs, &store_dir).context("encrypting what is stored")?;
+        engine::encrypt_files(&*fs, &store_dir).context("cannot encrypt existing store files")?;
         let level = ActiveLevel::default();
         let links = Links::new(hub.clone(), identity.node, level.clone(), max_rtt);
         let peers = Peers::new(Arc::new(links.clone()), sizing.peer_queue_bytes());
@@ -166,7 +166,7 @@ impl OpenLog {
 
     async fn close(mut self) {
         if let Err(error) = self.wal.close() {
-            tracing::error!(%error, "write-ahead log did not close");
+            tracing::error!(%error, "cannot close the WAL cleanly");
         }
         if let Some(writer) = self.writer.take() {
             tokio::task::spawn_blocking(move || writer.join().ok())
@@ -223,19 +223,19 @@ fn open_wal(
         tracing::error!(
             fatal = true,
             %error,
-            "write-ahead log failed; stopping, and nothing unsafe was acknowledged"
+            "WAL failed; shutting down, no unsafe write was acknowledged"
         );
         std::process::exit(1);
     });
     let wal = Wal::open(fs.clone(), &dir, settings)
-        .with_context(|| format!("write-ahead log in {}", dir.display()))?;
+        .with_context(|| format!("cannot open the WAL in {}", dir.display()))?;
     for damage in wal.damaged() {
         tracing::error!(
             segment = damage.segment,
             offset = damage.offset,
             length = damage.len,
             groups = ?damage.groups,
-            "write-ahead log is damaged"
+            "WAL corruption detected"
         );
     }
     Ok(wal)

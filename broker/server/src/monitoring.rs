@@ -252,7 +252,7 @@ fn spawn(
     let stopped = stopped(hub);
     tokio::spawn(async move {
         if let Err(error) = monitor::serve(listener, sources, &base_path, stopped).await {
-            tracing::error!(%error, "monitoring ended");
+            tracing::error!(%error, "monitoring server failed");
         }
     });
 }
@@ -272,7 +272,7 @@ pub async fn profile(
     let (sources, stopped) = (sources.clone(), stopped(hub));
     tokio::spawn(async move {
         if let Err(error) = monitor::serve_profiles(listener, sources, stopped).await {
-            tracing::error!(%error, "profiling ended");
+            tracing::error!(%error, "profiling server failed");
         }
     });
     Ok(Some(address))

@@ -260,7 +260,7 @@ impl Responders {
         let link = wanted.link();
         let answer = link.read(&response, &self.algorithms)?;
         if !answer.holds_at(now_s(), 0) {
-            bail!("the OCSP response is too old or of the future");
+            bail!("OCSP response is expired or not yet valid");
         }
         Ok(Held { response, answer })
     }
@@ -282,7 +282,7 @@ impl Responders {
                 Ok(held) => {
                     if let Some(directory) = &self.directory {
                         save(directory, &wanted.certificate, &held.response)
-                            .context("OCSP response cannot be kept")?;
+                            .context("cannot save OCSP response")?;
                     }
                     return Ok(held);
                 }
@@ -381,7 +381,7 @@ fn issuer(tls: &Tls, chain: &[rustls::pki_types::CertificateDer<'_>]) -> anyhow:
     let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
     let issuer = message::issuer(&chain[0], candidates, &algorithms);
     let issuer = issuer.context(
-        "no issuers found: put the authority's certificate behind the server's, or set ca_file",
+        "no issuers found: append the CA certificate to the server certificate, or set ca_file",
     )?;
     Ok(issuer.to_vec())
 }

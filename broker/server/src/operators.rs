@@ -16,8 +16,8 @@ pub fn read(options: &Options) -> anyhow::Result<Vec<OperatorClaims>> {
     let operators = options.operators.iter().map(|operator| {
         let token = identity::creds::token_in(&operator.text);
         OperatorClaims::decode(token).with_context(|| match &operator.file {
-            Some(file) => format!("operator token in {}", file.display()),
-            None => "operator token in the configuration".to_owned(),
+            Some(file) => format!("operator JWT in {}", file.display()),
+            None => "operator JWT in the configuration".to_owned(),
         })
     });
     operators.collect()
@@ -63,7 +63,8 @@ fn check_accounts(options: &Options, operators: &[OperatorClaims]) -> anyhow::Re
             bail!("system_account in config and operator JWT must be identical")
         }
         None if matches!(resolver, Resolver::Directory { .. }) => bail!(
-            "the resolver needs a system account: name it in the configuration or the operator jwt"
+            "the resolver requires a system account: set system_account in the configuration or \
+             the operator JWT"
         ),
         _ => {}
     }
@@ -83,9 +84,12 @@ fn check_version(asserted: &str) -> anyhow::Result<()> {
     if asserted.is_empty() {
         return Ok(());
     }
-    let wanted = parse(asserted).with_context(|| format!("expects version {asserted:?}"))?;
+    let wanted =
+        parse(asserted).with_context(|| format!("invalid assert_server_version {asserted:?}"))?;
     if Some(wanted) > parse(NATS_VERSION) {
-        bail!("expects version {asserted}, this server has what {NATS_VERSION} has");
+        bail!(
+            "requires server version {asserted}, but this server is compatible with {NATS_VERSION}"
+        );
     }
     Ok(())
 }

@@ -176,7 +176,7 @@ impl Peers {
                 drop(slot);
             });
         }
-        link.close("connection ended");
+        link.close("connection closed");
         sender.abort();
     }
 
@@ -197,14 +197,14 @@ impl Peers {
             .iter()
             .filter_map(|traffic| links.remove(&(peer, *traffic)))
         {
-            link.close("peer is gone");
+            link.close("peer disconnected");
         }
     }
 
     /// Drops all connections.
     pub fn forget_all(&self) {
         for (_, link) in self.shared.links.lock().drain() {
-            link.close("jetstream is off");
+            link.close("JetStream is disabled");
         }
     }
 

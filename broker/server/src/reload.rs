@@ -225,7 +225,7 @@ impl Reloader {
         // What can be wrong with accounts was found when the options were read.
         let complain = |updated: anyhow::Result<()>| {
             if let Err(error) = updated {
-                tracing::error!("accounts are not all as configured: {error:#}");
+                tracing::error!("cannot apply all account changes: {error:#}");
             }
         };
         let is_switched = before.jetstream.enabled != after.jetstream.enabled;

@@ -149,7 +149,7 @@ impl Resolver {
                 continue;
             }
             let kept = self.keep(token, Order::Newer);
-            kept.with_context(|| format!("preloaded token of {account}"))?;
+            kept.with_context(|| format!("preloaded JWT of account {account}"))?;
         }
         Ok(())
     }
@@ -168,7 +168,7 @@ impl Resolver {
                     self.put(&token, &claims, Order::Any);
                 }
                 Err(error) => {
-                    tracing::warn!(file = %file.display(), "account token is not used: {error:#}");
+                    tracing::warn!(file = %file.display(), "ignoring account JWT: {error:#}");
                 }
             }
         }
@@ -352,7 +352,7 @@ impl Resolver {
         if let Ok(token) = self.place().source.ask(account).await
             && let Err(error) = self.keep(&token, Order::Newer)
         {
-            tracing::warn!(account, "account token is not used: {error:#}");
+            tracing::warn!(account, "ignoring account JWT: {error:#}");
         }
     }
 
@@ -381,7 +381,7 @@ impl Resolver {
             let token = place.source.ask(account).await?;
             let claims = self.verify(token.trim())?;
             if claims.subject != account {
-                bail!("it is the token of {}", claims.subject);
+                bail!("fetched JWT belongs to account {}", claims.subject);
             }
             self.keep(&token, Order::Newer)
         };
@@ -456,7 +456,7 @@ impl Resolver {
                 false => self.keep(token, Order::Newer).map(drop),
             };
             if let Err(error) = merged {
-                tracing::debug!("token of another server is not used: {error:#}");
+                tracing::debug!("ignoring account JWT from another server: {error:#}");
             }
         }
     }
@@ -485,10 +485,7 @@ impl AccountLookup for Resolver {
                 }
             };
             if let Err(error) = kept {
-                tracing::warn!(
-                    account = public_key,
-                    "account token cannot be kept: {error:#}"
-                );
+                tracing::warn!(account = public_key, "cannot store account JWT: {error:#}");
             }
         }
         Some(token.claims)

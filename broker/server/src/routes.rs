@@ -207,7 +207,7 @@ fn parse(url: &str) -> anyhow::Result<RouteUrl> {
             let (name, password) = user.split_once(':').unwrap_or((user, ""));
             let plain = |text| {
                 let plain = settings::unescaped(text).map_err(anyhow::Error::msg);
-                plain.context("user or password of a route")
+                plain.context("invalid user or password in route URL")
             };
             (Some((plain(name)?, plain(password)?)), address)
         }

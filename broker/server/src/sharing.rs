@@ -137,7 +137,7 @@ fn claimed_import(claims: &AccountClaims, import: &jwt::Import) -> Option<Import
         token => match ActivationClaims::decode(token) {
             Ok(activation) => Some(activation),
             Err(error) => {
-                tracing::warn!(account = claims.subject, subject = import.subject, %error, "import is left out: its activation token cannot be read");
+                tracing::warn!(account = claims.subject, subject = import.subject, %error, "ignoring import: cannot decode its activation token");
                 return None;
             }
         },

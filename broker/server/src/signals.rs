@@ -84,7 +84,7 @@ fn targets(target: Option<&str>) -> anyhow::Result<Vec<i32>> {
     let pid = text
         .trim()
         .parse()
-        .with_context(|| format!("{target} holds no process id"))?;
+        .with_context(|| format!("{target} contains no process id"))?;
     Ok(vec![pid])
 }
 
@@ -103,7 +103,7 @@ fn running(prefix: Option<&str>) -> anyhow::Result<Vec<i32>> {
     }
     match (found.len(), prefix) {
         (0, _) => bail!("no weir-server processes running"),
-        (2.., None) => bail!("multiple weir-server processes running: {found:?}; name one"),
+        (2.., None) => bail!("multiple weir-server processes running: {found:?}; specify a pid"),
         _ => Ok(found),
     }
 }

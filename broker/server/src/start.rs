@@ -91,7 +91,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     jetstream.shutdown().await;
     hub.shutdown();
     if timeout(GOODBYES_MAX, hub.emptied()).await.is_err() {
-        tracing::debug!("some connections do not end in time");
+        tracing::debug!("timed out waiting for connections to close");
     }
     reloader.parts().trust.known.save();
     reloader.parts().files.remove();
@@ -121,7 +121,7 @@ pub(crate) fn refuse_missing_system_account(
     }
     let remedy = match options.operators.is_empty() && options.trusted_keys.is_empty() {
         true => "add it to accounts, or remove system_account",
-        false => "add its token to resolver_preload",
+        false => "add its JWT to resolver_preload",
     };
     bail!("error resolving system account: account missing: {name:?}; {remedy}")
 }
@@ -144,7 +144,7 @@ fn risks(options: &Options) -> impl Iterator<Item = &'static str> {
     let payloads = "Maximum payloads over 8.00 MB are generally discouraged and could lead to poor performance";
     let between_servers = options.cluster.tls.as_ref();
     let is_nobody = between_servers.is_some_and(|tls| !tls::has_certificate(tls));
-    let nobody = "cluster tls has no certificate, so no other server lets this one in: set cert_file and key_file";
+    let nobody = "cluster tls has no certificate, so other servers will reject routes from this one: set cert_file and key_file";
     let trusts_anyone = between_servers.is_some_and(|tls| tls.insecure);
     let routes = "TLS certificate chain and hostname of solicited routes will not be verified. DO NOT USE IN PRODUCTION!";
     let all = [
@@ -253,7 +253,7 @@ impl Following<'_> {
                 }
                 Wish::Reopen => match log.reopen() {
                     Ok(()) => tracing::info!("File log re-opened"),
-                    Err(error) => tracing::error!(%error, "log file cannot be opened again"),
+                    Err(error) => tracing::error!(%error, "cannot reopen log file"),
                 },
                 Wish::Reload => {
                     let reloader = self.reloader.clone();

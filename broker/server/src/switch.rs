@@ -86,7 +86,7 @@ impl Switch {
         }
         self.has_failed.store(true, Ordering::Relaxed);
         if !state.remains.are_gone() {
-            bail!("files of the JetStream that was turned off are still in use");
+            bail!("store files are still in use from before JetStream was disabled");
         }
         tracing::info!("Starting JetStream");
         let jetstream = JetStream::start(options, &self.hub, state.store_dir(options)?).await?;

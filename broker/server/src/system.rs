@@ -247,7 +247,7 @@ impl Shared {
             };
             // Who gets no answer asks again.
             if waiting.try_send(request).is_err() {
-                tracing::debug!("too many system requests wait, one is dropped");
+                tracing::debug!("system request dropped: queue is full");
             }
         })
     }

@@ -42,7 +42,7 @@ pub fn for_clients(tls: &Tls, known: &Arc<Registry>) -> anyhow::Result<Arc<Serve
         return accepting(tls, |verifier| verifier);
     };
     if !tls.verify {
-        bail!("ocsp_peer needs verify");
+        bail!("ocsp_peer requires verify");
     }
     let condition = ocsp::clients::not_revoked(rules, known, authorities(tls)?);
     accepting(tls, |verifier| stricter::clients(verifier, condition))
@@ -60,7 +60,7 @@ pub fn for_servers(tls: &Tls) -> anyhow::Result<Arc<ServerConfig>> {
 /// The accepting side.
 pub fn server(tls: &Tls) -> anyhow::Result<Arc<ServerConfig>> {
     if !has_certificate(tls) {
-        bail!("tls needs cert_file and key_file, or certs");
+        bail!("tls requires cert_file and key_file, or certs");
     }
     accepting(tls, |verifier| verifier)
 }
@@ -99,7 +99,7 @@ fn client_verifier(
     if tls.pinned_certs.is_empty() {
         return Ok(verifier);
     }
-    let verifier = verifier.context("pinned_certs need verify and ca_file")?;
+    let verifier = verifier.context("pinned_certs requires verify and ca_file")?;
     Ok(Some(stricter::clients(verifier, pins::pinned(tls))))
 }
 
@@ -228,7 +228,8 @@ pub fn without_effect(options: &Options) -> Vec<String> {
         let suites = tls.cipher_suites.iter().filter(|name| !is_suite(name));
         let groups = tls.curve_preferences.iter().filter(|name| !is_group(name));
         let named = suites.chain(groups);
-        unknown.extend(named.map(|name| format!("{block}: {name} is not supported and left out")));
+        unknown
+            .extend(named.map(|name| format!("{block}: {name} is not supported and is ignored")));
     }
     unknown
 }
@@ -289,7 +290,7 @@ fn roots(tls: &Tls) -> anyhow::Result<RootCertStore> {
     // Machines have certificates that nobody can use any more.
     let (usable, _) = roots.add_parsable_certificates(authorities(tls)?);
     match usable {
-        0 => bail!("this machine trusts no certificate authority; set ca_file"),
+        0 => bail!("no trusted CA certificates found on this system; set ca_file"),
         _ => Ok(roots),
     }
 }

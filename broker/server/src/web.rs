@@ -68,7 +68,7 @@ impl Web {
 
     async fn ask(&self, url: &str, body: Option<&Body<'_>>) -> anyhow::Result<Bytes> {
         let answer = tokio::time::timeout(self.timeout, self.follow(url, body)).await;
-        let answer = answer.context("no answer in time").flatten();
+        let answer = answer.context("request timed out").flatten();
         answer.with_context(|| format!("could not fetch <{:?}>", redacted(url)))
     }
 
@@ -96,7 +96,7 @@ impl Web {
 
 impl Target {
     fn parse(url: &str) -> anyhow::Result<Target> {
-        let (scheme, rest) = url.split_once("://").context("it is no URL")?;
+        let (scheme, rest) = url.split_once("://").context("invalid URL")?;
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let (user, host) = match authority.rsplit_once('@') {
             Some((user, host)) => (Some(user), host),
@@ -268,6 +268,6 @@ pub mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", silent.local_addr().unwrap());
         let error = web(Duration::from_millis(50)).get(&url).await.unwrap_err();
-        assert!(format!("{error:#}").contains("in time"));
+        assert!(format!("{error:#}").contains("timed out"));
     }
 }

@@ -309,7 +309,8 @@ impl<'a, 'b> Parser<'a, 'b> {
     /// Fails if `depth` more blocks and arrays inside each other are too many here.
     fn check_nesting(&self, depth: usize, position: &Position) -> Result<(), Problem> {
         if self.shared.nesting + depth > NESTING_MAX {
-            let reason = format!("more than {NESTING_MAX} blocks and arrays inside each other");
+            let reason =
+                format!("blocks and arrays are nested more than {NESTING_MAX} levels deep");
             return Err(Problem::at(position, reason));
         }
         Ok(())

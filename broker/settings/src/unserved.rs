@@ -8,7 +8,7 @@ use crate::options::{Account, ClusterTraffic, JetStream, Options};
 pub fn find(options: &Options) -> Option<String> {
     let block = options.unserved.first()?;
     Some(format!(
-        "{}: {:?} is not served by this version; remove it",
+        "{}: {:?} is not supported by this version; remove it",
         block.position, block.block
     ))
 }
@@ -26,47 +26,47 @@ pub fn without_effect(options: &Options) -> Vec<String> {
         (
             options.profile_block_rate > 0,
             "prof_block_rate",
-            "profiles tell of threads, not of locks",
+            "block profiling is not supported",
         ),
         (
             !options.feature_flags.is_empty(),
             "feature_flags",
-            "they are those of nats-server",
+            "the flags are specific to nats-server",
         ),
         (
             !options.default_jetstream_domain.is_empty(),
             "default_js_domain",
-            "leafnodes are not served",
+            "leafnodes are not supported",
         ),
         (
             set.extension_hint.is_some(),
             "jetstream extension_hint",
-            "leafnodes are not served",
+            "leafnodes are not supported",
         ),
         (
             set.info_queue_limit.is_some(),
             "jetstream info_queue_limit",
-            "all requests have one queue, see request_queue_limit",
+            "all API requests share one queue, see request_queue_limit",
         ),
         (
             set.max_outstanding_catchup_bytes != usual.max_outstanding_catchup_bytes,
             "jetstream max_outstanding_catchup",
-            "what replicas are sent to catch up has limits of its own",
+            "replica catch-up uses built-in limits",
         ),
         (
             compacts,
             "jetstream meta_compact",
-            "the log is compacted by rules of its own",
+            "the meta log is compacted automatically",
         ),
         (
             set.max_concurrent_io != usual.max_concurrent_io,
             "jetstream max_concurrent_io",
-            "one thread writes the log of all streams",
+            "a single thread writes the WAL for all streams",
         ),
         (
             options.accounts.iter().any(is_owner),
             "cluster_traffic",
-            "replicas have connections of their own",
+            "replication uses dedicated connections",
         ),
     ];
     let idle = idle.into_iter().filter(|(is_set, ..)| *is_set);
@@ -94,7 +94,7 @@ mod tests {
             }],
             ..Options::default()
         };
-        assert!(find(&options).is_some_and(|text| text.contains("\"mqtt\" is not served")));
+        assert!(find(&options).is_some_and(|text| text.contains("\"mqtt\" is not supported")));
     }
 
     #[test]

@@ -217,7 +217,7 @@ pub(crate) fn read_plain(
 
 fn too_long(path: &Path, len: u64, limit_bytes: u64) -> io::Error {
     let text = format!(
-        "{} has {len} bytes, more than {limit_bytes}",
+        "{} is {len} bytes, which exceeds the limit of {limit_bytes}",
         path.display()
     );
     io::Error::new(io::ErrorKind::InvalidData, text)

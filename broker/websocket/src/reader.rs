@@ -36,15 +36,15 @@ pub struct Progress {
 /// Why a connection cannot go on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    #[error("frame that the websocket protocol does not allow")]
+    #[error("websocket protocol violation")]
     Protocol,
-    #[error("frame of a client without a mask")]
+    #[error("client frame is not masked")]
     Unmasked,
-    #[error("broken compression")]
+    #[error("invalid compressed data")]
     Compression,
-    #[error("close reason that is not utf-8")]
+    #[error("close reason is not valid UTF-8")]
     Reason,
-    #[error("message longer than this server takes")]
+    #[error("message exceeds the maximum size")]
     TooLong,
 }
 

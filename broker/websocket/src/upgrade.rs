@@ -38,9 +38,9 @@ pub struct Upgrade {
 /// Why a request is not answered with a WebSocket connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    #[error("request is not http")]
+    #[error("malformed HTTP request")]
     NotHttp,
-    #[error("request head longer than {MAX_HEAD_BYTES} bytes")]
+    #[error("request headers exceed {MAX_HEAD_BYTES} bytes")]
     TooLong,
     #[error("request method must be GET")]
     Method,

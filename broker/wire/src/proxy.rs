@@ -37,15 +37,18 @@ pub enum Parsed {
 pub enum Error {
     #[error("line is longer than {V1_BYTES_MAX} bytes")]
     TooLong,
-    #[error("line is not PROXY, TCP4 or TCP6, two addresses of that kind and two ports")]
+    #[error(
+        "malformed v1 header: expected PROXY, TCP4 or TCP6, two addresses of that family and two \
+         ports"
+    )]
     Line,
-    #[error("version or command is not known")]
+    #[error("unknown version or command")]
     Command,
     #[error("only streams over IPv4 and IPv6 are supported")]
     Family,
-    #[error("addresses are cut short")]
+    #[error("address block is truncated")]
     Short,
-    #[error("signature is wrong")]
+    #[error("invalid signature")]
     Signature,
 }
 

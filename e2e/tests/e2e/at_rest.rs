@@ -128,10 +128,10 @@ async fn a_key_hides_everything_and_can_be_changed() {
     check(&context).await;
     broker.kill().await;
 
-    refused(plain.clone(), "is encrypted: set the key").await;
+    refused(plain.clone(), "is encrypted: set its encryption key").await;
     refused(
         with_key(&plain, "key: new"),
-        "is encrypted with another key",
+        "is encrypted with a different key",
     )
     .await;
     // Killed at any moment, the change of keys goes on with the next start.
@@ -144,7 +144,7 @@ async fn a_key_hides_everything_and_can_be_changed() {
     let (broker, context) = started(change).await;
     check(&context).await;
     broker.kill().await;
-    refused(old, "is encrypted with another key").await;
+    refused(old, "is encrypted with a different key").await;
     let (broker, context) = started(with_key(&plain, "key: new, cipher: aes")).await;
     check(&context).await;
     assert!(!shows_something(&store).expect("readable"));

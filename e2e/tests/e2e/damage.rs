@@ -111,7 +111,7 @@ async fn a_changed_byte_is_reported_and_never_served() {
         segment[place + 40] ^= 1;
     });
     let (broker, context) = restarted(setup).await;
-    broker.logs("damaged").await;
+    broker.logs("corrupt").await;
     let read = direct(&context).await;
     assert_nothing_invented(&read);
     let served: Vec<u64> = read
@@ -131,7 +131,7 @@ async fn a_segment_that_was_cut_short_is_reported_and_serves_what_is_before_the_
         segment.truncate(place);
     });
     let (broker, context) = restarted(setup).await;
-    broker.logs("damaged").await;
+    broker.logs("corrupt").await;
     let read = read_stream(&context, "S").await;
     assert_nothing_invented(&read);
     assert!(read.messages.len() >= 30, "{}", read.messages.len());
@@ -158,8 +158,8 @@ async fn a_damaged_replica_heals_from_the_others_by_itself() {
     });
     cluster.restart(victim).await;
     // Its vote may be lost with the rest, so it must not go on as the one that gave it.
-    cluster.broker(victim).logs("damaged").await;
-    cluster.broker(victim).logs("back in service").await;
+    cluster.broker(victim).logs("corrupt").await;
+    cluster.broker(victim).logs("back online").await;
     ledger.publish_all(&context, "s", MESSAGES).await;
     cluster.settled(&context, "S").await;
     ledger.check(&read_stream(&context, "S").await);

@@ -54,9 +54,9 @@ impl Servers {
     fn assert_routes_intact(&self) {
         for server in 0..SERVERS {
             let log = self.cluster.broker(server).log();
-            let failure = log
-                .lines()
-                .find(|line| line.contains("route ends") || line.contains("panic"));
+            let failure = log.lines().find(|line| {
+                line.contains("closing route after an error") || line.contains("panic")
+            });
             assert_eq!(failure, None);
         }
     }

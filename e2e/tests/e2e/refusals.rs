@@ -46,7 +46,7 @@ async fn a_store_directory_that_another_broker_uses() {
     setup.store_dir = first.setup.store_dir.clone();
     let path = setup.store_dir.display().to_string();
     let log = refusal(setup).await;
-    assert_says(&log, &["used by another process", &path]);
+    assert_says(&log, &["locked by another process", &path]);
     first.stop().await;
 }
 
@@ -75,7 +75,7 @@ async fn an_unknown_option_and_where_it_is() {
 async fn a_block_that_is_not_served() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let log = refusal(with("mqtt { port: -1 }\n", files.path())).await;
-    assert_says(&log, &["server.conf:6:1", "mqtt", "not served"]);
+    assert_says(&log, &["server.conf:6:1", "mqtt", "not supported"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,7 +112,7 @@ async fn run(dir: &Path, config: &str, flags: &[&str]) -> (bool, String) {
 async fn the_configuration_test_refuses_what_start_refuses() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let cases = [
-        ("leafnodes { port: -1 }", "not served"),
+        ("leafnodes { port: -1 }", "not supported"),
         ("max_payload: 2MB, max_pending: 1MB", "max_pending"),
         ("no_auth_user: nobody", "no_auth_user"),
         ("system_account: MISSING", "account missing"),

@@ -100,17 +100,16 @@ pub struct Hello {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// Two running servers have one name.
-    #[error(
-        "server name {name:?} is already used by a running server; give each server its own name"
-    )]
+    #[error("server name {name:?} is already used by a running server; server_name must be unique")]
     DuplicateName {
         /// The name.
         name: String,
     },
     /// The stores are of different clusters.
     #[error(
-        "server {name:?} has a store of cluster {theirs}, this one is of cluster {ours}; \
-         empty the store of the server that is to change sides"
+        "cluster ID mismatch: the store of server {name:?} belongs to cluster {theirs}, this \
+         server's to cluster {ours}; empty the store directory of the server that should change \
+         clusters"
     )]
     OtherCluster {
         /// The other server.

@@ -290,7 +290,7 @@ fn a_minority_founds_nothing() {
     world.settle(100);
     assert_eq!(world.started(), 0);
     let status = world.servers[&1].running.as_ref().expect("up").status();
-    assert_eq!(status, "2 of 5 servers are connected, 3 are needed");
+    assert_eq!(status, "2 of 5 servers are connected, quorum is 3");
 }
 
 #[test]

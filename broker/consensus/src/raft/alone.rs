@@ -59,7 +59,7 @@ fn apply_all(
     let applied = seal.and_then(|seal| seal.applied);
     let mut next = applied.map_or(0, |position| position.index + 1);
     if log.first_index() > next && log.next_index() > next {
-        let reason = format!("entries from {next} on are missing in the log");
+        let reason = format!("log entries are missing from index {next}");
         return Err(StorageError::Inconsistent { group, reason });
     }
     while next < log.next_index() {

@@ -48,17 +48,17 @@ pub(crate) struct SnapshotPart {
 /// An answer other than the one hoped for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
-    #[error("the peer has no such group")]
+    #[error("Raft group not found on the peer")]
     NoGroup,
-    #[error("the group has stopped on the peer")]
+    #[error("Raft group is stopped on the peer")]
     Stopped,
-    #[error("the peer did not understand the request")]
+    #[error("peer could not decode the request")]
     Malformed,
-    #[error("the peer wants the snapshot from the start")]
+    #[error("peer requested a restart of the snapshot transfer")]
     Restart,
     #[error("the peer could not store the snapshot")]
     Failed,
-    #[error("the peer has too many requests waiting")]
+    #[error("peer has too many pending requests")]
     Busy,
 }
 
@@ -294,7 +294,7 @@ pub(crate) fn read_append_answer(from: Bytes) -> Answer<AppendEntriesResponse<Ty
         3 => Ok(AppendEntriesResponse::PartialSuccess(take_log_id_option(
             from,
         )?)),
-        _ => Err(Malformed("append answer")),
+        _ => Err(Malformed("append response")),
     })
 }
 
@@ -341,7 +341,7 @@ pub(crate) fn read_snapshot_answer(from: Bytes) -> Answer<SnapshotProgress> {
     read(from, |from| match take_u8(from)? {
         0 => Ok(SnapshotProgress::Next),
         1 => Ok(SnapshotProgress::Done(take_vote(from)?)),
-        _ => Err(Malformed("snapshot answer")),
+        _ => Err(Malformed("snapshot response")),
     })
 }
 

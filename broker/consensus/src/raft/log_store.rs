@@ -133,7 +133,7 @@ impl LogStore {
             };
             let is_full = matches!(error, wal::Error::Full);
             if is_full && !said {
-                tracing::warn!(group = %self.log.group(), %error, "group waits for room in the log");
+                tracing::warn!(group = %self.log.group(), %error, "Raft group is blocked until the WAL has free disk space");
                 said = true;
             }
             tokio::select! {

@@ -180,7 +180,8 @@ impl RaftNetworkV2<Types> for Peer {
             // A conflict names the position that the request built on. If the peer has that by now,
             // the request overtook another on the way: no conflict, but to be sent again.
             if answer.is_conflict() && prev <= acked {
-                let error = NetworkError::from_string("appends arrived out of order");
+                let error =
+                    NetworkError::from_string("AppendEntries requests arrived out of order");
                 return Some((Err(RPCError::Network(error)), None));
             }
             let rest = answer.is_success().then_some((answers, last));

@@ -93,7 +93,7 @@ impl Replica {
             transfer.writer = match stored.await {
                 Ok(writer) => writer,
                 Err(error) => {
-                    tracing::warn!(group = %self.group(), %error, "snapshot chunk not stored");
+                    tracing::warn!(group = %self.group(), %error, "cannot store received snapshot chunk");
                     self.receiver.expected.send_replace(None);
                     return refuse(Refused::Failed);
                 }
@@ -123,7 +123,7 @@ impl Replica {
             let machine = self.machine().ok_or(Refused::Stopped)?;
             let writer = blocking::run(self.blocking(), move || machine.receive());
             let writer = writer.await.map_err(|error| {
-                tracing::warn!(group = %self.group(), %error, "snapshot not accepted");
+                tracing::warn!(group = %self.group(), %error, "cannot start receiving snapshot");
                 Refused::Failed
             })?;
             return Ok(Transfer {

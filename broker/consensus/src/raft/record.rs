@@ -225,7 +225,7 @@ impl Seal {
         }
         let from = &mut from;
         if take_u8(from)? != REPLICATED_SEAL {
-            return Err(Malformed("seal version"));
+            return Err(Malformed("checkpoint metadata version"));
         }
         let applied = take_log_id_option(from)?;
         let log_id = take_log_id_option(from)?;

@@ -74,7 +74,7 @@ async fn begin_anew(
         .await
         .unwrap_or(Err(storage::wal::Error::Closed))
         .map_err(failed)?;
-    tracing::warn!(%group, "what damage left of the replica's log was dropped; it joins anew");
+    tracing::warn!(%group, "discarded the replica's corrupt Raft log; rejoining the group");
     Ok(())
 }
 
@@ -92,8 +92,8 @@ fn refuse_if_damaged(
         Loss::Possible if is_alone(log, start, state, options.node) => {
             tracing::error!(
                 %group,
-                "the damage to the write-ahead log may have taken the latest entries of this \
-                 group, of which there is no other replica"
+                "WAL corruption may have destroyed the latest entries of this Raft group, which \
+                 has no other replica"
             );
             Ok(())
         }

@@ -356,7 +356,7 @@ impl Replica {
     pub(crate) async fn halt(&self) {
         self.stop.raise();
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(group = %self.group, %error, "group did not stop cleanly");
+            tracing::warn!(group = %self.group, %error, "Raft group did not shut down cleanly");
         }
         self.receiver.forget();
     }
@@ -367,11 +367,11 @@ impl Replica {
         if leads && !self.stop.is_raised() {
             match self.transfer_leader(None).await {
                 Ok(leader) => {
-                    tracing::info!(group = %self.group, %leader, "leadership handed over")
+                    tracing::info!(group = %self.group, %leader, "leadership transferred")
                 }
                 Err(ChangeError::NoTarget) => {}
                 Err(error) => {
-                    tracing::warn!(group = %self.group, %error, "leadership not handed over")
+                    tracing::warn!(group = %self.group, %error, "leadership transfer failed")
                 }
             }
         }
@@ -382,7 +382,7 @@ impl Replica {
 /// Decodes a request just far enough to find its group.
 pub(crate) fn request_group(request: Bytes) -> Result<(GroupId, Request), Bytes> {
     Request::decode(request).map_err(|error| {
-        tracing::warn!(%error, "request of a peer not understood");
+        tracing::warn!(%error, "cannot decode Raft request from peer");
         refuse(Refused::Malformed)
     })
 }

@@ -204,7 +204,7 @@ impl State {
                 Err(error) => return Err(io::Error::other(error)),
             };
             if !said {
-                tracing::warn!(group = %self.group, %error, "received snapshot waits for room");
+                tracing::warn!(group = %self.group, %error, "cannot install received snapshot yet; retrying");
                 said = true;
             }
             tokio::select! {
@@ -286,7 +286,7 @@ impl RaftStateMachine<Types> for State {
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         if force && let Err(error) = self.checkpoint().await {
-            tracing::error!(group = %self.group, %error, "no checkpoint, though one is needed");
+            tracing::error!(group = %self.group, %error, "required checkpoint failed");
         }
         Some(self.get_snapshot_builder().await)
     }
@@ -303,7 +303,7 @@ impl RaftStateMachine<Types> for State {
     ) -> io::Result<()> {
         let SnapshotData::In(writer) = data else {
             return Err(io::Error::other(
-                "a snapshot can only be installed as it was received",
+                "only a snapshot received from the leader can be installed",
             ));
         };
         let seal = Seal {

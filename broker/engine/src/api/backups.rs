@@ -29,7 +29,7 @@ pub fn snapshot(api: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcom
         return ApiError::SNAPSHOT_DELIVER_SUBJECT_INVALID.into();
     }
     let Ok(slot) = api.backups.clone().try_acquire_owned() else {
-        return ApiError::stream_snapshot("too many backups at once, try again later").into();
+        return ApiError::stream_snapshot("too many concurrent backups, try again later").into();
     };
     let now_ns = api.env().now_ns();
     let (config, contents) = replica.read(|machine| {

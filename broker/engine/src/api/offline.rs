@@ -36,7 +36,9 @@ pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String>
         .read(|meta| meta.stream(&key.0, &key.1).cloned())?;
     let here = cluster.env.node();
     if !cluster.env.is_clustered() && !assignment.is_held_by(here) {
-        return Some("it was on other servers of the cluster that this one left".to_owned());
+        return Some(
+            "its replicas are on other servers of the cluster that this server left".to_owned(),
+        );
     }
     let reason = cluster.offline.reason(&key)?;
     let mut replicas = assignment.replicas.into_iter();

@@ -42,7 +42,9 @@ async fn refusal(cluster: &Arc<Cluster>, job: &Job, group: &Group) -> ApiError {
     let missing = voters.iter().filter(|node| !cluster.is_online(**node));
     let missing: Vec<String> = missing.map(|node| cluster.server_name(*node)).collect();
     if voters.len() - missing.len() >= quorum(voters.len()) {
-        return ApiError::cluster_rescue("a majority is connected and elects a leader by itself");
+        return ApiError::cluster_rescue(
+            "a quorum is connected and will elect a leader without a rescue",
+        );
     }
     match permit_standalone(cluster.env()).await {
         Ok(()) => ApiError::cluster_rescue(advice(voters.len(), &missing)),
@@ -73,9 +75,10 @@ fn reason(
 fn advice(members: usize, missing: &[String]) -> String {
     let (present, needed) = (members - missing.len(), quorum(members));
     format!(
-        "a minority cannot go on as the cluster: {present} of {members} members are connected, {needed} are needed. Start \
-         {} of these again with their files: {}. If they are lost for good, start this server without `cluster` in its \
-         configuration: it then goes on alone with all streams of which it has a replica",
+        "cannot recover the cluster without a quorum: {present} of {members} members are \
+         connected, quorum is {needed}. Restart {} of these servers with their store directories: \
+         {}. If they are permanently lost, start this server without `cluster` in its \
+         configuration: it then runs standalone with every stream that it has a replica of",
         needed - present,
         missing.join(", ")
     )
@@ -109,8 +112,8 @@ mod tests {
     fn a_person_is_told_which_servers_would_help() {
         let lost = advice(3, &["n2".to_owned(), "n3".to_owned()]);
         for part in [
-            "1 of 3 members are connected, 2 are needed",
-            "Start 1 of these again with their files: n2, n3.",
+            "1 of 3 members are connected, quorum is 2",
+            "Restart 1 of these servers with their store directories: n2, n3.",
         ] {
             assert!(lost.contains(part), "{lost}");
         }

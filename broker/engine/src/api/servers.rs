@@ -93,7 +93,7 @@ fn check_evacuation(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ApiError
     candidates.exclude(node);
     let others = candidates.servers();
     if others == 0 {
-        let text = format!("server {name:?} is the only one that could hold anything");
+        let text = format!("no server other than {name:?} is eligible for placement");
         return Err(ApiError::cluster_no_peers(text));
     }
     let held: Vec<_> = cluster.meta().read(|meta| {
@@ -115,7 +115,7 @@ fn check_evacuation(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ApiError
             .map_err(|refusal| {
                 let (account, stream) = (&stream.account, &stream.config.name);
                 ApiError::cluster_no_peers(format!(
-                    "stream '{account} > {stream}' cannot leave server {name:?}: {refusal}"
+                    "cannot move stream '{account} > {stream}' off server {name:?}: {refusal}"
                 ))
             })?;
     }

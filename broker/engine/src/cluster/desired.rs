@@ -53,7 +53,7 @@ fn waiting(cluster: &Arc<Cluster>, stream: &Assignment) -> Option<DesiredStatus>
     }
     let refusal = Candidates::new(cluster).place(&stream.config, &keep).err();
     Some(DesiredStatus {
-        description: "waiting for servers that may hold the stream".to_owned(),
+        description: "waiting for servers eligible for placement".to_owned(),
         kind: "blocked",
         err: refusal
             .map(|refusal| refusal.to_string())
@@ -106,7 +106,7 @@ fn progress(cluster: &Arc<Cluster>, stream: &Assignment, members: &Members) -> D
     } else {
         (
             "meta",
-            "recording the end of the move with the meta leader".to_owned(),
+            "reporting the completed move to the meta leader".to_owned(),
         )
     };
     DesiredStatus {

@@ -52,13 +52,13 @@ pub fn replace_everywhere(cluster: &Arc<Cluster>, old: NodeId, new: Option<NodeI
         let replicas = match new {
             Some(new) => staying.into_iter().chain([new]).collect(),
             None if staying.is_empty() && !cluster.is_online(old) => {
-                tracing::error!(stream = name, "the only replica of a stream is gone");
+                tracing::error!(stream = name, "the only replica of the stream is lost");
                 continue;
             }
             None => match candidates.place(&stream.config, &staying) {
                 Ok(replicas) => replicas,
                 Err(error) => {
-                    tracing::warn!(stream = name, %error, "no server for a replica that was lost");
+                    tracing::warn!(stream = name, %error, "cannot replace lost replica: no eligible server");
                     continue;
                 }
             },

@@ -222,7 +222,7 @@ impl MetaGroup {
     /// elsewhere.
     fn check(&self) -> Result<(), MachineError> {
         match self.has_failed.load(Ordering::Acquire) {
-            true => Err(MachineError::new("a meta command could not be read")),
+            true => Err(MachineError::new("cannot decode a meta group command")),
             false => Ok(()),
         }
     }
@@ -257,7 +257,7 @@ fn load(fs: &dyn FileSystem, file: &Path) -> std::io::Result<Option<Checkpoint>>
         if bytes.len() > 4 && bytes.get_u32_le() == crc32fast::hash(bytes) {
             return encoding::decode_checkpoint(bytes).map(Some);
         }
-        tracing::error!(file = %candidate.display(), "checkpoint of the meta group is damaged");
+        tracing::error!(file = %candidate.display(), "meta group checkpoint is corrupt");
     }
     Ok(None)
 }
@@ -274,8 +274,8 @@ impl Machine for MetaGroup {
                 tracing::error!(
                     index,
                     %error,
-                    "a command of the jetstream cluster cannot be read: this server follows no changes \
-                     of streams until it is started with the newer version that knows it"
+                    "cannot decode a meta group command: this server applies no further stream \
+                     changes until it is upgraded to a release that supports the command"
                 );
                 return self.fail();
             }
@@ -336,7 +336,7 @@ impl Machine for MetaGroup {
         let group = self
             .this
             .upgrade()
-            .ok_or_else(|| MachineError::new("server is closing"))?;
+            .ok_or_else(|| MachineError::new("server is shutting down"))?;
         Ok(Box::new(Writer {
             group,
             received: Vec::new(),

@@ -54,12 +54,12 @@ pub enum Refusal {
     Tags { tags: Vec<String> },
     #[error("no suitable peers for placement, insufficient storage")]
     Storage,
-    #[error("no suitable peers for placement, servers hold max_ha_assets ({most}) already")]
+    #[error("no suitable peers for placement, max_ha_assets limit ({most}) reached")]
     Full { most: usize },
-    #[error("no suitable peers for placement, server tag '{prefix}' is not unique enough")]
+    #[error("no suitable peers for placement, server tag '{prefix}' not unique")]
     NotUnique { prefix: String },
     #[error(
-        "no suitable peers for placement, peer count is {known}, replicas asked for is {wanted}"
+        "no suitable peers for placement, peer count is {known}, requested replica count is {wanted}"
     )]
     TooFew { known: usize, wanted: usize },
 }

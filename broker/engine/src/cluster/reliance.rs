@@ -115,7 +115,7 @@ impl Cluster {
         reliance.online = self.is_online(node);
         reliance.evacuating = self.meta().read(|meta| meta.is_evacuating(node));
         if !self.is_ready() {
-            let reason = "jetstream is not ready on the server that was asked".to_owned();
+            let reason = "JetStream is not ready on the queried server".to_owned();
             reliance.block("", META_NAME, reason);
         }
         Some(reliance)
@@ -190,7 +190,8 @@ impl GroupReports {
             self.paired.push(id);
         } else {
             let (current, needed) = (support.current, support.needed);
-            let reason = format!("{current} current replicas without it, {needed} are needed");
+            let reason =
+                format!("{current} current replicas without this server, quorum is {needed}");
             self.relying.push((id, reason));
         }
         let own = replicas.iter().find(|replica| replica.node == node);
@@ -284,7 +285,7 @@ fn judge(
         } else if is_paired {
             reliance.paired += 1;
         } else if !is_known && !group.is_leaving {
-            reliance.block(account, stream, "it has no leader".to_owned());
+            reliance.block(account, stream, "Raft group has no leader".to_owned());
         }
     }
     reliance
@@ -375,7 +376,7 @@ mod tests {
         };
         let reliance = judge(&expected, NodeId(2), &reports(&[(1, one)]));
         let reasons: Vec<_> = reliance.blockers.iter().map(|b| &b.reason[..]).collect();
-        assert_eq!(reasons, ["too few", "it has no leader"]);
+        assert_eq!(reasons, ["too few", "Raft group has no leader"]);
         assert!(!reliance.safe && !reliance.current);
         assert_eq!((reliance.blocked, reliance.behind), (2, 1));
     }

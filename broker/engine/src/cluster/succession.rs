@@ -22,7 +22,7 @@ pub(crate) async fn hand_over(cluster: &Arc<Cluster>, group: &Group) {
     match group.transfer_leader(Some(target)).await {
         // The others stop, too.
         Ok(_) | Err(ChangeError::NoTarget) => {}
-        Err(error) => tracing::warn!(group = %group.id(), %error, "leadership not handed over"),
+        Err(error) => tracing::warn!(group = %group.id(), %error, "leadership transfer failed"),
     }
 }
 

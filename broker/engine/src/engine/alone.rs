@@ -26,7 +26,7 @@ const LOOK: Duration = Duration::from_millis(100);
 pub(super) fn revoke(env: &Env) {
     let is_permitted = env.fs.exists(&permit_file(env)).unwrap_or(false);
     if is_permitted && let Err(error) = env.fs.remove_file(&permit_file(env)) {
-        tracing::warn!(%error, "this server may still be started without its cluster");
+        tracing::warn!(%error, "cannot revoke the forced recovery permit; this server can still be started standalone");
     }
 }
 
@@ -44,12 +44,14 @@ pub(super) async fn leave_others(
         return Ok(());
     }
     if !env.fs.exists(&permit_file(env)).unwrap_or(false) {
-        let reason = "this server is a member of a jetstream cluster, and is started without one. If the others are lost \
-                      for good, start it with them once more and ask for $JS.API.META.RESCUE; it tells what to do"
+        let reason = "this server is a member of a JetStream cluster but was started standalone. \
+                      If the other members are permanently lost, restart it with its cluster \
+                      configuration and send a $JS.API.META.RESCUE request; the response lists \
+                      the recovery steps"
             .to_owned();
         return Err(StorageError::Inconsistent { group, reason }.into());
     }
-    tracing::warn!(%group, "the other members are lost; going on with what this server has");
+    tracing::warn!(%group, "forced recovery: removing the lost members and continuing with this server's data");
     env.consensus.leave_others(group, machine).await
 }
 

@@ -74,7 +74,7 @@ fn complain(cluster: &Arc<Cluster>) {
                 account,
                 stream,
                 segments,
-                "messages are archived, and no archive is configured"
+                "stream has archived messages, but jetstream.archive is not configured"
             );
         }
     }
@@ -95,7 +95,7 @@ async fn search(cluster: &Arc<Cluster>, archive: &Archive) -> Duration {
     match searched.await {
         Ok(()) => SEARCH,
         Err(error) => {
-            tracing::warn!(%error, "cannot look through the archive now");
+            tracing::warn!(%error, "cannot scan the archive for orphaned objects; will retry");
             REST
         }
     }
@@ -107,7 +107,7 @@ async fn tend(replica: &LocalStream) -> bool {
         Ok(()) | Err(ArchiveError::Closed) => true,
         Err(error) => {
             let (account, stream) = replica.key();
-            tracing::warn!(account, stream, %error, "cannot archive the stream now");
+            tracing::warn!(account, stream, %error, "cannot archive stream segments; will retry");
             false
         }
     }
@@ -136,7 +136,7 @@ async fn delete_abandoned(cluster: &Arc<Cluster>) {
         match deleted {
             Ok(()) => drop(env.fs.remove_file(&dir.join(&entry.name))),
             Err(error) => {
-                tracing::warn!(group, %error, "cannot delete a stream's archived segments now");
+                tracing::warn!(group, %error, "cannot delete archived segments of a deleted stream; will retry");
             }
         }
     }
@@ -148,6 +148,6 @@ async fn delete_all(archive: &Archive, group: u64) -> Result<(), ArchiveError> {
     }
     match archive.list(group).await?.is_empty() {
         true => Ok(()),
-        false => Err(std::io::Error::other("some objects are still there").into()),
+        false => Err(std::io::Error::other("some objects were not deleted").into()),
     }
 }

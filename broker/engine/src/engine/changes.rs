@@ -157,7 +157,11 @@ async fn moved(cluster: &Arc<Cluster>, key: &StreamKey, group: u64, left: &[Node
     };
     let here = cluster.env.node();
     if left.contains(&here) && !assignment.is_held_by(here) {
-        tracing::info!(account = key.0, stream = key.1, "stream moved away");
+        tracing::info!(
+            account = key.0,
+            stream = key.1,
+            "stream replica moved off this server"
+        );
         remove(cluster, &assignment).await;
         return;
     }
@@ -260,9 +264,9 @@ fn not_yet(replica: &LocalStream, error: &ChangeError) -> bool {
     match error {
         // It takes as long as they are away, and the stream's info tells who they are.
         ChangeError::Away(_) => {
-            tracing::debug!(account, stream, %error, "replicas not changed yet")
+            tracing::debug!(account, stream, %error, "stream membership change is pending")
         }
-        _ => tracing::warn!(account, stream, %error, "replicas could not be changed yet"),
+        _ => tracing::warn!(account, stream, %error, "stream membership change failed; will retry"),
     }
     false
 }
@@ -377,7 +381,7 @@ async fn remove(cluster: &Arc<Cluster>, stream: &Assignment) {
         .or(deleted.err().map(|error| error.to_string()));
     if let Some(error) = error {
         let (account, stream) = &key;
-        tracing::warn!(account, stream, error, "could not delete all of the stream");
+        tracing::warn!(account, stream, error, "cannot delete all stream data");
     }
 }
 

@@ -190,7 +190,7 @@ async fn checkpoint(cluster: &Arc<Cluster>, group: GroupId) {
         if let Some(meta) = cluster.meta().group()
             && let Err(error) = meta.checkpoint().await
         {
-            tracing::warn!(%error, "checkpoint of the meta group failed");
+            tracing::warn!(%error, "meta group checkpoint failed");
         }
         return;
     }
@@ -209,6 +209,6 @@ async fn make_way(env: &Arc<Env>, group: GroupId) {
     let wal = env.wal.clone();
     let moved = move || wal.move_entries(group).map_err(MachineError::new);
     if let Err(error) = env.consensus.blocking(moved).await {
-        tracing::warn!(%group, %error, "the log cannot be relieved of a group that writes no checkpoint");
+        tracing::warn!(%group, %error, "cannot reclaim WAL segment: moving an uncheckpointed group's entries failed");
     }
 }

@@ -125,7 +125,7 @@ async fn record(env: &std::sync::Arc<Env>) {
         written.map_err(MachineError::new)
     };
     if let Err(error) = consensus.blocking(write).await {
-        tracing::debug!(%error, "the time could not be written down");
+        tracing::debug!(%error, "cannot write the clock file");
     }
 }
 

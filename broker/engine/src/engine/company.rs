@@ -30,7 +30,7 @@ pub(super) async fn bring_streams(
             Ok(identity) => return identity,
             Err(error) => tracing::error!(
                 error,
-                "what this server stored alone cannot be brought into the cluster yet"
+                "cannot migrate standalone JetStream data to the cluster; retrying"
             ),
         }
         tokio::time::sleep(RETRY).await;
@@ -71,7 +71,8 @@ async fn try_bring(
     admitted.map_err(|error| error.to_string())?;
     tracing::info!(
         streams,
-        "this server stood alone; others can join it, and its streams"
+        "migrated from standalone to clustered mode; other servers can now join and replicate its \
+         streams"
     );
     Ok(identity)
 }

@@ -105,7 +105,7 @@ async fn end_abandoned(cluster: &Arc<Cluster>) {
                 account,
                 stream,
                 name,
-                "nobody copies with this consumer any more"
+                "deleting consumer whose mirror or source no longer exists"
             );
             replica.request(Action::DeleteConsumer { name }).await;
         }

@@ -167,13 +167,14 @@ impl Driver {
                 }
             }
             Action::Refuse(node, refusal) => {
-                tracing::error!(peer = %node, %refusal, "server refused");
+                tracing::error!(peer = %node, %refusal, "refused to admit server to the JetStream cluster");
             }
             Action::Replaced { by } => {
                 tracing::error!(
                     %by,
-                    "another server took this one's name and place while it was away; jetstream \
-                     stays off here: empty the store directory and choose another server_name"
+                    "another server with the same name replaced this one while it was offline; \
+                     JetStream stays disabled on this server: empty the store directory and \
+                     choose another server_name"
                 );
                 self.engine.ready.send_replace(false);
             }
@@ -189,7 +190,7 @@ impl Driver {
             && !self.is_stuck
         {
             let dir = dir.display().to_string();
-            tracing::error!(dir, %error, "identity cannot be stored; the cluster waits for it");
+            tracing::error!(dir, %error, "cannot persist the server identity; cluster bootstrap or join is blocked until it is written");
         }
         self.is_stuck = stored.is_err();
         !self.is_stuck
@@ -278,7 +279,7 @@ impl Driver {
         }
         let status = self.formation.status();
         if status != self.said {
-            tracing::info!(status, "waiting for the jetstream cluster");
+            tracing::info!(status, "waiting for the JetStream cluster");
             self.said = status;
         }
     }
@@ -300,7 +301,7 @@ async fn admit(cluster: Arc<Cluster>, node: NodeId, name: String, replaces: Opti
         // It asks again until it is let in.
         Err(ChangeError::InProgress) => return,
         Err(error) => {
-            tracing::warn!(server = name, %error, "server could not be admitted yet");
+            tracing::warn!(server = name, %error, "cannot admit server to the JetStream cluster yet");
             return;
         }
     }
@@ -311,5 +312,5 @@ async fn admit(cluster: Arc<Cluster>, node: NodeId, name: String, replaces: Opti
             .propose(&MetaCommand::RemoveServer { node: old })
             .ok();
     }
-    tracing::info!(server = name, "server admitted to the jetstream cluster");
+    tracing::info!(server = name, "server admitted to the JetStream cluster");
 }

@@ -26,7 +26,7 @@ pub fn load_identity(fs: &dyn FileSystem, dir: &Path, node: u64) -> io::Result<I
         let identity = Identity::decode(&bytes).ok_or_else(|| lost(&file))?;
         // A damaged copy is whole again, and a file of an older version has its second one.
         if let Err(error) = store_identity(fs, dir, &identity) {
-            tracing::warn!(file = %file.display(), %error, "the server's identity could not be stored again");
+            tracing::warn!(file = %file.display(), %error, "cannot rewrite the server identity file");
         }
         return Ok(identity);
     }
@@ -43,9 +43,9 @@ pub fn store_identity(fs: &dyn FileSystem, dir: &Path, identity: &Identity) -> i
 
 fn lost(file: &Path) -> io::Error {
     let text = format!(
-        "{} is damaged, so this server does not know which votes and streams are its own. Restore the file from a backup. \
-         In a cluster the directory can be moved away instead: the server then joins anew under its name, and the others \
-         give it its replicas back",
+        "identity file {} is corrupt, so this server cannot identify its Raft votes and streams. \
+         Restore the file from a backup. In a cluster, you can move the directory away instead: \
+         the server then rejoins under the same name and its replicas are rebuilt from its peers",
         file.display()
     );
     io::Error::new(io::ErrorKind::InvalidData, text)

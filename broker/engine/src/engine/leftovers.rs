@@ -23,13 +23,13 @@ pub(super) async fn delete(cluster: &Arc<Cluster>) {
         {
             continue;
         }
-        tracing::warn!(group, "deleting what was left of a stream that was removed");
+        tracing::warn!(group, "deleting orphaned data of a removed stream");
         let deleted = Replica::discard_group(env, id)
             .await
             .map_err(|error| error.to_string());
         let removed = env.consensus.remove(id).map_err(|error| error.to_string());
         if let Err(error) = deleted.and(removed) {
-            tracing::warn!(group, error, "could not delete all of it");
+            tracing::warn!(group, error, "cannot delete all orphaned stream data");
         }
     }
 }

@@ -64,7 +64,8 @@ pub(super) async fn run(engine: Engine) {
         }
         if !wal.damaged().is_empty() && is_damage_settled(&engine) {
             tracing::warn!(
-                "every replica has got over the damage to the write-ahead log, or is offline and known to be damaged"
+                "WAL corruption handled: every affected replica has recovered or is offline and \
+                 marked corrupt"
             );
             wal.damage_handled();
         }
@@ -85,7 +86,7 @@ fn repair_messages(cluster: &Arc<Cluster>) {
 pub(super) fn stopped(replica: &Replica) -> Option<String> {
     let log_failed = || {
         let is_stopped = replica.group().is_some_and(consensus::Group::is_stopped);
-        is_stopped.then(|| "its log failed".to_owned())
+        is_stopped.then(|| "Raft log failed".to_owned())
     };
     replica.failure().or_else(log_failed)
 }
@@ -96,14 +97,14 @@ async fn mend_meta(engine: &Engine) -> bool {
     let Some(group) = meta.group().filter(consensus::Group::is_stopped) else {
         return false;
     };
-    tracing::error!("the meta group's replica stopped and is opened again");
+    tracing::error!("meta group replica stopped; reopening it");
     group.halt().await;
     if engine.env().is_clustered() {
         open_meta(engine, meta, Start::Join).await;
     } else {
         match engine.env().consensus.local(META_GROUP, meta.clone()).await {
             Ok(group) => meta.attach(group),
-            Err(error) => tracing::error!(%error, "the meta group cannot be opened"),
+            Err(error) => tracing::error!(%error, "cannot open the meta group"),
         }
     }
     true
@@ -122,8 +123,7 @@ pub(super) async fn open_meta(engine: &Engine, meta: &Arc<MetaGroup>, start: Sta
             Ok(group) => return meta.attach(group),
             Err(OpenError::Damaged(_)) => {
                 tracing::error!(
-                    "the meta group's log is damaged; its replica asks the others to let it join \
-                     anew"
+                    "meta group log is corrupt; asking the other servers to let this replica rejoin"
                 );
                 if let Some(release) = ask_release(engine, META_GROUP).await {
                     engine.shared.rejoins.store(true, Ordering::Relaxed);
@@ -131,7 +131,7 @@ pub(super) async fn open_meta(engine: &Engine, meta: &Arc<MetaGroup>, start: Sta
                     continue;
                 }
             }
-            Err(error) => tracing::error!(%error, "the meta group cannot be opened"),
+            Err(error) => tracing::error!(%error, "cannot open the meta group"),
         }
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(LONGEST_WAIT);
@@ -162,7 +162,7 @@ async fn reopen(api: &Arc<Api>, key: StreamKey) {
                 return replica.remove().await;
             }
             let (account, stream) = &key;
-            tracing::warn!(account, stream, "stream replica is back in service");
+            tracing::warn!(account, stream, "stream replica is back online");
             let local = LocalStream::new(replica);
             api.register(&local);
             api.spawn(supervisor::run(Arc::clone(api), local));
@@ -214,7 +214,7 @@ async fn try_open(
         Err(OpenError::Damaged(group)) if others => {
             let release = ask_release(cluster, group)
                 .await
-                .ok_or("its log is damaged, and no leader has released it yet")?;
+                .ok_or("Raft log is corrupt; waiting for a leader to remove this replica so that it can rejoin")?;
             let start = Start::Rejoin(release);
             consensus.replicated(group, start, replica.clone()).await
         }
@@ -229,7 +229,7 @@ async fn rebuild(cluster: &Arc<Cluster>, assignment: Assignment) -> Result<Arc<R
     let group = assignment.group_id();
     let release = ask_release(cluster, group)
         .await
-        .ok_or("its files are damaged, and no leader has released it yet")?;
+        .ok_or("replica files are corrupt; waiting for a leader to remove this replica so that it can be rebuilt")?;
     let discarded = Replica::discard(&cluster.env, &assignment).await;
     discarded.map_err(|error| error.to_string())?;
     let replica = Replica::open(cluster.env.clone(), assignment)?;
@@ -278,11 +278,11 @@ pub(super) async fn release(
     let name = cluster.server_name(node);
     match released {
         Ok(release) => {
-            tracing::warn!(group = %group.id(), server = name, "damaged replica released");
+            tracing::warn!(group = %group.id(), server = name, "removed corrupt replica from its Raft group so that it can rejoin");
             Some(release)
         }
         Err(error) => {
-            tracing::warn!(group = %group.id(), server = name, %error, "replica not released");
+            tracing::warn!(group = %group.id(), server = name, %error, "cannot remove corrupt replica from its Raft group");
             None
         }
     }

@@ -89,7 +89,11 @@ fn begin_moves(cluster: &Arc<Cluster>, streams: Vec<(Assignment, Vec<NodeId>)>, 
         if plan.stream(&account, &name).as_ref() != Some(&stream) {
             continue;
         }
-        tracing::info!(account, stream = name, "moving a stream to where it may be");
+        tracing::info!(
+            account,
+            stream = name,
+            "relocating stream to eligible servers"
+        );
         let command = MetaCommand::UpdateStream {
             stream: Box::new(stream.moved_to(replicas, now_ns, None)),
             reply: None,

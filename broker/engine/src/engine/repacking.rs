@@ -36,7 +36,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
                 Ok(true) => {}
                 Err(error) => {
                     let (account, stream) = replica.key();
-                    tracing::warn!(account, stream, %error, "cannot store a segment anew now");
+                    tracing::warn!(account, stream, %error, "cannot repack segment; will retry");
                     resting.insert(group, Instant::now() + REST);
                 }
             }

@@ -27,7 +27,7 @@ pub(super) async fn server_lost(cluster: Arc<Cluster>, lost: NodeId) {
         if is_missed_by_most(&cluster, lost).await {
             tracing::info!(
                 server = cluster.server_name(lost),
-                "server lost, others lead now"
+                "server is unreachable from a quorum; starting leader failover"
             );
             cluster.env().consensus.take_over_from(lost);
             return;

@@ -64,7 +64,7 @@ impl Watch {
                 if !was_used_up.contains(&storage) {
                     tracing::error!(
                         ?storage,
-                        "streams use all that this server offers them; publishes are refused"
+                        "JetStream storage limit of this server exceeded; rejecting publishes"
                     );
                 }
             }

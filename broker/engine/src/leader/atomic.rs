@@ -115,7 +115,10 @@ impl AtomicBatches {
         let abandoned = self.staging.expire(now_ns);
         self.open.set(self.staging.len());
         for batch in abandoned {
-            self.refuse_followers(&batch.id, "batch given up: nobody committed it");
+            self.refuse_followers(
+                &batch.id,
+                "atomic batch abandoned: timed out waiting for commit",
+            );
             batch_abandoned(replica, batch);
         }
     }

@@ -162,7 +162,7 @@ async fn finish(
             Rest::Archived(seq) => {
                 if let Err(error) = replica.bring_back(seq).await {
                     let (account, stream) = replica.key();
-                    tracing::warn!(account, stream, seq, %error, "cannot answer a direct get");
+                    tracing::warn!(account, stream, seq, %error, "direct get failed: cannot fetch message from the archive");
                     return;
                 }
             }

@@ -95,7 +95,7 @@ impl Replica {
                 // Replicas may help, and other segments should not have to wait for that.
                 Err(error) if error.is_loss() => {
                     let (account, stream) = self.key();
-                    tracing::warn!(account, stream, %error, "an archived segment is lost");
+                    tracing::warn!(account, stream, %error, "archived segment is missing or corrupt");
                 }
                 Err(error) => return Err(error),
             }
@@ -219,7 +219,7 @@ impl Replica {
             return Err(error);
         }
         let (account, stream) = self.key();
-        tracing::error!(account, stream, seq, %error, "an archived segment is lost; asking replicas");
+        tracing::error!(account, stream, seq, %error, "archived segment is missing or corrupt; recovering it from other replicas");
         let lost = self.read(|machine| machine.store().object_lost(seq));
         if let Some(replica) = self.this() {
             tokio::spawn(async move { crate::replica::repair::repair_all(&replica, lost).await });
@@ -322,7 +322,7 @@ pub(crate) fn note_deletion(env: &Env, group: u64) {
     let noted = env.fs.create_dir_all(&dir);
     if let Err(error) = noted.and_then(|()| write_file_atomic(&*env.fs, &file, b"deleted")) {
         // No reason to keep the files: a full disk needs their room.
-        tracing::warn!(group, %error, "archived segments of a deleted stream may stay in the archive");
+        tracing::warn!(group, %error, "cannot record stream deletion; its archived segments may be orphaned");
     }
 }
 
@@ -334,7 +334,7 @@ pub fn request(replica: &Replica, seq: u64) {
     tokio::spawn(async move {
         if let Err(error) = replica.bring_back(seq).await {
             let (account, stream) = replica.key();
-            tracing::warn!(account, stream, seq, %error, "cannot read the archive now");
+            tracing::warn!(account, stream, seq, %error, "cannot fetch segment from the archive");
         }
     });
 }

@@ -26,7 +26,7 @@ use crate::format::json_version;
 use crate::meta::Assignment;
 
 const SEALED_VERSION: u8 = 1;
-const SEALED_FORMAT: Format = Format::new("stream seal", SEALED_VERSION as u32);
+const SEALED_FORMAT: Format = Format::new("stream checkpoint metadata", SEALED_VERSION as u32);
 const CURRENT_FORMAT: Format = Format::new("generation pointer", 1);
 /// Longest part of a seal, in bytes: the machine's state with all its consumers.
 const SEALED_PART_BYTES_MAX: usize = 1 << 30;
@@ -67,14 +67,14 @@ impl Sealed {
 
     pub fn decode(blob: Bytes) -> Result<Sealed, OpenError> {
         let mut input = Reader::new(blob);
-        let version = input.u8("seal version")?;
+        let version = input.u8("checkpoint metadata version")?;
         SEALED_FORMAT.check(version.into())?;
         if version != SEALED_VERSION {
-            return Err(input.damaged("seal version").into());
+            return Err(input.damaged("checkpoint metadata version").into());
         }
         let consensus = input.bytes(SEALED_PART_BYTES_MAX, "position")?;
         let machine = input.bytes(SEALED_PART_BYTES_MAX, "machine state")?;
-        input.finish("end of seal")?;
+        input.finish("end of checkpoint metadata")?;
         Ok(Sealed { consensus, machine })
     }
 }
@@ -197,7 +197,7 @@ impl Directory {
         generations.coming.remove(&generation);
         if let Err(error) = self.clear(fs, &generations) {
             let dir = self.dir.display();
-            tracing::warn!(%dir, %error, "files of a replaced stream replica are left over");
+            tracing::warn!(%dir, %error, "cannot delete files of a replaced stream replica");
         }
         Ok(())
     }
@@ -256,7 +256,12 @@ impl Directory {
         let number = std::str::from_utf8(&text)
             .ok()
             .and_then(|text| text.trim().parse().ok());
-        number.ok_or_else(|| OpenError::Damaged(format!("{} names no generation", file.display())))
+        number.ok_or_else(|| {
+            OpenError::Damaged(format!(
+                "{} contains no valid generation number",
+                file.display()
+            ))
+        })
     }
 
     fn current_file(&self) -> PathBuf {

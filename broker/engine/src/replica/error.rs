@@ -11,7 +11,7 @@ pub enum OpenError {
     #[error("file system: {0}")]
     Io(std::io::Error),
     #[error(
-        "stored state is damaged ({0}); move the directory away to have it rebuilt from a replica"
+        "stored state is corrupt ({0}); move the directory away to rebuild it from another replica"
     )]
     Damaged(String),
     /// A newer server wrote what this one does not know. Nothing is wrong with it.

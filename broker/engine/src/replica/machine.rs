@@ -218,7 +218,7 @@ impl Replica {
                         // from what a newer version would have done.
                         self.fail(
                             &mut state,
-                            format!("command {index} cannot be read: {error}"),
+                            format!("cannot decode command at index {index}: {error}"),
                         );
                         break;
                     }
@@ -242,7 +242,7 @@ impl Replica {
                     if let messages::Error::Damaged { seq } = &error {
                         *self.missing.lock() = Some(*seq);
                     }
-                    self.fail(&mut state, format!("its message store failed: {error}"));
+                    self.fail(&mut state, format!("message store failed: {error}"));
                     break;
                 }
                 let mut waiter = command

@@ -102,7 +102,7 @@ impl PageStore for OpenPages<'_> {
         let path = self.pages.path(key);
         read_either_copy(self.fs, &path, PAGE_BYTES_MAX)
             .inspect_err(
-                |error| tracing::error!(%error, file = %path.display(), "cannot read message ids"),
+                |error| tracing::error!(%error, file = %path.display(), "cannot read message IDs of the duplicate window"),
             )
             .ok()
     }

@@ -68,7 +68,7 @@ pub async fn prepare(replica: &Replica) -> Option<()> {
             account,
             stream,
             messages = scan.unreadable,
-            "mirror promoted without the ids of unreadable messages"
+            "mirror promoted with an incomplete duplicate window: some messages are unreadable"
         );
     }
     Some(())

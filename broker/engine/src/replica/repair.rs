@@ -27,14 +27,14 @@ pub fn request(replica: &Replica, seq: u64) {
                     account,
                     stream,
                     seq,
-                    "damaged message repaired from a replica"
+                    "corrupt message repaired from a replica"
                 );
             } else {
                 tracing::error!(
                     account,
                     stream,
                     seq,
-                    "damaged message, and no replica has a copy"
+                    "cannot repair corrupt message: no replica has a copy"
                 );
             }
         });
@@ -83,7 +83,7 @@ pub async fn repair_all(replica: &Arc<Replica>, seqs: Vec<u64>) {
             account,
             stream,
             repaired,
-            "damaged messages repaired from replicas"
+            "corrupt messages repaired from replicas"
         );
     }
     if let Some(first) = missing.iter().min() {
@@ -93,7 +93,7 @@ pub async fn repair_all(replica: &Arc<Replica>, seqs: Vec<u64>) {
             stream,
             count,
             first,
-            "damaged messages, and no replica has a copy"
+            "cannot repair corrupt messages: no replica has a copy"
         );
     }
 }
@@ -168,6 +168,6 @@ pub(crate) fn repair_if_damaged(replica: &Replica, error: &messages::Error) {
         crate::replica::repair::request(replica, *seq);
     } else {
         let (account, stream) = replica.key();
-        tracing::error!(account, stream, %error, "message store cannot be read");
+        tracing::error!(account, stream, %error, "cannot read the message store");
     }
 }

@@ -93,9 +93,7 @@ impl Traces {
                 (Some(message), Ok(_)) => tell(&**follower, machine, message, outcome),
                 (_, Err(error)) => {
                     let number = decisive + 1;
-                    follower.decided(Err(format!(
-                        "batch refused because of its message {number}: {error}"
-                    )));
+                    follower.decided(Err(format!("batch rejected at message {number}: {error}")));
                 }
                 // It only committed the batch.
                 (None, Ok(_)) => {}
@@ -264,7 +262,7 @@ mod tests {
             messages: vec![message(""), message(expected)],
         };
         apply(batch("9"), &traces);
-        let others = "batch refused because of its message 2: wrong last sequence: 1 (10071)";
+        let others = "batch rejected at message 2: wrong last sequence: 1 (10071)";
         assert_eq!(*notes[0].0.lock(), [others]);
         assert_eq!(*notes[1].0.lock(), ["last sequence mismatch: 9 vs 1"]);
         apply(batch(""), &traces);

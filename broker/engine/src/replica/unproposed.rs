@@ -63,7 +63,7 @@ impl Replica {
         if batch.publishes.is_empty() {
             return;
         }
-        batch.traces.refuse("left to the next leader of the stream");
+        batch.traces.refuse("deferred to the next stream leader");
         let mut waiting = self.unproposed.waiting.lock();
         if waiting.1.len() >= WAITING_MAX {
             drop(waiting);

@@ -196,7 +196,7 @@ impl Pauses {
         self.failures = self.failures.saturating_add(1);
         let failures = self.failures;
         if failures == 1 || u64::from(failures).is_multiple_of(self.reported) {
-            tracing::info!(%address, %error, failures, "route not established, trying again");
+            tracing::info!(%address, %error, failures, "cannot connect to route; retrying");
         }
     }
 
@@ -248,7 +248,7 @@ async fn keep_dialling(hub: Arc<Hub>, target: Target, mut stopped: watch::Receiv
             }
             // The name may have addresses at which nobody ever answers.
             Err(error) => {
-                tracing::debug!(address = %target.address, %error, "another address does not answer");
+                tracing::debug!(address = %target.address, %error, "cannot connect to an additional address of the route");
                 pauses.next(LOOK_AGAIN)
             }
         };
@@ -329,7 +329,7 @@ async fn look(hub: &Hub, target: &Target, address: SocketAddr) -> io::Result<Fou
         return Ok(Found::Known(server_id.clone()));
     }
     if opened.info.server_name == server.server_name {
-        let text = format!("another server has the name {:?} too", server.server_name);
+        let text = format!("duplicate server name {:?}", server.server_name);
         return Err(io::Error::other(text));
     }
     Ok(Found::Stranger(Box::new(opened)))
@@ -397,6 +397,6 @@ pub(super) async fn run<B: Future<Output = ()>>(
         return Ok(());
     }
     let reason = connection.close_reason().name();
-    let text = format!("the other server did not accept: {reason}");
+    let text = format!("remote server rejected the route: {reason}");
     Err(io::Error::other(text))
 }

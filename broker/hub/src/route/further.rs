@@ -100,6 +100,8 @@ async fn open_to(hub: &Hub, place: &Place, address: &str) -> io::Result<Opened> 
     let opened = hub.open(address, host).await?;
     match opened.info.server_id == place.server_id {
         true => Ok(opened),
-        false => Err(io::Error::other("another server answers here")),
+        false => Err(io::Error::other(
+            "a different server responded at this address",
+        )),
     }
 }

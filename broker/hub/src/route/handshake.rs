@@ -97,7 +97,7 @@ async fn read_line(
         if buffer.len() > LINE_MAX_BYTES {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the first line has no end",
+                "INFO line is too long",
             ));
         }
         buffer.reserve(READ_BYTES);
@@ -118,13 +118,13 @@ impl Hub {
     /// server's certificate has to be for `host`. Takes as long as `auth_timeout` allows.
     pub(super) async fn open(&self, address: &str, host: &str) -> io::Result<Opened> {
         let Some(cluster) = self.cluster() else {
-            let text = "no cluster is configured, so there are no peers";
+            let text = "cannot connect to a peer: no cluster is configured";
             return Err(io::Error::other(text));
         };
         let opened = timeout(cluster.auth_timeout, open(&cluster, address, host)).await??;
         if !self.is_member(&opened.info) {
             let theirs = &opened.info.cluster;
-            let text = format!("{address} belongs to another cluster: {theirs:?}");
+            let text = format!("{address} belongs to a different cluster: {theirs:?}");
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
         }
         Ok(opened)
@@ -147,7 +147,8 @@ async fn open(cluster: &ClusterOptions, address: &str, host: &str) -> io::Result
             Io::Tls(Box::new(timeout(tls.timeout, handshake).await??))
         }
         None if info.tls_required => {
-            let text = format!("{address} wants tls: configure it for this cluster too");
+            let text =
+                format!("{address} requires TLS: add a tls block to the cluster configuration");
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
         }
         None => Io::Plain(stream),

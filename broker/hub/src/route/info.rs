@@ -309,7 +309,7 @@ impl Hub {
 /// The addresses of this host at which others may reach it.
 fn own_addresses() -> Vec<IpAddr> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
-        tracing::warn!(%error, "addresses of this host are not known, clients are not told them");
+        tracing::warn!(%error, "cannot list network interfaces; their addresses are not advertised to clients");
         Vec::new()
     });
     let mut found: Vec<IpAddr> = interfaces

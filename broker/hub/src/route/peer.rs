@@ -133,11 +133,11 @@ impl Hub {
         let is_member = introduction.cluster == cluster.name
             || self.routes.is_connected(&introduction.server_id);
         if !is_member || !self.routes.admits_guest(&guest).await {
-            tracing::warn!(%peer, "peer stream refused: wrong cluster name or credentials");
+            tracing::warn!(%peer, "peer connection rejected: wrong cluster name or credentials");
             return;
         }
         let Some(take_over) = self.routes.peer_streams.lock().clone() else {
-            tracing::debug!(%peer, "peer stream refused: nobody takes them yet");
+            tracing::debug!(%peer, "peer connection rejected: JetStream is not accepting peers yet");
             return;
         };
         let hello = PeerHello {

@@ -138,7 +138,7 @@ impl Protocol for RouteSession {
         self.hub.count_past(&self.connection, reason);
         let routes = self.hub.routes.clone();
         if !share.is_first() {
-            tracing::debug!(peer = %info.server_name, reason = reason.name(), "route connection ended");
+            tracing::debug!(peer = %info.server_name, reason = reason.name(), "route connection closed");
             routes.detach(&info.server_id, &self.connection);
             return;
         }
@@ -206,7 +206,7 @@ impl RouteSession {
             Op::Ok | Op::Invalid | Op::AccountSub(_) | Op::AccountUnsub(_) => {}
             Op::Err(text) => {
                 let text = String::from_utf8_lossy(text);
-                tracing::warn!(peer = %self.connection.peer, %text, "route refused by the other server");
+                tracing::warn!(peer = %self.connection.peer, %text, "route rejected by the remote server");
                 self.connection.close(CloseReason::ClientClosed);
             }
         }
@@ -218,7 +218,7 @@ impl RouteSession {
             self.connection
                 .send(text.len(), |out| encode::err(out, &text));
         }
-        tracing::warn!(peer = %self.connection.peer, %error, "route ends");
+        tracing::warn!(peer = %self.connection.peer, %error, "closing route after an error");
         self.connection.close(error.close_reason());
         Next::Close
     }
@@ -230,7 +230,7 @@ impl RouteSession {
             return Err(Error::AuthorizationViolation);
         }
         if !self.hub.is_member(&info) {
-            tracing::warn!(peer = %self.connection.peer, cluster = %info.cluster, "route refused: another cluster");
+            tracing::warn!(peer = %self.connection.peer, cluster = %info.cluster, "route rejected: cluster name mismatch");
             self.connection.close(CloseReason::ClusterNameConflict);
             return Ok(());
         }

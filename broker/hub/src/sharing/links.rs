@@ -115,7 +115,7 @@ impl Hub {
                     account = importer,
                     exporter = import.account,
                     subject = import.subject,
-                    "import is not allowed"
+                    "import is not authorized"
                 );
                 continue;
             };
@@ -167,7 +167,7 @@ impl Hub {
             Some(local) => match read(&import.subject, local) {
                 Ok(renaming) => Some(renaming),
                 Err(error) => {
-                    tracing::error!(account = importer.name(), subject = import.subject, %error, "import cannot be used");
+                    tracing::error!(account = importer.name(), subject = import.subject, %error, "ignoring import: invalid subject transform");
                     return None;
                 }
             },

@@ -67,7 +67,7 @@ impl Waiting {
             let account = expected.account.name();
             tracing::debug!(
                 account,
-                "too many requests wait for answers, one is refused"
+                "service request dropped: too many pending responses"
             );
             return None;
         }

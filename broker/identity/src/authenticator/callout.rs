@@ -152,7 +152,9 @@ impl Authenticator {
             return Err(AuthError::ProxyRequired);
         }
         if user.subject != answer.user {
-            return Err(AuthError::Service("user is not the one asked about".into()));
+            return Err(AuthError::Service(
+                "user JWT does not match the requested user".into(),
+            ));
         }
         if let Some(service) = &delegation.claims {
             check_allowed_account(service, account_of(&user))?;
@@ -198,7 +200,7 @@ impl Authenticator {
     ) -> Result<UserClaims, AuthError> {
         let service = |reason: &str| AuthError::Service(reason.to_owned());
         if answer.bytes.is_empty() {
-            return Err(service("it gave no reason"));
+            return Err(service("empty response"));
         }
         let opened = match &delegation.xkey {
             Some(sender) if !answer.bytes.starts_with(TOKEN_START) => {
@@ -208,17 +210,19 @@ impl Authenticator {
             _ => None,
         };
         let bytes = opened.as_deref().unwrap_or(answer.bytes);
-        let token = std::str::from_utf8(bytes).map_err(|_| service("answer is not a token"))?;
+        let token = std::str::from_utf8(bytes).map_err(|_| service("response is not a JWT"))?;
         let response = AuthorizationResponseClaims::decode(token.trim_end())
             .map_err(|error| AuthError::Service(error.to_string()))?;
         if !response.is_sound_at(now_s) {
-            return Err(service("answer is expired or its parts do not fit"));
+            return Err(service("response is expired or has invalid claims"));
         }
         if response.subject != answer.user {
-            return Err(service("answer is not about the user asked about"));
+            return Err(service(
+                "response subject does not match the requested user",
+            ));
         }
         if response.audience != answer.server {
-            return Err(service("answer is not for this server"));
+            return Err(service("response audience does not match this server"));
         }
         // Whoever sealed it has the service's own key.
         if opened.is_none() {

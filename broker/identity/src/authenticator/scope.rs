@@ -63,11 +63,11 @@ fn expand_list(
         // Names and tags are data: they can add neither a queue group nor another placeholder.
         subjects.retain(|it| subject::is_valid_subscribe(it.as_bytes()) && !it.contains("{{"));
         if invalid == Invalid::Refuse && (count == 0 || subjects.len() < count) {
-            return Err(error("the filled subject is not valid"));
+            return Err(error("expanded subject is not valid"));
         }
         expanded.extend(subjects);
         if expanded.len() > EXPANSIONS_MAX {
-            return Err(error("too many combinations of tags"));
+            return Err(error("too many tag combinations"));
         }
     }
     Ok(expanded)
@@ -86,7 +86,7 @@ fn fill(
     let mut parts = Vec::new();
     let mut rest = template;
     while let Some((before, after)) = rest.split_once("{{") {
-        let (placeholder, after) = after.split_once("}}").ok_or("braces are not closed")?;
+        let (placeholder, after) = after.split_once("}}").ok_or("unclosed braces")?;
         rest = after;
         parts.push((before, placeholder));
         if let Entry::Vacant(digit) = digits.entry(placeholder) {
@@ -95,7 +95,7 @@ fn fill(
             combinations = combinations.saturating_mul(values.len());
         }
         if combinations > EXPANSIONS_MAX {
-            return Err("too many combinations of tags");
+            return Err("too many tag combinations");
         }
     }
     let subject = |combination: usize| {
@@ -107,7 +107,7 @@ fn fill(
         for piece in pieces.chain([rest]) {
             subject.push_str(piece);
             if subject.len() > SUBJECT_BYTES_MAX {
-                return Err("the filled subject is too long");
+                return Err("expanded subject is too long");
             }
         }
         Ok(subject)

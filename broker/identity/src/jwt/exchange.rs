@@ -88,7 +88,7 @@ impl<'de> Deserialize<'de> for Sampling {
             Written::Percent(percent) if percent <= 100 => Ok(Sampling::Percent(percent)),
             Written::Word(word) if word.eq_ignore_ascii_case("headers") => Ok(Sampling::Headers),
             _ => Err(serde::de::Error::custom(
-                "sampling is neither `headers` nor 1 to 100",
+                "sampling must be `headers` or 1 to 100",
             )),
         }
     }

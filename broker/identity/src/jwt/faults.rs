@@ -34,12 +34,9 @@ impl AccountClaims {
         faults.external(&body.authorization);
         if let Some(trace) = &body.trace {
             let is_subject = is_sound(&trace.destination) && !has_wildcards(&trace.destination);
-            faults.note(
-                !is_subject,
-                "the destination of traces is no literal subject",
-            );
+            faults.note(!is_subject, "trace destination must be a literal subject");
             let in_range = (0..=i64::from(WHOLE_PERCENT)).contains(&trace.sampling);
-            faults.note(!in_range, "the sampling of traces is not 1 to 100");
+            faults.note(!in_range, "trace sampling must be 1 to 100");
         }
         for key in self.signers().skip(1) {
             let is_account = Kind::Account.is_public_key(key);
@@ -64,7 +61,7 @@ impl UserClaims {
         }
         let account = &self.body.issuer_account;
         let is_account = account.is_empty() || Kind::Account.is_public_key(account);
-        faults.note(!is_account, "issuer_account is not an account's public key");
+        faults.note(!is_account, "issuer_account is not an account public key");
         faults.0
     }
 }
@@ -83,7 +80,7 @@ impl Faults {
     fn info(&mut self, description: &str, url: &str) {
         self.note(
             description.chars().count() > INFO_LENGTH_MAX,
-            "a description is too long",
+            "description is too long",
         );
         let is_valid = url.is_empty() || url.len() <= INFO_LENGTH_MAX && is_absolute_url(url);
         self.note(!is_valid, format!("invalid info URL {url:?}"));
@@ -106,7 +103,7 @@ impl Faults {
             let is_taken = called.iter().any(overlaps);
             self.note(
                 is_taken,
-                format!("overlapping subjects of services: {subject:?}"),
+                format!("overlapping service import subjects: {subject:?}"),
             );
             called.push((&import.account, subject));
         }
@@ -118,7 +115,7 @@ impl Faults {
         self.subject(subject);
         self.note(
             import.account.is_empty(),
-            format!("import {subject:?} names no account"),
+            format!("import {subject:?} has no account"),
         );
         for text in [&import.account, &import.to] {
             self.note(
@@ -128,11 +125,11 @@ impl Faults {
         }
         self.note(
             is_service && import.allow_trace,
-            format!("import {subject:?}: allow_trace is for streams"),
+            format!("import {subject:?}: allow_trace is only valid for stream imports"),
         );
         self.note(
             !is_service && import.share,
-            format!("import {subject:?}: share is for services"),
+            format!("import {subject:?}: share is only valid for service imports"),
         );
         if !import.local_subject.is_empty() {
             self.note(
@@ -142,7 +139,7 @@ impl Faults {
             self.note(
                 !renames(&import.local_subject, subject),
                 format!(
-                    "import {subject:?}: local subject {:?} does not fit it",
+                    "import {subject:?}: local subject {:?} is not a valid mapping of the subject",
                     import.local_subject
                 ),
             );
@@ -154,7 +151,7 @@ impl Faults {
             .is_ok_and(|activation| activates(&activation, importer, import));
         self.note(
             !fits,
-            format!("import {subject:?} has an activation token that is not for it"),
+            format!("import {subject:?} has an invalid or mismatched activation token"),
         );
     }
 
@@ -170,7 +167,10 @@ impl Faults {
             };
             self.note(
                 exports.iter().enumerate().any(contains),
-                format!("{:?} is exported by another export, too", export.subject),
+                format!(
+                    "export {:?} is already covered by another export",
+                    export.subject
+                ),
             );
         }
     }
@@ -192,7 +192,7 @@ impl Faults {
             export.allow_trace || export.service_latency.is_some() || export.response_threshold > 0;
         self.note(
             !is_service && for_services,
-            format!("export {subject:?} is a stream with options of services"),
+            format!("stream export {subject:?} has service-only options"),
         );
         self.note(
             export.response_threshold < 0,
@@ -201,7 +201,7 @@ impl Faults {
         if let Some(latency) = &export.service_latency {
             self.note(
                 !is_sound(&latency.results) || has_wildcards(&latency.results),
-                format!("latencies of {subject:?} are sent to no literal subject"),
+                format!("export {subject:?}: latency results subject must be a literal subject"),
             );
         }
         self.info(&export.description, &export.info_url);
@@ -211,7 +211,7 @@ impl Faults {
             .and_then(|at| subject.split('.').nth(at));
         self.note(
             position != 0 && token != Some("*"),
-            format!("token {position} of {subject:?} is no wildcard for the account"),
+            format!("export {subject:?}: account token position {position} is not a '*' wildcard"),
         );
     }
 
@@ -235,7 +235,7 @@ impl Faults {
         );
         self.note(
             limits.tiered_limits.contains_key(""),
-            "a tier of JetStream limits has no name",
+            "JetStream limits tier has no name",
         );
     }
 
@@ -267,7 +267,7 @@ impl Faults {
             let sum: u32 = of_cluster.map(weight).sum();
             self.note(
                 sum > WHOLE_PERCENT,
-                format!("weights of the mapping of {source:?} exceed 100%"),
+                format!("mapping weights of {source:?} exceed 100%"),
             );
         }
     }
@@ -280,7 +280,7 @@ impl Faults {
         );
         for user in &external.auth_users {
             let is_user = Kind::User.is_public_key(user);
-            self.note(!is_user, format!("{user:?} is not a user's public key"));
+            self.note(!is_user, format!("{user:?} is not a user public key"));
         }
         for account in accounts {
             let is_account = match account.as_str() {
@@ -289,7 +289,7 @@ impl Faults {
             };
             self.note(
                 !is_account,
-                format!("{account:?} is not an account's public key"),
+                format!("{account:?} is not an account public key"),
             );
         }
         let key = &external.xkey;

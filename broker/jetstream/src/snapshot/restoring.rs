@@ -33,7 +33,7 @@ pub enum RestoreError {
         name: String,
         error: serde_json::Error,
     },
-    #[error("consumer {0:?} has an impossible state")]
+    #[error("consumer {0:?} has an invalid state")]
     ConsumerState(String),
     #[error("failed to add consumer {name:?}: {error}")]
     Refused { name: String, error: ApiError },
@@ -43,7 +43,7 @@ pub enum RestoreError {
     OutOfOrder(u64),
     #[error("message sequence {0} exceeds maximum message size")]
     TooLarge(u64),
-    #[error("backup ends before its end mark")]
+    #[error("backup is truncated: end marker is missing")]
     CutOff,
 }
 

@@ -197,7 +197,7 @@ fn a_backup_that_contradicts_itself_is_refused() {
         ),
         (vec![two(), message(2)], "message sequence 2 out of order"),
         (vec![two(), message(0)], "expected message sequence"),
-        (vec![one()], "backup ends before its end mark"),
+        (vec![one()], "backup is truncated: end marker is missing"),
         (vec![one(), message(1)], "expected consumer"),
         (
             vec![one(), consumer("C", "{}")],
@@ -215,7 +215,7 @@ fn a_backup_that_contradicts_itself_is_refused() {
                     r#"{"config":{},"state":{"delivered":{"stream_seq":18446744073709551615}}}"#,
                 ),
             ],
-            "consumer \"C\" has an impossible state",
+            "consumer \"C\" has an invalid state",
         ),
     ] {
         let refusal = refused(entries);

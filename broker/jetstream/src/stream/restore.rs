@@ -61,7 +61,7 @@ impl StreamMachine {
             (Restoration::Begun, _) => true,
         };
         if !is_next {
-            return Ok(Err(refused("this part of the backup does not come next")));
+            return Ok(Err(refused("backup part is out of order")));
         }
         match part {
             Restore::Begin { first_seq } => {

@@ -79,7 +79,7 @@ impl Files {
             };
             if let Err(error) = file.sync_data() {
                 let path = unsynced.path.display();
-                tracing::error!(%error, %path, "cannot sync a segment; its content is unknown now");
+                tracing::error!(%error, %path, "segment fsync failed; its contents may not be durable");
                 return Err(Error::SyncFailed);
             }
         }
@@ -97,7 +97,7 @@ impl Files {
                 continue;
             };
             if let Err(error) = sidecar::write(&*self.fs, &self.dir, segment.name, index) {
-                tracing::warn!(%error, "cannot write a segment index now");
+                tracing::warn!(%error, "cannot write segment index");
                 break;
             }
             written.push(segment.name);
@@ -286,7 +286,7 @@ impl FileRecords {
             match self.overwrite(erasure) {
                 Ok(()) => block.data.is_synced = false,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot erase a removed message now");
+                    tracing::warn!(%error, "cannot erase deleted message; will retry");
                     self.erasures.push(erasure);
                 }
             }

@@ -113,7 +113,7 @@ impl Manifest {
             }
         }
         if readable.is_empty() && damaged > 0 {
-            let reason = format!("no manifest in {} is readable", dir.display());
+            let reason = format!("no readable manifest in {}", dir.display());
             return Err(Error::Manifest { reason });
         }
         readable.sort_by_key(|manifest| manifest.generation);

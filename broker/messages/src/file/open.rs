@@ -69,7 +69,7 @@ impl FileStore {
         let mut records = FileRecords::new(fs, dir, options);
         let orphans = if found.one_is_damaged {
             let dir = records.dir.display();
-            tracing::error!(%dir, "a store manifest is damaged; using the other generation");
+            tracing::error!(%dir, "store manifest is corrupt; using the other generation");
             Orphans::default()
         } else {
             records.orphans(found.manifest.as_ref(), found.previous.as_ref())?
@@ -166,7 +166,7 @@ impl FileRecords {
                             .is_none_or(|run| run.end - 1 <= manifest.last_seq)
                     })
                     .ok_or_else(|| Error::Manifest {
-                        reason: "segments contradict".into(),
+                        reason: "segment list is inconsistent".into(),
                     })?;
             let erasures = manifest.erasures.iter();
             let erasures = erasures.filter(|erasure| erasure.segment == segment.name);
@@ -313,7 +313,7 @@ impl Loader<'_> {
             .and_then(|remains| remains.index.decode(segment.name, segment.size_bytes));
         let Some(known) = known else {
             let dir = dir.display();
-            tracing::error!(%dir, object, "the index of an archived segment is damaged");
+            tracing::error!(%dir, object, "index of an archived segment is corrupt");
             self.place_scanned(&[], segment, last_seq);
             self.block().data.times = None;
             return Ok(());

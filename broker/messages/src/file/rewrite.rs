@@ -72,7 +72,7 @@ impl FileRecords {
                 budget_bytes = budget_bytes.saturating_sub(live_bytes.sum());
                 if let Err(error) = self.rewrite(index, run) {
                     let dir = self.dir.display();
-                    tracing::warn!(%error, %dir, "cannot rewrite segments now");
+                    tracing::warn!(%error, %dir, "segment compaction failed");
                     return;
                 }
             }

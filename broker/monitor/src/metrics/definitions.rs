@@ -31,115 +31,115 @@ macro_rules! definitions {
 definitions! {
     // The process.
     BUILD_INFO: GAUGE "weir_build_info" ["version", "nats_version"]
-        "Always 1. The program's version, and the nats-server version it behaves like.";
+        "Always 1. Labels give the Weir version and the compatible nats-server version.";
     UPTIME: GAUGE "weir_server_uptime_seconds" []
         "Time since the server started.";
     CPU: COUNTER "weir_process_cpu_seconds_total" []
-        "Processor time used, user and system.";
+        "Total user and system CPU time.";
     MEMORY: GAUGE "weir_process_resident_memory_bytes" []
-        "Memory of the process that is in RAM.";
+        "Resident memory size of the process.";
     OPEN_FILES: GAUGE "weir_process_open_files" []
-        "File descriptors in use, one for each connection among them.";
+        "Open file descriptors, including one per connection.";
     MAX_FILES: GAUGE "weir_process_max_files" []
-        "File descriptors that the system allows; absent without a limit.";
+        "File descriptor limit; absent if unlimited.";
     HEALTHY: GAUGE "weir_server_healthy" []
-        "1 while the health check would succeed, else 0.";
+        "1 if the health check passes, else 0.";
     CERTIFICATE_END: GAUGE "weir_tls_certificate_not_after_seconds" ["listener"]
-        "When the certificate that a listener shows expires, in seconds since 1970; absent without TLS.";
+        "Expiry of the listener's TLS certificate as a Unix timestamp; absent without TLS.";
 
     // Connections and what they move.
     CONNECTIONS: GAUGE "weir_connections_open" []
-        "Client connections.";
+        "Open client connections.";
     CONNECTIONS_TOTAL: COUNTER "weir_connections_total" []
-        "Client connections since the start.";
+        "Client connections accepted since the server started.";
     SUBSCRIPTIONS: GAUGE "weir_subscriptions" []
-        "Subscriptions of clients and of the server itself.";
+        "Client and internal subscriptions.";
     RECEIVED_MESSAGES: COUNTER "weir_received_messages_total" []
-        "Messages from clients and other servers.";
+        "Messages received from clients and routes.";
     RECEIVED_BYTES: COUNTER "weir_received_bytes_total" []
-        "Headers and payload of messages from clients and other servers.";
+        "Header and payload bytes received from clients and routes.";
     SENT_MESSAGES: COUNTER "weir_sent_messages_total" []
-        "Messages to clients and other servers.";
+        "Messages sent to clients and routes.";
     SENT_BYTES: COUNTER "weir_sent_bytes_total" []
-        "Headers and payload of messages to clients and other servers.";
+        "Header and payload bytes sent to clients and routes.";
     SLOW_CONSUMERS: COUNTER "weir_slow_consumers_total" []
-        "Connections ended because their reader was too slow.";
+        "Connections closed as slow consumers.";
     STALE_CONNECTIONS: COUNTER "weir_stale_connections_total" []
-        "Connections ended because they did not answer pings.";
+        "Connections closed as stale after unanswered pings.";
     PANICS: COUNTER "weir_panics_total" []
-        "Panics, each of which ended one connection at most.";
+        "Caught panics; each closed at most one connection.";
     ACCOUNT_CONNECTIONS: GAUGE "weir_account_connections_open" ["account"]
-        "Client connections of the account.";
+        "Open client connections of the account.";
     ACCOUNT_SUBSCRIPTIONS: GAUGE "weir_account_subscriptions" ["account"]
         "Subscriptions in the account on this server.";
     ACCOUNT_RECEIVED_MESSAGES: COUNTER "weir_account_received_messages_total" ["account"]
-        "Messages from the account's clients.";
+        "Messages received from the account's clients.";
     ACCOUNT_RECEIVED_BYTES: COUNTER "weir_account_received_bytes_total" ["account"]
-        "Headers and payload of messages from the account's clients.";
+        "Header and payload bytes received from the account's clients.";
     ACCOUNT_SENT_MESSAGES: COUNTER "weir_account_sent_messages_total" ["account"]
-        "Messages to the account's clients.";
+        "Messages sent to the account's clients.";
     ACCOUNT_SENT_BYTES: COUNTER "weir_account_sent_bytes_total" ["account"]
-        "Headers and payload of messages to the account's clients.";
+        "Header and payload bytes sent to the account's clients.";
     ACCOUNT_SLOW_CONSUMERS: COUNTER "weir_account_slow_consumers_total" ["account"]
-        "Connections of the account ended because their reader was too slow.";
+        "Connections of the account closed as slow consumers.";
 
     // Routes.
     ROUTE_UP: GAUGE "weir_route_up" ["remote"]
-        "1 for each server there is a route to.";
+        "1 for each remote server with an established route.";
     ROUTE_PENDING: GAUGE "weir_route_pending_bytes" ["remote"]
-        "Bytes that wait for the other server to read them.";
+        "Bytes pending to be sent to the remote server.";
     ROUTE_RTT: GAUGE "weir_route_round_trip_seconds" ["remote"]
-        "The last round trip measured; absent before the first.";
+        "Last measured round-trip time (RTT) of the route; absent until the first measurement.";
     ROUTE_RECEIVED_MESSAGES: COUNTER "weir_route_received_messages_total" ["remote"]
-        "Messages from the other server since the route is up.";
+        "Messages received from the remote server since the route connected.";
     ROUTE_RECEIVED_BYTES: COUNTER "weir_route_received_bytes_total" ["remote"]
-        "Headers and payload of messages from the other server since the route is up.";
+        "Header and payload bytes received from the remote server since the route connected.";
     ROUTE_SENT_MESSAGES: COUNTER "weir_route_sent_messages_total" ["remote"]
-        "Messages to the other server since the route is up.";
+        "Messages sent to the remote server since the route connected.";
     ROUTE_SENT_BYTES: COUNTER "weir_route_sent_bytes_total" ["remote"]
-        "Headers and payload of messages to the other server since the route is up.";
+        "Header and payload bytes sent to the remote server since the route connected.";
 
     // JetStream.
     API_REQUESTS: COUNTER "weir_jetstream_api_requests_total" []
-        "JetStream API requests this server answered.";
+        "JetStream API requests handled by this server.";
     API_ERRORS: COUNTER "weir_jetstream_api_errors_total" []
-        "JetStream API requests this server refused.";
+        "JetStream API requests that this server answered with an error.";
     STORED: GAUGE "weir_jetstream_stored_bytes" ["storage"]
-        "Bytes of messages on this server, in files and in memory.";
+        "Message bytes stored on this server, by storage type (file or memory).";
     STORE_LIMIT: GAUGE "weir_jetstream_limit_bytes" ["storage"]
-        "Bytes of messages this server offers to hold, in files and in memory.";
+        "JetStream storage limit of this server, by storage type (file or memory).";
     STREAMS: GAUGE "weir_streams" []
         "Stream replicas on this server.";
     STREAMS_OFFLINE: GAUGE "weir_stream_replicas_offline" []
-        "Stream replicas of this server that are out of service, damaged or failed.";
+        "Stream replicas on this server that are offline, corrupt or failed.";
     ARCHIVED: GAUGE "weir_archive_bytes" []
-        "Bytes of archived segments of this server's replicas.";
+        "Size of the archived segments of this server's replicas.";
     ARCHIVED_SEGMENTS: GAUGE "weir_archive_segments" []
         "Archived segments of this server's replicas.";
     ARCHIVE_UPLOADS: COUNTER "weir_archive_uploads_total" []
-        "Segments this server stored in the archive.";
+        "Segments uploaded to the archive by this server.";
     ARCHIVE_DOWNLOADS: COUNTER "weir_archive_downloads_total" []
-        "Segments this server read from the archive, also to check what it stored.";
+        "Segments downloaded from the archive by this server, including upload verification.";
     ARCHIVE_FAILURES: COUNTER "weir_archive_failures_total" []
-        "Requests to the archive that failed.";
+        "Failed archive requests.";
     STREAM_MESSAGES: GAUGE "weir_stream_messages" ["account", "stream"]
-        "Messages of this server's replica.";
+        "Messages in this server's replica of the stream.";
     STREAM_BYTES: GAUGE "weir_stream_bytes" ["account", "stream"]
-        "Bytes of this server's replica.";
+        "Bytes in this server's replica of the stream.";
     STREAM_FIRST_SEQ: GAUGE "weir_stream_first_seq" ["account", "stream"]
-        "Sequence of the first message.";
+        "First sequence number of the stream.";
     STREAM_LAST_SEQ: GAUGE "weir_stream_last_seq" ["account", "stream"]
-        "Highest sequence ever used.";
+        "Last sequence number assigned in the stream.";
     STREAM_CONSUMERS: GAUGE "weir_stream_consumers" ["account", "stream"]
         "Consumers of the stream.";
     CONSUMER_PENDING: GAUGE "weir_consumer_pending_messages" ["account", "stream", "consumer"]
-        "Messages not delivered yet. Told by the stream's leader.";
+        "Messages not yet delivered. Reported by the stream leader.";
     CONSUMER_ACK_PENDING: GAUGE "weir_consumer_ack_pending_messages" ["account", "stream", "consumer"]
-        "Messages delivered and not acknowledged. Told by the stream's leader.";
+        "Messages delivered but not yet acknowledged. Reported by the stream leader.";
     CONSUMER_REDELIVERED: GAUGE "weir_consumer_redelivered_messages" ["account", "stream", "consumer"]
-        "Messages not acknowledged that were delivered more than once. Told by the stream's leader.";
+        "Unacknowledged messages that have been redelivered. Reported by the stream leader.";
     CONSUMER_WAITING: GAUGE "weir_consumer_waiting_requests" ["account", "stream", "consumer"]
-        "Pull requests that wait for messages. Told by the stream's leader.";
+        "Waiting pull requests. Reported by the stream leader.";
 
     // Upgrades.
     FEATURE_LEVEL: GAUGE "weir_feature_level" []
@@ -149,43 +149,43 @@ definitions! {
 
     // Raft. The meta group is the stream `_meta_` of no account.
     RAFT_LEADER: GAUGE "weir_raft_leader" ["account", "stream"]
-        "1 if this server leads the group, else 0.";
+        "1 if this server is the leader of the Raft group, else 0.";
     RAFT_HAS_LEADER: GAUGE "weir_raft_has_leader" ["account", "stream"]
-        "1 if this server knows who leads the group and, where it leads itself, hears a majority; else 0.";
+        "1 if this server knows the Raft group's leader and, if it is the leader, is in contact with a quorum; else 0.";
     RAFT_TERM: GAUGE "weir_raft_term" ["account", "stream"]
-        "The latest term seen.";
+        "Current Raft term.";
     RAFT_APPLIED: GAUGE "weir_raft_applied_index" ["account", "stream"]
-        "Index of the last entry applied.";
+        "Index of the last applied Raft log entry.";
     RAFT_COMMIT_LAG: GAUGE "weir_raft_unapplied_entries" ["account", "stream"]
-        "Entries of this server's log that are not applied yet.";
+        "Raft log entries on this server that are not yet applied.";
     RAFT_REPLICA_LAG: GAUGE "weir_raft_replica_lag_entries" ["account", "stream", "replica"]
-        "Entries another replica still misses. Told by the leader.";
+        "Replication lag of another replica, in Raft log entries. Reported by the leader.";
 
     // The write-ahead log.
     WAL_COMMITS: COUNTER "weir_wal_commits_total" []
-        "Group commits.";
+        "WAL group commits.";
     WAL_RECORDS: COUNTER "weir_wal_records_total" []
-        "Records written.";
+        "Records written to the WAL.";
     WAL_WRITTEN: COUNTER "weir_wal_written_bytes_total" []
-        "Bytes written.";
+        "Bytes written to the WAL.";
     WAL_COMMIT_LATENCY: HISTOGRAM "weir_wal_commit_latency_seconds" []
-        "Time from the first append of a group commit to its confirmation.";
+        "Time from the first append of a WAL group commit to its acknowledgement.";
     WAL_SYNC: HISTOGRAM "weir_wal_sync_duration_seconds" []
-        "Time the device took to make a write durable.";
+        "Duration of WAL syncs to disk.";
     WAL_SEGMENTS: GAUGE "weir_wal_segments" []
-        "Segment files.";
+        "WAL segment files.";
     WAL_SIZE: GAUGE "weir_wal_size_bytes" []
-        "Size of all segment files and the spare.";
+        "Size of all WAL segment files, including the preallocated spare.";
     WAL_QUEUED: GAUGE "weir_wal_queued_bytes" []
-        "Bytes that wait to be written.";
+        "Bytes queued for writing to the WAL.";
     WAL_GROUPS: GAUGE "weir_wal_groups" []
-        "Groups that have records in the log.";
+        "Raft groups with records in the WAL.";
     WAL_FULL: GAUGE "weir_wal_full" []
-        "1 while the device is full and appends are refused, else 0.";
+        "1 while the disk is full and WAL appends are rejected, else 0.";
     WAL_DAMAGED: GAUGE "weir_wal_damaged_places" []
-        "Places of the write-ahead log that do not read back and that some replica has not got over.";
+        "Corrupt WAL regions from which at least one replica has not yet recovered.";
     WAL_REFUSED: COUNTER "weir_wal_refused_appends_total" ["reason"]
-        "Appends refused, because the device was full or the queue was.";
+        "WAL appends rejected because the disk or the write queue was full.";
 }
 
 static DESCRIPTIONS: LazyLock<Vec<Desc>> = LazyLock::new(|| {

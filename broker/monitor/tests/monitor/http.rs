@@ -43,7 +43,7 @@ async fn a_server_of_its_own_can_be_stopped_whenever_its_streams_may_be_away() {
     let (status, _, body) = server.get("/safez?server=other").await;
     assert_eq!(
         (status, body.as_str()),
-        (404, "the cluster has no server \"other\"\n")
+        (404, "server \"other\" not found in the cluster\n")
     );
 }
 
@@ -151,7 +151,7 @@ async fn queues_and_threads_are_shown() {
     assert_eq!(queues, wanted);
     let (status, _, threads) = server.get("/stacksz").await;
     assert_eq!(status, 200);
-    assert!(threads.contains("in the kernel"), "{threads}");
+    assert!(threads.contains("in kernel mode"), "{threads}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

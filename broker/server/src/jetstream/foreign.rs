@@ -25,9 +25,10 @@ pub fn refuse(fs: &dyn FileSystem, store_dir: &Path) -> anyhow::Result<()> {
         return Ok(());
     };
     bail!(
-        "{} holds streams of nats-server (account {:?}), which Weir cannot read there. Start nats-server with it again, \
-         save them with `nats stream backup`, and restore them with `nats stream restore` once Weir runs with another \
-         store_dir. If they are not needed, move the directory away",
+        "{} contains streams in nats-server's storage format (account {:?}), which Weir cannot \
+         read. To migrate them, start nats-server on this directory, run `nats stream backup`, \
+         then run `nats stream restore` against Weir with a different store_dir. If they are not \
+         needed, move the directory away",
         store_dir.display(),
         account.name
     )

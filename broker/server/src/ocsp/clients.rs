@@ -184,7 +184,7 @@ impl Checker {
                 return Ok(());
             }
             let issuer = message::issuer(certificate, candidates(), &self.algorithms);
-            let issuer = issuer.context("the authority of a certificate is not known")?;
+            let issuer = issuer.context("certificate issuer is unknown")?;
             let link = Link {
                 certificate,
                 issuer,
@@ -198,7 +198,7 @@ impl Checker {
             })?;
             certificate = issuer;
         }
-        bail!("the chain of certificates is too long")
+        bail!("certificate chain is too long")
     }
 
     fn link(&self, link: &Link<'_>) -> Result<(), Reason> {
@@ -221,7 +221,7 @@ impl Checker {
         let is_let_in = self.rules.warn_only
             || is_out_of_reach && self.rules.allow_when_ca_unreachable && !was_revoked;
         if is_let_in {
-            tracing::warn!("OCSP verify fail for [{subject}] is only a warning: {reason}");
+            tracing::warn!("OCSP verify fail for [{subject}], allowed by configuration: {reason}");
             return Ok(());
         }
         Err(reason)

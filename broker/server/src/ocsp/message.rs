@@ -53,17 +53,17 @@ pub struct Answer {
 /// Why an answer is of no use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("the certificate cannot be read")]
+    #[error("cannot parse the certificate")]
     Certificate,
-    #[error("the OCSP response cannot be read")]
+    #[error("cannot parse the OCSP response")]
     Form,
-    #[error("the OCSP responder did not answer the question (status {0})")]
+    #[error("OCSP responder returned an error (status {0})")]
     Refused(u8),
-    #[error("the OCSP response is not about the certificate")]
+    #[error("OCSP response does not match the certificate")]
     OtherCertificate,
-    #[error("the OCSP response is not signed by the certificate's authority")]
+    #[error("OCSP response is not signed by the certificate's issuer")]
     Signature,
-    #[error("the signer of the OCSP response is not authorized by the certificate's authority")]
+    #[error("OCSP response signer is not authorized by the certificate's issuer")]
     Delegation,
 }
 

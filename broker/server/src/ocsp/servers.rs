@@ -19,14 +19,15 @@ pub fn stapled(
 ) -> Condition {
     Box::new(move |shown| match super::staple(&own) {
         None => Ok(()),
-        Some(_) => check(shown, &authorities)
-            .map_err(|reason| Error::General(format!("the other server's OCSP staple: {reason}"))),
+        Some(_) => check(shown, &authorities).map_err(|reason| {
+            Error::General(format!("OCSP staple of the remote server: {reason}"))
+        }),
     })
 }
 
 fn check(shown: &Shown<'_>, authorities: &[CertificateDer<'_>]) -> Result<(), String> {
     if shown.staple.is_empty() {
-        return Err("there is none".to_owned());
+        return Err("staple is missing".to_owned());
     }
     let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
     let candidates = shown.intermediates.iter().chain(authorities);
@@ -34,13 +35,13 @@ fn check(shown: &Shown<'_>, authorities: &[CertificateDer<'_>]) -> Result<(), St
     let issuer = message::issuer(shown.certificate, candidates, &algorithms);
     let link = Link {
         certificate: shown.certificate,
-        issuer: issuer.ok_or("the certificate's authority is not known")?,
+        issuer: issuer.ok_or("certificate issuer is unknown")?,
     };
     let answer = link
         .read(shown.staple, &algorithms)
         .map_err(|error| error.to_string())?;
     if !answer.holds_at(now_s(), CLOCK_SKEW_S) {
-        return Err("it is too old or of the future".to_owned());
+        return Err("response is expired or not yet valid".to_owned());
     }
     match answer.status {
         Status::Good => Ok(()),

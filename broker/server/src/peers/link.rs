@@ -129,7 +129,7 @@ impl Link {
             queued?;
             answer
                 .await
-                .map_err(|_| Failure::Closed("connection ended".into()))?
+                .map_err(|_| Failure::Closed("connection closed".into()))?
         }
     }
 
@@ -155,7 +155,7 @@ impl Link {
         }
         let is_small = frame.body.len() <= SMALL_BYTES_MAX && !outbox.flows.contains_key(&flow);
         if self.bytes_max < if is_small { outbox.small.len() } else { queued } {
-            return Err(Failure::Closed("too many bytes are waiting".into()));
+            return Err(Failure::Closed("peer send queue is full".into()));
         }
         if is_small {
             frame.put_head(&mut outbox.small);
@@ -201,7 +201,7 @@ impl Link {
         self.close(
             &ended
                 .err()
-                .map_or_else(|| "connection ended".to_owned(), |error| error.to_string()),
+                .map_or_else(|| "connection closed".to_owned(), |error| error.to_string()),
         );
     }
 

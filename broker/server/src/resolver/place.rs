@@ -78,7 +78,7 @@ impl Place {
 fn source(settings: &Options) -> anyhow::Result<Source> {
     let source = Source::new(settings)?;
     if matches!(source, Source::Web(_)) && !settings.resolver_preload.is_empty() {
-        bail!("resolver_preload needs a resolver that can keep tokens, not one of type URL");
+        bail!("resolver_preload requires a writable resolver, not a URL resolver");
     }
     Ok(source)
 }

@@ -121,7 +121,7 @@ impl ClaimsService {
             let queue = (asked == Asked::Pack).then_some(RESPONDERS);
             let handler = move |delivery: &Delivery<'_>| {
                 if waiting.try_send(Request::new(asked, delivery)).is_err() {
-                    tracing::debug!("too many claims requests wait, one is dropped");
+                    tracing::debug!("claims request dropped: queue is full");
                 }
             };
             services.push(hub.subscribe(system_account, subject, queue, Arc::new(handler)));
@@ -201,7 +201,7 @@ impl ClaimsService {
                 return;
             };
             if let Err(error) = store.lock().expire(now_s()) {
-                tracing::warn!("expired account token cannot be removed: {error:#}");
+                tracing::warn!("cannot remove expired account JWT: {error:#}");
             }
         }
     }
@@ -469,7 +469,7 @@ struct List<'a> {
 
 fn json(message: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(message).unwrap_or_else(|error| {
-        tracing::error!(%error, "claims response cannot be written");
+        tracing::error!(%error, "cannot encode claims response");
         Vec::new()
     })
 }

@@ -172,7 +172,7 @@ impl Servers {
 
     /// The first token that one of them has.
     async fn ask(&self, account: &str) -> anyhow::Result<Bytes> {
-        let (hub, system_account) = self.link().context("there are no other servers yet")?;
+        let (hub, system_account) = self.link().context("not connected to other servers yet")?;
         let routes = hub.route_snapshots().into_iter();
         let others: BTreeSet<String> = routes.map(|route| route.remote_id).collect();
         if others.is_empty() {

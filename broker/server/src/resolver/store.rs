@@ -129,7 +129,7 @@ impl Store {
             let path = self.directory.join(entry.name);
             if path.extension().is_some_and(|extension| extension == "jwt") {
                 let token = read_file(&*self.fs, &path, FILE_BYTES_MAX)
-                    .with_context(|| format!("account token {}", path.display()))?;
+                    .with_context(|| format!("account JWT {}", path.display()))?;
                 tokens.push((path, String::from_utf8_lossy(&token).trim().to_owned()));
             }
         }

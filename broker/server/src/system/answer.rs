@@ -85,7 +85,7 @@ async fn of_server(sources: &Sources, server: &ServerInfo, asked: OfServer, body
         OfServer::Safez => {
             let options: SafezOptions = options(body)?;
             let page = safez::safez(sources, &options).await;
-            let unknown = || format!("the cluster has no server {:?}", options.server);
+            let unknown = || format!("server {:?} not found in the cluster", options.server);
             envelope::result(server, page.ok_or_else(unknown))
         }
         OfServer::Profilez => {

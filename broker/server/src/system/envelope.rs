@@ -268,7 +268,7 @@ pub fn event_id() -> String {
 
 pub fn json(message: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(message).unwrap_or_else(|error| {
-        tracing::error!(%error, "system message cannot be written");
+        tracing::error!(%error, "cannot encode system message");
         Vec::new()
     })
 }

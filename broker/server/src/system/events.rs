@@ -45,7 +45,7 @@ pub async fn tell_changes(shared: Arc<Shared>) {
     shared.hub.on_client_change(Arc::new(move |change| {
         // Clients do not wait for those who watch them.
         if sender.try_send(change).is_err() {
-            tracing::debug!("too many clients come and go, one is not told of");
+            tracing::debug!("client connect or disconnect event dropped: queue is full");
         }
     }));
     let mut changes = Vec::new();
@@ -88,7 +88,7 @@ pub fn tell_of_certificates(shared: &Arc<Shared>, known: &Registry) {
     known.on_refusal(Arc::new(move |refused| {
         // Handshakes do not wait for those who watch them.
         if sender.try_send(refused).is_err() {
-            tracing::debug!("too many certificates are refused, one is not told of");
+            tracing::debug!("OCSP peer reject event dropped: queue is full");
         }
     }));
     let shared = Arc::downgrade(shared);
@@ -115,7 +115,7 @@ pub async fn tell_traces(shared: Arc<Shared>) {
     shared.hub.on_trace(Arc::new(move |told| {
         // Publishers do not wait for those who watch them.
         if sender.try_send(told).is_err() {
-            tracing::debug!("too many messages are traced, one is not told of");
+            tracing::debug!("message trace event dropped: queue is full");
         }
     }));
     while let Some(Told {

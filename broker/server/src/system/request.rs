@@ -188,7 +188,7 @@ pub fn options<T: Default + DeserializeOwned>(body: &[u8]) -> Result<T, String> 
     }
     if body.len() > MAX_BODY {
         return Err(format!(
-            "request of {} bytes is too long, at most {MAX_BODY}",
+            "request of {} bytes is too long, the limit is {MAX_BODY}",
             body.len()
         ));
     }

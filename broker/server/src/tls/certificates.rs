@@ -30,7 +30,7 @@ pub fn identity(tls: &Tls) -> anyhow::Result<Option<Identity>> {
 
 fn read(cert_file: &Path, key_file: &Path) -> anyhow::Result<Identity> {
     let key = PrivateKeyDer::from_pem_file(key_file)
-        .with_context(|| format!("tls key {} cannot be read", key_file.display()))?;
+        .with_context(|| format!("cannot read TLS key {}", key_file.display()))?;
     Ok((certificates(cert_file)?, key))
 }
 
@@ -47,13 +47,13 @@ pub fn has_certificate(tls: &Tls) -> bool {
 
 /// The certificates in a file, at least one.
 pub fn certificates(file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    let unreadable = || format!("tls certificate {} cannot be read", file.display());
+    let unreadable = || format!("cannot read TLS certificate {}", file.display());
     let found: Result<Vec<_>, _> = CertificateDer::pem_file_iter(file)
         .with_context(unreadable)?
         .collect();
     let found = found.with_context(unreadable)?;
     if found.is_empty() {
-        bail!("{} holds no certificate", file.display());
+        bail!("{} contains no certificate", file.display());
     }
     Ok(found)
 }
@@ -89,7 +89,11 @@ impl Choice {
         for (cert_file, key_file) in pairs {
             let (chain, key) = read(cert_file, key_file)?;
             let certified = CertifiedKey::from_der(chain, key, provider).with_context(|| {
-                format!("key {} of {}", key_file.display(), cert_file.display())
+                format!(
+                    "cannot use key {} with certificate {}",
+                    key_file.display(),
+                    cert_file.display()
+                )
             })?;
             found.push(Arc::new(certified));
         }

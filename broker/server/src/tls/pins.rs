@@ -15,8 +15,7 @@ use super::stricter::Condition;
 type Pins = BTreeSet<String>;
 
 fn check(pins: &Pins, certificate: &[u8]) -> Result<(), Error> {
-    let refused =
-        || Error::General("the certificate's key is not among the pinned_certs".to_owned());
+    let refused = || Error::General("certificate public key is not in pinned_certs".to_owned());
     let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| refused())?;
     let mut pin = String::new();
     for byte in Sha256::digest(parsed.public_key().raw) {

@@ -9,11 +9,12 @@ use super::stricter::Judge;
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 enum Reason {
     #[error(
-        "it is of an authority (CA:TRUE); issue one with CA:FALSE, or add this one itself to ca_file"
+        "CA certificate (CA:TRUE) used as a leaf certificate; issue one with CA:FALSE, or add \
+         this certificate to ca_file"
     )]
     Authority,
     #[error(
-        "it is an X.509 certificate of version 1, only version 3 is supported; issue it again with extensions"
+        "X.509 version 1 certificates are not supported; reissue it as version 3, with extensions"
     )]
     Version,
 }

@@ -121,11 +121,11 @@ fn apply_tls(
         return;
     }
     if flags.tls_cert.is_none() {
-        let reason = "TLS Server certificate must be present and valid, give --tlscert";
+        let reason = "TLS Server certificate must be present and valid, set --tlscert";
         problems.push(Problem::general(reason));
     }
     if flags.tls_key.is_none() {
-        let reason = "TLS Server private key must be present and valid, give --tlskey";
+        let reason = "TLS Server private key must be present and valid, set --tlskey";
         problems.push(Problem::general(reason));
     }
     for file in [&flags.tls_cert, &flags.tls_key, &flags.tls_ca_cert]

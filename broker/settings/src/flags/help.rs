@@ -53,12 +53,12 @@ pub fn help_tls() -> &'static str {
     tls {
       cert_file: \"server-cert.pem\"        # and key_file, or certs: [{cert_file, key_file}, ...]
       key_file: \"server-key.pem\"
-      ca_file: \"ca.pem\"                   # authorities of client certificates
-      verify: false                       # demand client certificates
-      verify_and_map: false               # and find the user by them
+      ca_file: \"ca.pem\"                   # CAs for verifying clients
+      verify: false                       # require client certificates (mTLS)
+      verify_and_map: false               # also map the certificate to a user
       pinned_certs: []                    # SHA-256 of accepted public keys, in hex
-      timeout: \"2s\"                       # of the handshake
-      handshake_first: false              # true, auto or a duration: before INFO
+      timeout: \"2s\"                       # handshake timeout
+      handshake_first: false              # true, auto or a duration: TLS before INFO
       min_version: \"1.2\"                  # or 1.3
       cipher_suites: [\"TLS_AES_128_GCM_SHA256\", ...]
       curve_preferences: [\"X25519MLKEM768\", \"X25519\", \"CurveP256\", ...]

@@ -115,7 +115,7 @@ pub const TABLE: &[Definition] = &[
         Server,
         &["a", "addr", "net"],
         "HOST",
-        "listen on this address (0.0.0.0)",
+        "address to listen on (default: 0.0.0.0)",
         |p, v| {
             p.flags.host = Some(v);
         },
@@ -124,7 +124,7 @@ pub const TABLE: &[Definition] = &[
         Server,
         &["p", "port"],
         "PORT",
-        "listen for clients here (4222; -1 is any)",
+        "client port (default: 4222; -1 for a random port)",
         |p, v| {
             p.flags.port = Some(v);
         },
@@ -133,7 +133,7 @@ pub const TABLE: &[Definition] = &[
         Server,
         &["n", "name", "server_name"],
         "NAME",
-        "name of this server",
+        "server name",
         |p, v| {
             p.flags.server_name = Some(v);
         },
@@ -142,7 +142,7 @@ pub const TABLE: &[Definition] = &[
         Server,
         &["P", "pid"],
         "FILE",
-        "write the process id to this file",
+        "file to write the process ID to",
         |p, v| {
             p.flags.pid_file = path(v);
         },
@@ -151,7 +151,7 @@ pub const TABLE: &[Definition] = &[
         Server,
         &["m", "http_port"],
         "PORT",
-        "serve monitoring over HTTP here",
+        "HTTP monitoring port",
         |p, v| {
             p.flags.http_port = Some(v);
         },
@@ -160,7 +160,7 @@ pub const TABLE: &[Definition] = &[
         Server,
         &["ms", "https_port"],
         "PORT",
-        "serve monitoring over HTTPS here",
+        "HTTPS monitoring port",
         |p, v| {
             p.flags.https_port = Some(v);
         },
@@ -169,7 +169,7 @@ pub const TABLE: &[Definition] = &[
         Server,
         &["c", "config"],
         "FILE",
-        "read this configuration",
+        "configuration file",
         |p, v| {
             p.flags.config_file = path(v).filter(|path| !path.as_os_str().is_empty());
         },
@@ -177,43 +177,45 @@ pub const TABLE: &[Definition] = &[
     switch(
         Server,
         &["t"],
-        "check the configuration and exit",
+        "validate the configuration and exit",
         |p, v| p.test = v,
     ),
     text(
         Server,
         &["sl", "signal"],
         "SIGNAL[=PID]",
-        "send a running server ldm, stop, quit, term, reopen or reload; PID may be a pid file",
+        "signal a running server: ldm, stop, quit, term, reopen or reload; PID may be a pid file",
         |p, v| p.signal = Some(v),
     ),
     text(
         Server,
         &["client_advertise"],
         "HOST:PORT",
-        "address of this server that clients are told",
+        "address to advertise to clients",
         |p, v| p.flags.client_advertise = Some(v),
     ),
     text(
         Server,
         &["ports_file_dir"],
         "DIR",
-        "write a file with all ports in use into this folder",
+        "directory for a file that lists the listening ports",
         |p, v| p.flags.ports_file_dir = path(v),
     ),
-    text(
+    text(Logging, &["l", "log"], "FILE", "log file", |p, v| {
+        p.flags.log_file = path(v)
+    }),
+    switch(
         Logging,
-        &["l", "log"],
-        "FILE",
-        "log to this file",
-        |p, v| p.flags.log_file = path(v),
+        &["T", "logtime"],
+        "timestamp log entries (default: true)",
+        |p, v| p.flags.logtime = Some(v),
     ),
-    switch(Logging, &["T", "logtime"], "log times (true)", |p, v| {
-        p.flags.logtime = Some(v)
-    }),
-    switch(Logging, &["logtime_utc"], "log times in UTC", |p, v| {
-        p.flags.logtime_utc = Some(v)
-    }),
+    switch(
+        Logging,
+        &["logtime_utc"],
+        "use UTC for log timestamps",
+        |p, v| p.flags.logtime_utc = Some(v),
+    ),
     switch(Logging, &["s", "syslog"], "log to syslog", |p, v| {
         p.flags.syslog = Some(v)
     }),
@@ -221,21 +223,24 @@ pub const TABLE: &[Definition] = &[
         Logging,
         &["r", "remote_syslog"],
         "ADDRESS",
-        "log to this syslog server",
+        "remote syslog server address",
         |p, v| {
             p.flags.remote_syslog = Some(v);
         },
     ),
-    switch(Logging, &["D", "debug"], "log for debugging", |p, v| {
+    switch(Logging, &["D", "debug"], "enable debug logging", |p, v| {
         p.flags.debug = Some(v)
-    }),
-    switch(Logging, &["V", "trace"], "log the protocol", |p, v| {
-        p.flags.trace = Some(v)
     }),
     switch(
         Logging,
+        &["V", "trace"],
+        "enable protocol tracing",
+        |p, v| p.flags.trace = Some(v),
+    ),
+    switch(
+        Logging,
         &["VV"],
-        "as -V, with the system account",
+        "like -V, including system account traffic",
         |p, v| {
             p.flags.trace = Some(v);
             p.flags.trace_verbose = Some(v);
@@ -263,13 +268,13 @@ pub const TABLE: &[Definition] = &[
         Logging,
         &["max_traced_msg_len"],
         "BYTES",
-        "cut messages in traces at this length",
+        "truncate traced messages to this length",
         |p, v| p.flags.max_traced_msg_len = Some(v),
     ),
     switch(
         JetStream,
         &["js", "jetstream"],
-        "turn JetStream on",
+        "enable JetStream",
         |p, v| {
             p.flags.jetstream = Some(v);
         },
@@ -278,7 +283,7 @@ pub const TABLE: &[Definition] = &[
         JetStream,
         &["sd", "store_dir"],
         "DIR",
-        "keep JetStream's data here",
+        "JetStream storage directory",
         |p, v| {
             p.flags.store_dir = path(v).filter(|path| !path.as_os_str().is_empty());
         },
@@ -287,7 +292,7 @@ pub const TABLE: &[Definition] = &[
         Authorization,
         &["user"],
         "USER",
-        "user that clients must be",
+        "username required of clients",
         |p, v| {
             p.flags.user = Some(v);
         },
@@ -296,7 +301,7 @@ pub const TABLE: &[Definition] = &[
         Authorization,
         &["pass"],
         "PASSWORD",
-        "and the password",
+        "password required of clients",
         |p, v| {
             p.flags.pass = Some(v);
         },
@@ -305,26 +310,20 @@ pub const TABLE: &[Definition] = &[
         Authorization,
         &["auth"],
         "TOKEN",
-        "token that clients must have",
+        "authentication token required of clients",
         |p, v| {
             p.flags.auth = Some(v);
         },
     ),
-    switch(Tls, &["tls"], "use TLS", |p, v| p.flags.tls = Some(v)),
-    text(
-        Tls,
-        &["tlscert"],
-        "FILE",
-        "certificate of this server",
-        |p, v| {
-            p.flags.tls_cert = path(v);
-        },
-    ),
+    switch(Tls, &["tls"], "enable TLS", |p, v| p.flags.tls = Some(v)),
+    text(Tls, &["tlscert"], "FILE", "server certificate", |p, v| {
+        p.flags.tls_cert = path(v);
+    }),
     text(
         Tls,
         &["tlskey"],
         "FILE",
-        "private key of the certificate",
+        "private key of the server certificate",
         |p, v| {
             p.flags.tls_key = path(v);
         },
@@ -332,7 +331,7 @@ pub const TABLE: &[Definition] = &[
     switch(
         Tls,
         &["tlsverify"],
-        "use TLS and demand client certificates",
+        "enable TLS and verify client certificates (mTLS)",
         |p, v| {
             p.flags.tls_verify = Some(v);
         },
@@ -341,7 +340,7 @@ pub const TABLE: &[Definition] = &[
         Tls,
         &["tlscacert"],
         "FILE",
-        "authorities of client certificates",
+        "CA certificates for verifying clients",
         |p, v| {
             p.flags.tls_ca_cert = path(v);
         },
@@ -350,7 +349,7 @@ pub const TABLE: &[Definition] = &[
         Cluster,
         &["routes"],
         "URL,URL",
-        "connect to these servers",
+        "route URLs of the servers to connect to",
         |p, v| {
             p.flags.routes = Some(v);
         },
@@ -359,7 +358,7 @@ pub const TABLE: &[Definition] = &[
         Cluster,
         &["cluster", "cluster_listen"],
         "URL",
-        "accept routes here",
+        "URL to listen on for routes",
         |p, v| {
             p.flags.cluster_listen = Some(v);
         },
@@ -368,7 +367,7 @@ pub const TABLE: &[Definition] = &[
         Cluster,
         &["cluster_name"],
         "NAME",
-        "name of the cluster",
+        "cluster name",
         |p, v| {
             p.flags.cluster_name = Some(v);
         },
@@ -376,7 +375,7 @@ pub const TABLE: &[Definition] = &[
     switch(
         Cluster,
         &["no_advertise"],
-        "do not tell clients about other servers",
+        "do not advertise other servers to clients",
         |p, v| {
             p.flags.no_advertise = Some(v);
         },
@@ -385,33 +384,33 @@ pub const TABLE: &[Definition] = &[
         Cluster,
         &["cluster_advertise"],
         "HOST:PORT",
-        "address of this server that other servers are told",
+        "route address to advertise to other servers",
         |p, v| p.flags.cluster_advertise = Some(v),
     ),
     number(
         Cluster,
         &["connect_retries"],
         "NUMBER",
-        "attempts to connect to a server learned from others",
+        "connection retries for discovered (implicit) routes",
         |p, v| p.flags.connect_retries = Some(v),
     ),
     number(
         Other,
         &["profile"],
         "PORT",
-        "serve profiles over HTTP here",
+        "HTTP profiling port",
         |p, v| {
             p.flags.profile = Some(v);
         },
     ),
-    switch(Other, &["h", "help"], "show this", |p, v| p.help = v),
+    switch(Other, &["h", "help"], "show this help", |p, v| p.help = v),
     switch(Other, &["v", "version"], "show the version", |p, v| {
         p.version = v
     }),
     switch(
         Other,
         &["help_tls"],
-        "show what a tls block can hold",
+        "show the options of a tls block",
         |p, v| p.help_tls = v,
     ),
 ];

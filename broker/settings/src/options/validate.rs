@@ -136,7 +136,7 @@ impl Options {
             );
         }
         if !self.trusted_keys.is_empty() {
-            return Err("conflicting options: give either operators or trusted keys".into());
+            return Err("conflicting options: set either operators or trusted keys".into());
         }
         Ok(())
     }

@@ -51,17 +51,17 @@ fn check(archive: &Archive) -> Result<(), String> {
         "s3" if !rest.is_empty() && !rest.starts_with('/') => {}
         "file" if rest.len() > 1 && rest.starts_with('/') && !has_s3_options => return Ok(()),
         "file" if has_s3_options => {
-            return Err("an archive in a folder takes only url, after and max_cache".to_owned());
+            return Err("a file:// archive supports only url, after and max_cache".to_owned());
         }
         _ => {
             let url = &archive.url;
             return Err(format!(
-                "archive needs a url like s3://bucket/prefix or file:///folder, got {url:?}"
+                "archive requires a url like s3://bucket/prefix or file:///directory, got {url:?}"
             ));
         }
     }
     if archive.access_key_id.is_some() != archive.secret_access_key.is_some() {
-        return Err("access_key_id and secret_access_key need each other".to_owned());
+        return Err("access_key_id and secret_access_key must be set together".to_owned());
     }
     let endpoint = archive.endpoint.as_deref().unwrap_or("https://");
     match endpoint.starts_with("https://") || endpoint.starts_with("http://") {

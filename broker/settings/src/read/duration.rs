@@ -37,7 +37,7 @@ pub fn parse(text: &str) -> Result<SignedNanos, String> {
         rest = after;
     }
     let nanos = if negative { -nanos } else { nanos };
-    i64::try_from(nanos).map_err(|_| format!("duration {text:?} is out of the range"))
+    i64::try_from(nanos).map_err(|_| format!("duration {text:?} is out of range"))
 }
 
 pub fn from_nanos(nanos: SignedNanos) -> Option<Duration> {

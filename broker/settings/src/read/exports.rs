@@ -204,9 +204,8 @@ impl Reader<'_> {
         }
         let index = usize::try_from(position).ok()?;
         if subject.split('.').nth(index - 1) != Some("*") {
-            let reason = format!(
-                "account_token_position {position} of {subject:?} is not a '*' of the subject"
-            );
+            let reason =
+                format!("account_token_position {position} of {subject:?} is not a '*' wildcard");
             self.problem(&entry.value.position, reason);
         }
         Some(Some(position))
@@ -231,7 +230,7 @@ impl Reader<'_> {
         match &subject {
             None => self.problem(&entry.position, "Latency subject required, but missing"),
             Some(subject) if !subject::is_literal(subject) => {
-                let reason = format!("latency subject {subject:?} is not one to publish to");
+                let reason = format!("latency subject {subject:?} is not a valid publish subject");
                 self.problem(&entry.position, reason);
             }
             Some(_) => {}

@@ -200,7 +200,7 @@ impl Reader<'_> {
         };
         let duration = Duration::try_from_secs_f64(seconds).ok();
         if duration.is_none() {
-            let reason = format!("{:?} is not a possible number of seconds", entry.key);
+            let reason = format!("{:?} is not a valid number of seconds", entry.key);
             self.problem(&entry.value.position, reason);
         }
         duration

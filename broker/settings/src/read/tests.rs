@@ -305,12 +305,12 @@ fn an_archive_is_a_bucket_or_a_folder() {
     assert_eq!(bucket.max_cache_bytes, 2 << 30);
     assert_eq!(bucket.secret_access_key.as_deref(), Some("s"));
     for (text, reason) in [
-        ("", "archive needs a url like"),
-        ("url: 'gs://b'", "archive needs a url like"),
-        ("url: 's3://'", "archive needs a url like"),
-        ("url: 'file://a'", "archive needs a url like"),
-        ("url: 'file:///a', region: r", "takes only url"),
-        ("url: 's3://b', access_key_id: i", "need each other"),
+        ("", "archive requires a url like"),
+        ("url: 'gs://b'", "archive requires a url like"),
+        ("url: 's3://'", "archive requires a url like"),
+        ("url: 'file://a'", "archive requires a url like"),
+        ("url: 'file:///a', region: r", "supports only url"),
+        ("url: 's3://b', access_key_id: i", "must be set together"),
         ("url: 's3://b', endpoint: h", "endpoint must be a URL"),
         ("url: 's3://b', bucket: b", "unknown field \"bucket\""),
     ] {

@@ -102,7 +102,7 @@ const FIXED: &[Fixed] = &[
 pub fn check(old: &Options, new: &Options) -> Result<(), NotReloadable> {
     if let Some(block) = new.unserved.first() {
         return Err(NotReloadable(format!(
-            "{}: {:?} is not served by this version; remove it",
+            "{}: {:?} is not supported by this version; remove it",
             block.position, block.block
         )));
     }

@@ -313,7 +313,7 @@ fn what_cannot_be_reloaded_fails_as_with_nats_server() {
     }
     let text = "config reload does not support moving to or from an account resolver";
     refused("", "resolver: MEMORY", text);
-    let text = "c:1:1: \"gateway\" is not served by this version; remove it";
+    let text = "c:1:1: \"gateway\" is not supported by this version; remove it";
     refused("", "gateway: {port: 1, name: a}", text);
     // An option without words of its own.
     let text = "config reload not supported for one of the changed options";

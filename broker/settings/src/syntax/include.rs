@@ -31,7 +31,8 @@ impl Parser<'_, '_> {
         }
         if self.shared.include_depth == INCLUDE_DEPTH_MAX {
             let reason = format!(
-                "more than {INCLUDE_DEPTH_MAX} files include each other; does {name:?} include itself?"
+                "includes are nested more than {INCLUDE_DEPTH_MAX} levels deep; does {name:?} \
+                 include itself?"
             );
             return Err(Problem::at(&position, reason));
         }

@@ -253,7 +253,7 @@ fn work_is_bounded() {
         .unwrap_err()
         .to_string();
     assert!(
-        problems.contains(&format!("more than {INCLUDE_DEPTH_MAX} files")),
+        problems.contains(&format!("more than {INCLUDE_DEPTH_MAX} levels")),
         "{problems}"
     );
 
@@ -270,19 +270,19 @@ fn work_is_bounded() {
 
     let deep = "a [".to_owned() + &"[".repeat(NESTING_MAX - 2) + &"]".repeat(NESTING_MAX - 1);
     assert!(parse(&deep).is_ok());
-    check_error(&"a {".repeat(NESTING_MAX + 1), "inside each other");
-    check_error(&"{".repeat(100_000), "inside each other");
+    check_error(&"a {".repeat(NESTING_MAX + 1), "arrays are nested");
+    check_error(&"{".repeat(100_000), "arrays are nested");
     // Neither variables nor included files begin to count anew.
     let [open, close] = ["[", "]"].map(|bracket| bracket.repeat(NESTING_MAX / 2 + 1));
     let twice = format!("a: {open}1{close}\nb: {open}$a{close}");
-    check_error(&twice, "inside each other");
+    check_error(&twice, "arrays are nested");
     let files = [
         ("main.conf", format!("a: {open}{{ include x\n }}{close}")),
         ("x", format!("b: {open}1{close}")),
     ];
     let files = files.each_ref().map(|(path, text)| (*path, &**text));
     let problems = parse_all(&files, &[]).unwrap_err().to_string();
-    assert!(problems.contains("inside each other"), "{problems}");
+    assert!(problems.contains("arrays are nested"), "{problems}");
 
     // Ten times ten times ten ... values, from a few bytes.
     let mut text = String::from("v0: [1,1,1,1,1,1,1,1,1,1]\n");

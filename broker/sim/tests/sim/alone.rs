@@ -37,7 +37,7 @@ fn the_last_server_goes_on_alone_with_its_replicas_once_a_person_said_so() {
         let rescue = json!({ "quorum_needed": 1 });
         let answer = ask(&mut client, "META.RESCUE", &rescue).await;
         let words = answer["error"]["description"].as_str().unwrap_or_default();
-        assert!(words.contains("goes on alone"), "{answer}");
+        assert!(words.contains("runs standalone"), "{answer}");
         drop(engine);
         cluster.crash(last).await;
 

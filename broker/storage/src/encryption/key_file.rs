@@ -53,20 +53,20 @@ pub struct Secrets {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
-        "{} is encrypted: set the key that it was encrypted with (jetstream: key)", .0.display()
+        "{} is encrypted: set its encryption key (jetstream: key)", .0.display()
     )]
     NoKey(PathBuf),
     #[error(
-        "{} is encrypted with another key: set the right one (jetstream: key), and the one before \
-         it as prev_key if the key was changed", .0.display()
+        "{} is encrypted with a different key: set the correct one (jetstream: key); for a key \
+         rotation, set the old key as prev_key", .0.display()
     )]
     WrongKey(PathBuf),
     #[error(
-        "both files with the keys of {} are damaged ({}, {}): restore one of them from a backup",
+        "both key files of {} are corrupt ({}, {}): restore one of them from a backup",
         .0.display(), NAMES[0], NAMES[1]
     )]
     Damaged(PathBuf),
-    #[error("cannot read or write the keys of {}: {}", .0.display(), .1)]
+    #[error("cannot read or write the encryption keys of {}: {}", .0.display(), .1)]
     Io(PathBuf, io::Error),
 }
 

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::format::Format;
 
-const FORMAT: Format = Format::new("doubled file", 1);
+const FORMAT: Format = Format::new("redundant file", 1);
 const MAGIC: &[u8; 8] = b"weirtwin";
 pub(super) const HEAD_BYTES: usize = MAGIC.len() + 4 + 8;
 
@@ -43,7 +43,7 @@ pub fn read_either_copy(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> i
     }
     if let Some(content) = find_copy(&bytes) {
         if content.start > HEAD_BYTES {
-            tracing::warn!(file = %path.display(), "one of two copies is damaged; using the other");
+            tracing::warn!(file = %path.display(), "one of the file's two copies is corrupt; using the other");
         }
         bytes.truncate(content.end);
         bytes.drain(..content.start);

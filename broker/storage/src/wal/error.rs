@@ -10,16 +10,16 @@ use super::GroupId;
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// No room is left for new entries. Appends work again by themselves when there is.
-    #[error("the disk under the write-ahead log is full: free some space or grow the volume")]
+    #[error("WAL disk is full: free space or expand the volume")]
     Full,
     /// The writer is behind by more than `queue_limit_bytes`; try again later.
-    #[error("the write-ahead log is behind the disk: queued_bytes={queued_bytes}")]
+    #[error("WAL write queue is full, the disk cannot keep up: queued_bytes={queued_bytes}")]
     Busy { queued_bytes: u64 },
     /// The log was closed.
-    #[error("the write-ahead log is closed")]
+    #[error("WAL is closed")]
     Closed,
     /// Another process holds the directory.
-    #[error("the write-ahead log {} is used by another process: stop that one first", .dir.display())]
+    #[error("WAL {} is locked by another process: stop that process first", .dir.display())]
     Locked { dir: PathBuf },
     /// A write or a sync failed, so nothing can be promised any more: stop the process.
     #[error("cannot {operation} {}: {source}: check the disk, then restart", .path.display())]
@@ -29,17 +29,17 @@ pub enum Error {
         source: Arc<io::Error>,
     },
     /// An append that does not continue the log, or a truncation outside of it.
-    #[error("index {got} does not fit the log of group {group}: expected={expected}")]
+    #[error("index {got} is out of order for the log of Raft group {group}: expected={expected}")]
     OutOfOrder {
         group: GroupId,
         expected: u64,
         got: u64,
     },
     /// An entry or value that can never be stored.
-    #[error("an entry of {bytes} bytes is too large for the log: limit_bytes={limit_bytes}")]
+    #[error("entry of {bytes} bytes is too large for the WAL: limit_bytes={limit_bytes}")]
     TooLarge { bytes: u64, limit_bytes: u64 },
     /// The index was purged or never written.
-    #[error("group {group} has no entry {index}: first={first} next={next}")]
+    #[error("Raft group {group} has no entry {index}: first={first} next={next}")]
     NotFound {
         group: GroupId,
         index: u64,
@@ -47,10 +47,12 @@ pub enum Error {
         next: u64,
     },
     /// The entry was stored but its bytes are damaged or lost.
-    #[error("entry {index} of group {group} is damaged: restore the replica or the stream")]
+    #[error(
+        "WAL entry {index} of Raft group {group} is corrupt: restore the replica or the stream"
+    )]
     Damaged { group: GroupId, index: u64 },
     /// The directory holds something this version cannot use.
-    #[error("{} is not a usable log segment: {reason}", .path.display())]
+    #[error("{} is not a usable WAL segment: {reason}", .path.display())]
     Unusable { path: PathBuf, reason: String },
 }
 

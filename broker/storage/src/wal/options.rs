@@ -66,7 +66,7 @@ impl Options {
             sync: SyncPolicy::Always,
             store_id: 0,
             now,
-            on_fatal: Arc::new(|error| tracing::error!(%error, "the write-ahead log failed")),
+            on_fatal: Arc::new(|error| tracing::error!(%error, "WAL failed")),
             #[cfg(test)]
             acknowledge_before_sync: false,
         }

@@ -87,13 +87,7 @@ pub(super) fn recover(store: &mut Store) -> Result<Recovered, Error> {
             groups,
             ..
         } = damage;
-        tracing::warn!(
-            segment,
-            offset,
-            len,
-            ?groups,
-            "the write-ahead log is damaged"
-        );
+        tracing::warn!(segment, offset, len, ?groups, "WAL corruption detected");
     }
     Ok(recovered)
 }
@@ -105,7 +99,7 @@ fn find(store: &Store) -> Result<Vec<Found>, Error> {
         if number == 0 || number > MAX_SEGMENT {
             return Err(Error::Unusable {
                 path,
-                reason: "its number is out of range".into(),
+                reason: "segment number is out of range".into(),
             });
         }
         let file = store
@@ -116,7 +110,7 @@ fn find(store: &Store) -> Result<Vec<Found>, Error> {
         if size > MAX_SEGMENT_BYTES {
             return Err(Error::Unusable {
                 path,
-                reason: format!("it has {size} bytes"),
+                reason: format!("size of {size} bytes exceeds the maximum"),
             });
         }
         let mut start = vec![0; size.min(u64::from(FIRST_RECORD)) as usize];
@@ -126,7 +120,7 @@ fn find(store: &Store) -> Result<Vec<Found>, Error> {
         if written_with.is_some() && written_with != store.fs.keys().map(Keys::store) {
             return Err(Error::Unusable {
                 path,
-                reason: "it is encrypted with keys that are not here".into(),
+                reason: "encrypted with keys that this store does not have".into(),
             });
         }
         found.push(Found {
@@ -148,7 +142,7 @@ fn adopt_store_id(store: &mut Store, found: &[Found]) -> Result<(), Error> {
             continue;
         };
         if header.store_id != store.store_id || header.number != u64::from(segment.number) {
-            let reason = "it belongs to another log or was renamed".into();
+            let reason = "segment belongs to another WAL or was renamed".into();
             return Err(Error::Unusable {
                 path: store.path(segment.number),
                 reason,

@@ -27,7 +27,7 @@ const VERSION: u32 = 2;
 const VERSION_WITH_KEYS: u32 = 3;
 /// The format before segments knew their own size.
 const VERSION_WITHOUT_SIZE: u32 = 1;
-const FORMAT: Format = Format::new("log segment", VERSION_WITH_KEYS);
+const FORMAT: Format = Format::new("WAL segment", VERSION_WITH_KEYS);
 const HEADER_LEN: usize = 48;
 const SPARE_NAME: &str = "spare.tmp";
 
@@ -265,7 +265,7 @@ impl Store {
             let path = self.dir.join(&entry.name);
             let unusable = |_| Error::Unusable {
                 path,
-                reason: "its number is too large".into(),
+                reason: "segment number is too large".into(),
             };
             numbers.push(u32::try_from(number).map_err(unusable)?);
         }

@@ -410,7 +410,7 @@ impl Shared {
         if self.damage.iter().any(known) || self.damage.len() >= MAX_DAMAGE {
             return;
         }
-        tracing::error!(group = %id, segment, offset, "the write-ahead log is damaged");
+        tracing::error!(group = %id, segment, offset, "WAL corruption detected");
         self.damage.push(Damage {
             segment,
             offset,

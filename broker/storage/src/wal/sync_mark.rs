@@ -39,7 +39,7 @@ pub(super) struct SyncMark {
 impl SyncMark {
     pub(super) fn open(store: &Store, now: Duration) -> SyncMark {
         let file = open(store)
-            .inspect_err(|error| tracing::warn!(%error, "the end of the log is not noted twice"));
+            .inspect_err(|error| tracing::warn!(%error, "cannot open the WAL sync mark file; corruption at the end of the WAL may be mistaken for a torn write"));
         SyncMark {
             file: file.ok(),
             writes: 0,

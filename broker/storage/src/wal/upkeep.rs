@@ -39,7 +39,7 @@ impl Core {
         };
         let number = writer.number + 1;
         if number > MAX_SEGMENT {
-            let reason = "it is the last the format can number".into();
+            let reason = "segment numbers are exhausted".into();
             return Err(Error::Unusable {
                 path: self.store.path(writer.number),
                 reason,
@@ -171,7 +171,7 @@ impl Core {
         let full = writer.spare.is_none();
         let mut shared = self.shared.lock();
         if shared.full != full {
-            tracing::warn!(full, "the room for the write-ahead log changed");
+            tracing::warn!(full, "WAL disk-full state changed");
         }
         shared.full = full;
         shared.wants_room &= full;

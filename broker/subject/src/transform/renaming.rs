@@ -67,7 +67,8 @@ fn resolve(from: &str, to: &str) -> Result<(Transform, String, String), Transfor
         .filter(|function| !function.is_plain())
         .map(|function| function.as_wildcard())
         .collect();
-    let used = used.ok_or_else(|| function::refuse(&to, "only wildcards can be undone"))?;
+    let used =
+        used.ok_or_else(|| function::refuse(&to, "only wildcard functions are reversible"))?;
     let mut sorted = used.clone();
     sorted.sort_unstable();
     if !sorted.iter().copied().eq(1..=there.wildcards.len()) {

@@ -25,7 +25,7 @@ thread_local! {
 
 /// The other server sent what no server writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a compressed block is damaged")]
+#[error("compressed block is corrupt")]
 pub struct Damaged;
 
 /// Appends one block with the beginning of `bytes` to `out`. Returns how many of them are in it.

@@ -162,7 +162,7 @@ fn edit_meta(store: &Path, change: impl FnOnce(&mut Value)) {
 
 #[tokio::test]
 async fn log_segment() {
-    refuses_to_start("killed", "log segment", |store| {
+    refuses_to_start("killed", "WAL segment", |store| {
         let mut header = b"weir wal\x09\0\0\0and a header of another length".to_vec();
         header.extend(crc32fast::hash(&header).to_le_bytes());
         let file = fs::File::options()
@@ -210,13 +210,16 @@ async fn doubled_file() {
         file
     };
     for file in ["identity", "clock", "meta/meta"] {
-        refuses_to_start("clustered", "doubled file", |store| {
+        refuses_to_start("clustered", "redundant file", |store| {
             drop(raise(store.join(file)))
         })
         .await;
     }
-    refuses_replica("standalone", "doubled file", |store| raise(manifest(store))).await;
-    refuses_replica("encrypted", "doubled file", |store| {
+    refuses_replica("standalone", "redundant file", |store| {
+        raise(manifest(store))
+    })
+    .await;
+    refuses_replica("encrypted", "redundant file", |store| {
         raise(files(store, "manifest.1").remove(0))
     })
     .await;
@@ -231,7 +234,7 @@ async fn manifest_of_a_stream() {
 
 #[tokio::test]
 async fn stream_seal() {
-    refuses_manifest("standalone", "stream seal", |content| {
+    refuses_manifest("standalone", "stream checkpoint metadata", |content| {
         content[seal_versions(content)[0]] = 9
     })
     .await;
@@ -239,11 +242,11 @@ async fn stream_seal() {
 
 #[tokio::test]
 async fn consensus_seal() {
-    refuses_manifest("standalone", "consensus seal", |content| {
+    refuses_manifest("standalone", "Raft checkpoint metadata", |content| {
         content[seal_versions(content)[1]] = 0x89
     })
     .await;
-    refuses_to_start("clustered", "consensus seal", |store| {
+    refuses_to_start("clustered", "Raft checkpoint metadata", |store| {
         edit_meta(store, |meta| meta["seal"][0] = json!(9))
     })
     .await;

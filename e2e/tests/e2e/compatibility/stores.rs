@@ -44,7 +44,7 @@ async fn upgrade(name: &str) -> (TempDir, Cluster) {
         *expected = inventory::of_stream(&client, stream).await;
     }
     let log = cluster.broker(0).log();
-    assert!(!log.contains("damaged"), "{log}");
+    assert!(!log.contains("corrupt"), "{log}");
     cluster.stop(0).await;
     cluster.restart(0).await;
     assert_streams(&cluster.client().await, &expected).await;

@@ -108,9 +108,10 @@ impl Peer {
             .await?
         {
             SnapshotProgress::Done(vote) => Ok(SnapshotResponse { vote }),
-            SnapshotProgress::Next => {
-                Err(NetworkError::from_string("peer wants more than the whole snapshot").into())
-            }
+            SnapshotProgress::Next => Err(NetworkError::from_string(
+                "peer requested data past the end of the snapshot",
+            )
+            .into()),
         }
     }
 
@@ -153,7 +154,7 @@ impl Peer {
                     tokio::time::sleep(SNAPSHOT_CHUNK_PAUSE).await;
                 }
                 Ok(Some(chunk)) if chunk.len() > SNAPSHOT_CHUNK_MAX_BYTES => {
-                    return Err(MachineError::new("snapshot chunk is too long"));
+                    return Err(MachineError::new("snapshot chunk is too large"));
                 }
                 chunk => return Ok((reader, chunk?)),
             }

@@ -88,7 +88,7 @@ impl Replica {
         away: &BTreeSet<NodeId>,
     ) -> Result<(), ChangeError> {
         if voters.is_empty() {
-            return Err(ChangeError::Members("no member is left".to_owned()));
+            return Err(ChangeError::Members("no voter would remain".to_owned()));
         }
         // Two changes that wait for their new members at the same time would undo each other.
         let _turn = self
@@ -151,7 +151,9 @@ impl Replica {
             .filter(|voter| *voter != node)
             .collect();
         if node == self.options.node || rest.is_empty() {
-            return Err(ChangeError::Members("no other member is left".to_owned()));
+            return Err(ChangeError::Members(
+                "cannot remove the leader or the last voter".to_owned(),
+            ));
         }
         // Also committed if it is no member any more: only that shows that this replica still leads,
         // and knows the latest members.
@@ -180,7 +182,7 @@ impl Replica {
                 .find(|replica| replica.node == node);
             if replica.is_none() && !self.members().learners.contains(&node) {
                 return Err(ChangeError::Members(
-                    "a new member was taken back".to_owned(),
+                    "a new member was removed while catching up".to_owned(),
                 ));
             }
             let lag = replica

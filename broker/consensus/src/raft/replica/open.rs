@@ -101,7 +101,7 @@ fn is_continuous(group: GroupId, store: &LogStore, applied: &Applied) -> std::io
     let purged = store.purged()?.map(|log_id| log_id.index);
     let applied = applied.index();
     if purged > applied {
-        tracing::error!(%group, ?purged, ?applied, "the last checkpoint is older than the log");
+        tracing::error!(%group, ?purged, ?applied, "last checkpoint is older than the first retained Raft log entry");
     }
     Ok(purged <= applied)
 }

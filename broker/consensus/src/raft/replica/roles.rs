@@ -26,7 +26,7 @@ impl Replica {
     /// member that is known to be away.
     pub(super) async fn found(self: Arc<Self>, members: BTreeSet<NodeId>) {
         if !members.contains(&self.options.node) {
-            tracing::warn!(group = %self.group, "this server is no founding member");
+            tracing::warn!(group = %self.group, "cannot bootstrap Raft group: this server is not an initial member");
             return;
         }
         tokio::select! {
@@ -39,7 +39,7 @@ impl Replica {
         }
         if let Err(error) = self.raft.initialize(members).await {
             // The first entry came from another member at the last moment.
-            tracing::debug!(group = %self.group, %error, "group exists already");
+            tracing::debug!(group = %self.group, %error, "Raft group is already bootstrapped");
             return;
         }
         // Who has not opened its replica yet did not hear of the first election.
@@ -151,7 +151,7 @@ impl Replica {
         }
         let request = TransferLeaderRequest::new(self.vote(), self.options.node, None);
         if let Ok(Err(error)) = self.raft.handle_transfer_leader(request).await {
-            tracing::debug!(group = %self.group, %error, "leadership not taken over");
+            tracing::debug!(group = %self.group, %error, "cannot start failover election");
         }
     }
 
@@ -210,7 +210,7 @@ impl Replica {
         if !self.stop.is_raised() {
             let metrics = self.raft.metrics();
             let state = metrics.borrow_watched().running_state.clone();
-            tracing::error!(group = %self.group, ?state, "group stopped");
+            tracing::error!(group = %self.group, ?state, "Raft group stopped unexpectedly");
         }
         self.stop.raise();
         let _ = self.raft.shutdown().await;
@@ -221,7 +221,7 @@ impl Replica {
     }
     /// After a command was refused: does not lead before all that were proposed are settled.
     async fn pause(&self) {
-        tracing::debug!(group = %self.group, "leadership interrupted");
+        tracing::debug!(group = %self.group, "leadership suspended until pending proposals are resolved");
         let told = self
             .raft
             .external_state_machine_request(|state| async move { state.report_role() }.boxed());

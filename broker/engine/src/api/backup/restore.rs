@@ -118,7 +118,7 @@ async fn receive(api: &Arc<Api>, replica: &Arc<LocalStream>, client: &ReplyTo) -
             true
         }
         Err((reply, failure)) => {
-            tracing::warn!(account, stream, %failure, "restore of a stream failed");
+            tracing::warn!(account, stream, %failure, "stream restore failed");
             advisory::restore_complete(replica, &transfer);
             if let Some(reply) = reply {
                 answer(reply, api::refuse(create_response, &failure.into()));
@@ -171,11 +171,11 @@ enum Failure {
     Backup(#[from] RestoreError),
     #[error("{0}")]
     Refused(#[from] ApiError),
-    #[error("client sent nothing for {} seconds", SILENCE_MAX.as_secs())]
+    #[error("no data received from the client for {} seconds", SILENCE_MAX.as_secs())]
     Silence,
-    #[error("chunks need a reply subject")]
+    #[error("restore chunks require a reply subject")]
     NoReply,
-    #[error("the stream's leader changed")]
+    #[error("stream leader changed")]
     Interrupted,
 }
 

@@ -93,7 +93,7 @@ pub async fn send(
         Err(failure) => {
             let (code, description) = failure.status();
             let (account, stream) = replica.key();
-            tracing::warn!(account, stream, %failure, "backup ended early");
+            tracing::warn!(account, stream, %failure, "stream backup aborted");
             Builder::with_status(code, &description)
         }
     };

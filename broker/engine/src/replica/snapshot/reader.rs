@@ -42,7 +42,7 @@ impl Reader {
         let replica = self.replica.clone();
         let state = replica.state.read();
         if state.is_merging || state.failed.is_some() {
-            return Err(MachineError::new("replica is out of service"));
+            return Err(MachineError::new("replica is offline"));
         }
         let store = state.machine.store();
         let batch = store.read_batch(self.next_seq, BATCH);
@@ -87,7 +87,7 @@ impl Reader {
 }
 
 fn gone(seq: u64) -> MachineError {
-    MachineError::new(format!("message {seq} is gone"))
+    MachineError::new(format!("message {seq} no longer exists"))
 }
 
 impl SnapshotReader for Reader {

@@ -84,7 +84,7 @@ impl Staging {
         self.discard(replica);
         if after_seq > self.own_seq(replica) {
             return Err(MachineError::new(
-                "snapshot leaves out messages that are not here",
+                "incremental snapshot omits messages that this replica does not have",
             ));
         }
         let assignment = replica.assignment.read().clone();
@@ -187,7 +187,7 @@ impl Writer {
         let staged = staging
             .staged
             .as_mut()
-            .ok_or_else(|| MachineError::new("snapshot is over"))?;
+            .ok_or_else(|| MachineError::new("snapshot transfer has already ended"))?;
         match tag {
             record::MESSAGE => append(
                 &mut *staged.store,
@@ -229,7 +229,7 @@ impl Writer {
                     merge,
                 });
             }
-            _ => return Err(MachineError::new("snapshot has an unknown record")),
+            _ => return Err(MachineError::new("snapshot has an unknown record type")),
         }
         Ok(())
     }
@@ -454,15 +454,13 @@ impl SnapshotWriter for Writer {
         let replica = self.replica.clone();
         let mut staging = replica.staging.lock();
         if staging.writer != self.number {
-            return Err(MachineError::new("another transfer has begun"));
+            return Err(MachineError::new("superseded by a newer snapshot transfer"));
         }
         self.input.extend_from_slice(&chunk);
         while let Some(head) = self.input.first_chunk::<4>() {
             let length = u32::from_le_bytes(*head) as usize;
             if length == 0 || length > RECORD_BYTES_MAX {
-                return Err(MachineError::new(
-                    "snapshot has a record of impossible length",
-                ));
+                return Err(MachineError::new("snapshot has an invalid record length"));
             }
             if self.input.len() < 4 + length {
                 break;
@@ -486,7 +484,7 @@ impl SnapshotWriter for Writer {
         let complete = self
             .complete
             .as_mut()
-            .ok_or_else(|| MachineError::new("snapshot ended before its state"))?;
+            .ok_or_else(|| MachineError::new("snapshot is truncated: stream state is missing"))?;
 
         match complete.merge {
             Some(erase) => complete.merge(&self.replica, &self.summary.gaps, erase, seal),

@@ -325,10 +325,10 @@ fn scoped_keys_decide_for_their_users() {
 #[test]
 fn templates_that_cannot_be_filled_safely_are_refused() {
     for (deny, reason) in [
-        ("{{tag(absent)}}", "the filled subject is not valid"),
+        ("{{tag(absent)}}", "expanded subject is not valid"),
         ("{{unknown()}}", "unknown function"),
         ("{{tag}}", "unknown function"),
-        ("{{name()", "braces are not closed"),
+        ("{{name()", "unclosed braces"),
     ] {
         let mut world = World::new();
         let mut template = UserLimits::unlimited();
@@ -351,7 +351,7 @@ fn templates_that_cannot_be_filled_safely_are_refused() {
     let mut user = scoped_user(&world);
     user.tags = (0..10).map(|value| format!("n:{value}")).collect();
     let error = world.login_as(&user, &scoped_key).err();
-    let reason = "too many combinations of tags";
+    let reason = "too many tag combinations";
     assert_eq!(
         error,
         Some(AuthError::Template {

@@ -83,12 +83,12 @@ fn exports_and_imports_have_to_make_sense() {
     );
     let mut slow = export(stream, "a");
     slow.service_latency = Some(ServiceLatency::default());
-    check(exports(&[slow]), 2, "options of services");
+    check(exports(&[slow]), 2, "service-only options");
     let mut own = export(service, "a.*.b");
     own.account_token_position = 2;
     check(exports(std::slice::from_ref(&own)), 0, "");
     own.account_token_position = 3;
-    check(exports(&[own]), 1, "no wildcard");
+    check(exports(&[own]), 1, "not a '*' wildcard");
 
     let imports = |imports: &[Import]| {
         let imports = imports.to_vec();
@@ -98,9 +98,13 @@ fn exports_and_imports_have_to_make_sense() {
     check(
         imports(&[import(service, "a.*", "b.$2")]),
         1,
-        "does not fit",
+        "not a valid mapping",
     );
-    check(imports(&[import(service, "a.>", "b.c")]), 1, "does not fit");
+    check(
+        imports(&[import(service, "a.>", "b.c")]),
+        1,
+        "not a valid mapping",
+    );
     let two = [import(service, "a.*", "b.$1"), import(service, "c", "b.c")];
     check(imports(&two), 1, "overlapping");
     let mut activated = import(stream, "a", "");

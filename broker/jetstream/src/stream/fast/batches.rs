@@ -259,7 +259,7 @@ impl Batches {
             let id = input.bytes(MAX_WORD_BYTES, "batch id")?.to_vec();
             let batch = Batch {
                 last: read_sequence(input)?,
-                told: input.u64("told batch sequence")?,
+                told: input.u64("reported batch sequence")?,
                 pace: read_pace(input)?,
                 pace_max: read_pace(input)?,
                 takes_gaps: input.bool("batch with gaps")?,

@@ -48,9 +48,9 @@ fn only_the_right_key_opens_a_store() {
         Err(error) => error.to_string(),
         Ok(_) => panic!("it was opened"),
     };
-    assert!(refused(None).contains("set the key"));
+    assert!(refused(None).contains("set its encryption key"));
     for wrong in [secrets("new", None), secrets("new", Some("older"))] {
-        assert!(refused(Some(&wrong)).contains("encrypted with another key"));
+        assert!(refused(Some(&wrong)).contains("encrypted with a different key"));
     }
     assert_eq!(both(&fs), before, "nothing was touched");
     assert!(is_readable(
