@@ -20,6 +20,7 @@ use crate::fs::FileSystem;
 use shared::Shared;
 use writer::Core;
 
+mod buffer;
 mod cache;
 mod driver;
 mod error;

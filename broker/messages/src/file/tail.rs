@@ -71,6 +71,9 @@ impl Tail {
 
     /// All records as they will be in the file.
     pub(super) fn concatenated(&self) -> Bytes {
+        if let [only] = &self.records[..] {
+            return only.clone();
+        }
         let mut bytes = Vec::with_capacity(self.len_bytes);
         self.records
             .iter()

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
+use super::buffer::Buffer;
 use super::cache::Cache;
 use super::queue::Queue;
 use super::record::{Ending, HEADER_LEN};
@@ -141,7 +142,7 @@ fn start_writer(store: &Store, recovered: &mut Recovered, now: Duration) -> Resu
         is_crowded: false,
         spare: None,
         next_try: Duration::ZERO,
-        buffer: Vec::new(),
+        buffer: Buffer::default(),
         sync_mark: SyncMark::open(store, now),
     })
 }

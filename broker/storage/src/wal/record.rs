@@ -150,27 +150,40 @@ pub(super) fn encode(
     body: &[u8],
 ) {
     let start = out.len();
-    let mut bytes = [0; HEADER_LEN];
-    out.extend_from_slice(&bytes);
+    out.extend_from_slice(&[0; HEADER_LEN]);
     let keys = keys.filter(|_| !body.is_empty());
     match keys {
         Some(keys) => keys.seal(&header.context(), body, out),
         None => out.extend_from_slice(body),
     }
     let body = &out[start + HEADER_LEN..];
-    let body_len = body.len();
-    bytes[4..8].copy_from_slice(&(body_len as u32).to_le_bytes());
+    let (bytes, body_len) = (
+        encode_header(seed, header, keys.is_some(), body),
+        body.len(),
+    );
+    out[start..start + HEADER_LEN].copy_from_slice(&bytes);
+    out.resize(start + record_len(body_len), 0);
+}
+
+/// The header of a record whose body is written as these bytes.
+pub(super) fn encode_header(
+    seed: Seed,
+    header: &Header,
+    is_encrypted: bool,
+    body: &[u8],
+) -> [u8; HEADER_LEN] {
+    let mut bytes = [0; HEADER_LEN];
+    bytes[4..8].copy_from_slice(&(body.len() as u32).to_le_bytes());
     bytes[8..12].copy_from_slice(&seed.checksum(body).to_le_bytes());
     bytes[12] = header.kind as u8;
     bytes[13] = header.key;
-    bytes[14] = u8::from(keys.is_some());
+    bytes[14] = u8::from(is_encrypted);
     bytes[16..24].copy_from_slice(&header.group.0.to_le_bytes());
     bytes[24..32].copy_from_slice(&header.index.to_le_bytes());
     bytes[32..36].copy_from_slice(&header.synced_to.to_le_bytes());
     let checksum = seed.checksum(&bytes[4..]);
     bytes[..4].copy_from_slice(&checksum.to_le_bytes());
-    out[start..start + HEADER_LEN].copy_from_slice(&bytes);
-    out.resize(start + record_len(body_len), 0);
+    bytes
 }
 
 /// The header at the start of `bytes`, if one is there. Cheap when it is not.

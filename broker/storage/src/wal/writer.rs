@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
+use super::buffer::Buffer;
 use super::queue::{Batch, Pending, Taken};
 use super::record::{self, Ending, HEADER_LEN, Header};
 use super::segment::Store;
@@ -15,9 +16,6 @@ use crate::fs::{File, LockGuard};
 
 /// How long the writer waits before it asks a full disk for room again.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The encoding buffer is let go when an unusual batch made it larger than this.
-const KEEP_BUFFER_BYTES: usize = 8 << 20;
 
 /// While syncs take longer, only the writer does them: whoever appends has other work, too.
 const QUICK_SYNC: Duration = Duration::from_micros(500);
@@ -54,7 +52,7 @@ pub(super) struct Writer {
     pub is_crowded: bool,
     pub spare: Option<Arc<dyn File>>,
     pub next_try: Duration,
-    pub buffer: Vec<u8>,
+    pub buffer: Buffer,
     pub sync_mark: SyncMark,
 }
 
@@ -154,8 +152,6 @@ impl Core {
     /// Encodes records into the buffer; the offsets they will have in the segment.
     fn encode(&self, writer: &mut Writer, records: &[Pending]) -> Vec<u32> {
         let seed = self.store.seed(writer.number);
-        writer.buffer.clear();
-        writer.buffer.shrink_to(KEEP_BUFFER_BYTES);
         let mut offsets = Vec::with_capacity(records.len());
         for record in records {
             offsets.push(writer.head + writer.buffer.len() as u32);
@@ -170,17 +166,16 @@ impl Core {
                 synced_to: writer.synced_to,
             };
             let keys = self.store.fs.keys();
-            record::encode(&mut writer.buffer, seed, keys, &header, &record.body);
+            writer.buffer.push(seed, keys, &header, &record.body);
         }
         offsets
     }
 
     fn write_and_sync(&self, writer: &mut Writer, is_forced: bool) -> Result<(), Error> {
-        let written = writer
-            .file
-            .write_all_at(&writer.buffer, u64::from(writer.head));
+        let bytes = writer.buffer.len() as u32;
+        let written = writer.buffer.write_to(&*writer.file, writer.head.into());
         written.map_err(self.store.io("write", writer.number))?;
-        writer.head += writer.buffer.len() as u32;
+        writer.head += bytes;
         match is_forced || self.is_sync_due(writer, (self.options.now)()) {
             true => self.sync(writer),
             false => Ok(()),
