@@ -17,6 +17,7 @@ mod seq_set;
 mod subjects;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod walk;
 
 pub(crate) use block::{Block, Entry};

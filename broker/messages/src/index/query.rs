@@ -74,7 +74,7 @@ impl<D> Index<D> {
     fn search_last(&self, filters: &Filters, up_to_seq: u64, mut budget: usize) -> Option<u64> {
         let mut last = 0;
         for filter in filters.each() {
-            let mut walk = Walk::new(&self.subjects, filter, last);
+            let mut walk = Walk::new(&self.subjects, filter, last, budget);
             while let Some(visit) = walk.next() {
                 budget = budget.checked_sub(1)?;
                 let found = visit
@@ -109,7 +109,7 @@ impl<D> Index<D> {
         if let Some(prefix) = filter
             .strip_suffix(b".>")
             .filter(|prefix| subject::is_literal(prefix))
-            && let Some(id) = Walk::new(&self.subjects, prefix, 0).find_map(Visit::id)
+            && let Some(id) = Walk::new(&self.subjects, prefix, 0, usize::MAX).find_map(Visit::id)
         {
             let node = self.subjects.get(id);
             match node.total - node.seqs.len() {
@@ -118,7 +118,7 @@ impl<D> Index<D> {
                 _ => {}
             }
         }
-        let (mut walk, mut count) = (Walk::new(&self.subjects, filter, from_seq), 0);
+        let (mut walk, mut count) = (Walk::new(&self.subjects, filter, from_seq, usize::MAX), 0);
         while let Some(visit) = walk.next() {
             count += match visit {
                 Visit::Nothing => 0,
@@ -171,16 +171,12 @@ impl<D> Index<D> {
     ) -> Option<Vec<u32>> {
         let mut ids = Vec::new();
         budget = budget.checked_sub(filters.patterns().len())?;
-        for visit in filters
-            .each()
-            .flat_map(|filter| Walk::new(&self.subjects, filter, floor))
-        {
-            budget = budget.checked_sub(1)?;
-            ids.extend(
-                visit
-                    .id()
-                    .filter(|id| self.subjects.get(*id).seqs.last() >= Some(floor)),
-            );
+        let is_recent = |id: &u32| self.subjects.get(*id).seqs.last() >= Some(floor);
+        for filter in filters.each() {
+            for visit in Walk::new(&self.subjects, filter, floor, budget) {
+                budget = budget.checked_sub(1)?;
+                ids.extend(visit.id().filter(is_recent));
+            }
         }
         if filters.patterns().len() > 1 {
             ids.sort_unstable();

@@ -10,6 +10,7 @@ use hashbrown::HashTable;
 use subject::pattern::split_token;
 
 use super::seq_set::SeqSet;
+use super::tokens::TokenIndex;
 
 /// Stands in for the subject of a message whose record is damaged. Matches no filter.
 pub(crate) const UNKNOWN_SUBJECT: u32 = (1 << 31) - 1;
@@ -48,6 +49,7 @@ pub struct Subjects {
     free: Vec<u32>,
     edges: HashTable<Edge>,
     hasher: RandomState,
+    pub(super) by_token: TokenIndex,
     len: usize,
     memory_bytes: u64,
 }
@@ -70,6 +72,7 @@ impl Subjects {
             free: Vec::new(),
             edges: HashTable::new(),
             hasher: RandomState::new(),
+            by_token: TokenIndex::default(),
             len: 0,
             memory_bytes: 0,
         }
@@ -81,7 +84,15 @@ impl Subjects {
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {
-        self.memory_bytes
+        self.memory_bytes + self.by_token.memory_bytes()
+    }
+
+    /// Indexes the token positions that would speed up a search by this filter.
+    pub(super) fn index_tokens(&self, filter: &[u8]) {
+        let nodes = (0..).zip(self.pages.iter().flatten());
+        let subjects = nodes.filter(|(_, node)| !node.seqs.is_empty());
+        self.by_token
+            .build(filter, subjects.map(|(id, node)| (id, &*node.name)));
     }
 
     #[inline]
@@ -188,7 +199,11 @@ impl Subjects {
 
     #[inline]
     fn count_in(&mut self, mut id: u32, count: u64, newest: u64) {
-        self.len += usize::from(self.get(id).seqs.is_empty());
+        let node = &self.pages[id as usize / PAGE_NODES][id as usize % PAGE_NODES];
+        if node.seqs.is_empty() {
+            self.len += 1;
+            self.by_token.insert(id, &node.name);
+        }
         while id != ROOT {
             let node = self.get_mut(id);
             node.total += count;
@@ -210,9 +225,11 @@ impl Subjects {
             node.total -= 1;
             at = node.parent;
         }
-        if self.get(id).seqs.is_empty() {
+        let node = &self.pages[id as usize / PAGE_NODES][id as usize % PAGE_NODES];
+        if node.seqs.is_empty() {
             self.len -= 1;
-            let parent = self.get(id).parent;
+            self.by_token.remove(id, &node.name);
+            let parent = node.parent;
             self.prune(id);
             self.prune(parent);
         }

@@ -30,6 +30,9 @@ fn filters_under_test() -> Vec<Filters> {
         &["*.>"],
         &["d.*.*.g"],
         &["d.e"],
+        &["*.5"],
+        &["*.e.>"],
+        &["*.2.x"],
         &["*.2", "a.*", "b.*", "n.7", "c.*.y", "d.>"],
     ];
     let to_filters = |set: &&[&str]| Filters::new(set.iter().map(|s| Bytes::from(s.to_string())));
@@ -166,10 +169,16 @@ proptest! {
 
     /// The filters are kept over the whole history, so that what they remember is tested too.
     #[test]
-    fn answers_like_a_plain_list(steps in prop::collection::vec((step(), any::<u64>()), 1..120)) {
+    fn answers_like_a_plain_list(
+        steps in prop::collection::vec((step(), any::<u64>()), 1..120),
+        indexes_tokens_from in 0..120usize,
+    ) {
         let (mut index, mut model) = (Index::new(), Model::default());
         let filters = filters_under_test();
-        for (step, probe) in steps {
+        for (number, (step, probe)) in steps.into_iter().enumerate() {
+            if number >= indexes_tokens_from {
+                index.subjects.index_tokens(b"*.x.x.x");
+            }
             apply(&mut index, &mut model, step);
             let probe = probe % (index.last_seq + 3);
             filters.iter().for_each(|filters| compare(&index, &model, filters, probe));
@@ -278,4 +287,37 @@ fn queries_cost_what_they_match() {
             .all(|(small, large)| large * 2 <= small * 3),
         "{small:?} grew to {large:?}"
     );
+}
+
+#[test]
+fn a_literal_behind_a_star_costs_what_it_matches_once_it_was_searched() {
+    let costs = |orders: u64| {
+        let mut index: Index<()> = Index::new();
+        index.open_block(1, ());
+        let add_orders = |index: &mut Index<()>| {
+            for n in 0..orders {
+                let seq = index.last_seq + 1;
+                let event = if n == 50 { "lost" } else { "paid" };
+                index.append(seq, format!("o.{seq}.{event}").as_bytes(), 10);
+            }
+        };
+        add_orders(&mut index);
+        assert_eq!(index.count_matching(&Filters::one("o.*.other"), 0), 0);
+        add_orders(&mut index);
+        add_orders(&mut index);
+        index.remove(2 * orders + 51);
+        let (lost, paid) = (Filters::one("o.*.lost"), Filters::one("o.*.paid"));
+        let last = |filters, seq| assert_eq!(index.last_matching(filters, u64::MAX), Some(seq));
+        [
+            subject::work::measure(|| assert_eq!(index.count_matching(&lost, 0), 2)),
+            subject::work::measure(|| last(&lost, orders + 51)),
+            subject::work::measure(|| {
+                assert_eq!(index.next_matching(&lost, 52), Some(orders + 51))
+            }),
+            // The trie stays the way to recent messages of a common token.
+            subject::work::measure(|| last(&paid, 3 * orders)),
+            subject::work::measure(|| assert_eq!(index.count_matching(&paid, 3 * orders - 9), 10)),
+        ]
+    };
+    assert_eq!(costs(1000), costs(10_000));
 }

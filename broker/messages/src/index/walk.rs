@@ -4,10 +4,16 @@ use subject::pattern::split_token;
 use subject::work;
 
 use super::subjects::{ROOT, Subjects};
+use super::tokens::Candidates;
 
 pub(super) struct Walk<'a> {
     subjects: &'a Subjects,
+    filter: &'a [u8],
     stack: Vec<Frame<'a>>,
+    /// Nodes of the trie visited so far.
+    steps: usize,
+    /// Takes the place of the trie where that would be the longer way.
+    candidates: Option<Candidates<'a>>,
     /// Subtrees without a sequence at or above this are left out. May be raised on the way.
     pub(super) floor: u64,
 }
@@ -38,10 +44,23 @@ impl Visit {
 }
 
 impl<'a> Walk<'a> {
-    pub(super) fn new(subjects: &'a Subjects, filter: &'a [u8], floor: u64) -> Self {
+    /// `budget` is how many steps the caller will take at most. Choosing the way takes no more than that.
+    pub(super) fn new(subjects: &'a Subjects, filter: &'a [u8], floor: u64, budget: usize) -> Self {
+        let mut walk = Walk::of_trie(subjects, filter, floor);
+        walk.candidates = subjects.by_token.candidates(filter).filter(|candidates| {
+            let mut trial = Walk::of_trie(subjects, filter, floor);
+            candidates.len() <= budget && trial.nth(candidates.len()).is_some()
+        });
+        walk
+    }
+
+    fn of_trie(subjects: &'a Subjects, filter: &'a [u8], floor: u64) -> Self {
         let mut walk = Walk {
             subjects,
+            filter,
             stack: Vec::new(),
+            steps: 0,
+            candidates: None,
             floor,
         };
         walk.enter(ROOT, filter);
@@ -98,9 +117,20 @@ impl Iterator for Walk<'_> {
     type Item = Visit;
 
     fn next(&mut self) -> Option<Visit> {
+        if let Some(candidates) = &mut self.candidates {
+            let id = candidates.next()?;
+            work::add(1);
+            return Some(
+                match subject::matches(self.filter, &self.subjects.get(id).name) {
+                    true => Visit::Node(id),
+                    false => Visit::Nothing,
+                },
+            );
+        }
         let frame = self.stack.pop()?;
         let node = self.subjects.get(frame.id);
         work::add(1);
+        self.steps += 1;
         if node.newest < self.floor {
             return Some(Visit::Nothing);
         }
@@ -111,5 +141,18 @@ impl Iterator for Walk<'_> {
             });
         }
         Some(self.visit(frame.id, frame.filter))
+    }
+}
+
+/// A search counts towards an index of its tokens also when its caller gives it up.
+impl Drop for Walk<'_> {
+    fn drop(&mut self) {
+        let (subjects, filter) = (self.subjects, self.filter);
+        if subjects
+            .by_token
+            .note_search(filter, self.steps, subjects.len())
+        {
+            subjects.index_tokens(filter);
+        }
     }
 }
