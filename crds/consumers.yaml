@@ -1,4 +1,4 @@
-# Generated from operator/api; UPDATE_CRDS=1 cargo test -p api writes it again.
+# Generated from operator/api. To regenerate, run UPDATE_CRDS=1 cargo test -p api.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -34,13 +34,13 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A durable consumer: it delivers a stream''s messages and remembers which are acknowledged.'
+        description: 'A durable JetStream consumer: it delivers a stream''s messages and tracks their acknowledgements.'
         properties:
           spec:
-            description: A durable consumer of a stream.
+            description: Desired state of the consumer.
             properties:
               accountRef:
-                description: The account the consumer belongs to.
+                description: The Account that owns the consumer. Immutable. Set exactly one of `accountRef` and `connection`.
                 properties:
                   name:
                     description: Name of the Account.
@@ -49,8 +49,8 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the Account, if it is another one. The Account must allow it in
-                      `allowedNamespaces`.
+                      Namespace of the Account. Default: this resource's namespace. An Account in another namespace must list this one
+                      in `allowedNamespaces`.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -60,10 +60,10 @@ spec:
               ack:
                 default:
                   policy: explicit
-                description: How messages are acknowledged.
+                description: Acknowledgement and redelivery settings.
                 properties:
                   backoff:
-                    description: Waits after the first, second, … delivery; the last one repeats.
+                    description: Redelivery delays after the first, second, … attempt; the last one repeats. Replaces `wait`.
                     items:
                       maxLength: 64
                       pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
@@ -72,18 +72,21 @@ spec:
                     minItems: 1
                     type: array
                   maxDeliver:
-                    description: 'How often a message is delivered at most. Default: without end.'
+                    description: 'Maximum number of delivery attempts per message. Default: unlimited.'
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   maxPending:
-                    description: 'How many messages may be unacknowledged. Default: 1000.'
+                    description: 'Maximum number of unacknowledged messages. Default: 1000.'
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   policy:
                     default: explicit
-                    description: What an acknowledgement means.
+                    description: |-
+                      `explicit`: each message is acknowledged individually. `all`: an acknowledgement also covers all earlier
+                      messages. `none`: no acknowledgements. `flowControl`: a mirror or source acknowledges through flow control (see
+                      `consumer` in a Stream's `mirror` and `sources`); implies `push.flowControl` and a 1s heartbeat. Immutable.
                     enum:
                     - explicit
                     - all
@@ -91,44 +94,48 @@ spec:
                     - flowControl
                     type: string
                     x-kubernetes-validations:
-                    - message: ack.policy is fixed; create another Consumer with a new name instead
+                    - message: ack.policy is immutable; create a new Consumer with another name
                       rule: self == oldSelf
                   wait:
-                    description: 'After this time without acknowledgement a message is delivered again. Default: `30s`.'
+                    description: 'How long to wait for an acknowledgement before redelivering. Default: `30s`.'
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: 'ack.backoff replaces ack.wait: its first step is the wait after the first delivery; remove one of them'
+                - message: 'ack.backoff and ack.wait are mutually exclusive: the first backoff step is the ack wait; remove one of them'
                   rule: '!has(self.backoff) || !has(self.wait)'
                 - message: ack.maxDeliver must be at least the number of steps in ack.backoff; raise it or remove steps
                   rule: '!has(self.backoff) || !has(self.maxDeliver) || self.maxDeliver >= size(self.backoff)'
-                - message: 'with ack.policy: none nothing waits for an acknowledgement; remove wait, maxPending, maxDeliver and backoff'
+                - message: 'ack.policy: none does not allow wait, maxPending, maxDeliver or backoff; remove them'
                   rule: self.policy != 'none' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff) && !has(self.maxPending))
-                - message: 'with ack.policy: flowControl nothing is delivered twice; remove wait, maxDeliver and backoff'
+                - message: 'ack.policy: flowControl never redelivers and does not allow wait, maxDeliver or backoff; remove them'
                   rule: self.policy != 'flowControl' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff))
               adoptionPolicy:
                 default: IfIdentical
-                description: What happens when the stream already has a consumer of that name that nobody manages.
+                description: |-
+                  What to do if an unmanaged consumer of this name exists. `IfIdentical` adopts it if its configuration matches
+                  the spec. `Always` adopts and updates it. `Never` reports a conflict.
                 enum:
                 - Never
                 - IfIdentical
                 - Always
                 type: string
               connection:
-                description: Servers that no Cluster describes, instead of an account.
+                description: External NATS servers that no Cluster manages, instead of `accountRef`.
                 properties:
                   credsSecretRef:
-                    description: 'A credentials file, as `nats` and `nsc` write it. Default: no credentials.'
+                    description: |-
+                      Secret key that holds a NATS credentials (`.creds`) file, as written by `nats` and `nsc`. Default: no
+                      credentials.
                     properties:
                       key:
-                        description: The entry in its data.
+                        description: Key in the Secret's data.
                         maxLength: 253
                         minLength: 1
                         type: string
                       name:
-                        description: Name of the Secret.
+                        description: Name of a Secret in the same namespace.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -137,7 +144,7 @@ spec:
                     - name
                     type: object
                   servers:
-                    description: URLs of servers of one cluster, such as `nats://nats.example:4222` or `tls://nats:4222`.
+                    description: Server URLs of one NATS cluster, such as `nats://nats.example:4222` or `tls://nats:4222`.
                     items:
                       maxLength: 1024
                       minLength: 1
@@ -147,12 +154,12 @@ spec:
                     minItems: 1
                     type: array
                   tls:
-                    description: How the servers prove who they are, and this client to them.
+                    description: TLS settings of the connection.
                     properties:
                       secretName:
                         description: |-
-                          Name of a Secret in the same namespace: `ca.crt` signs the servers' certificates; `tls.crt` and
-                          `tls.key`, where they are there, are shown to the servers.
+                          Name of a Secret in the same namespace with `ca.crt`, which verifies the servers, and optionally the client
+                          certificate in `tls.crt` and `tls.key`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -164,17 +171,22 @@ spec:
                 type: object
               deletionPolicy:
                 default: Retain
-                description: What happens on the server when the resource is deleted.
+                description: |-
+                  What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
+                  all its data.
                 enum:
                 - Delete
                 - Retain
                 type: string
               deliver:
-                description: 'Which message comes first. Default: the oldest.'
+                description: 'Where in the stream delivery starts. Immutable. Default: the oldest message.'
                 properties:
                   policy:
                     default: all
-                    description: Which message comes first.
+                    description: |-
+                      First message to deliver: `all` (the oldest), `last` (the newest that matches), `new` (the first stored after
+                      the consumer is created), `byStartSequence`, `byStartTime`, or `lastPerSubject` (the newest of each subject,
+                      then all later ones).
                     enum:
                     - byStartSequence
                     - byStartTime
@@ -184,31 +196,31 @@ spec:
                     - lastPerSubject
                     type: string
                   startSequence:
-                    description: For policy `byStartSequence`.
+                    description: Stream sequence to start at, for policy `byStartSequence`.
                     minimum: 1.0
                     type: integer
                   startTime:
-                    description: For policy `byStartTime`.
+                    description: Time to start at, for policy `byStartTime`.
                     format: date-time
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: 'startSequence belongs to deliver.policy: byStartSequence; set both or neither'
+                - message: 'startSequence and deliver.policy: byStartSequence must be set together'
                   rule: has(self.startSequence) == (self.policy == 'byStartSequence')
-                - message: 'startTime belongs to deliver.policy: byStartTime; set both or neither'
+                - message: 'startTime and deliver.policy: byStartTime must be set together'
                   rule: has(self.startTime) == (self.policy == 'byStartTime')
               description:
-                description: What the consumer is for.
+                description: Description of the consumer.
                 maxLength: 4096
                 type: string
               domain:
-                description: 'JetStream domain. Default: that of the servers.'
+                description: 'JetStream domain. Immutable. Default: the servers'' own domain.'
                 maxLength: 255
                 minLength: 1
                 pattern: ^[^\s.*>]+$
                 type: string
               filterSubjects:
-                description: 'Subjects whose messages are delivered. Default: all of the stream.'
+                description: 'Deliver only messages on these subjects. Default: all subjects of the stream.'
                 items:
                   maxLength: 1024
                   minLength: 1
@@ -218,16 +230,18 @@ spec:
                 type: array
               headersOnly:
                 default: false
-                description: Whether payloads are left out.
+                description: Deliver only headers, without payloads.
                 type: boolean
               inactiveThreshold:
-                description: 'After this time without use the server deletes the consumer. Default: never.'
+                description: 'The server deletes the consumer after it has been inactive for this long. Default: never.'
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
               managementPolicy:
                 default: Full
-                description: Which changes are made on the server.
+                description: |-
+                  Which changes the operator makes on the server. `Full` creates, updates and corrects drift. `CreateOnly`
+                  creates, then only reports drift. `Observe` changes nothing and reports drift.
                 enum:
                 - Full
                 - CreateOnly
@@ -235,35 +249,35 @@ spec:
                 type: string
               memoryStorage:
                 default: false
-                description: Whether its state is kept in memory only.
+                description: Keep the consumer's state in memory only. Immutable.
                 type: boolean
                 x-kubernetes-validations:
-                - message: memoryStorage is fixed; create another Consumer with a new name instead
+                - message: memoryStorage is immutable; create a new Consumer with another name
                   rule: self == oldSelf
               metadata:
                 additionalProperties:
                   type: string
-                description: Free labels on the server. Keys that start with `_nats.` or `weir.dev/` are not for people.
+                description: Custom metadata stored on the server. Keys starting with `_nats` or `weir.dev/` are reserved.
                 maxProperties: 256
                 type: object
                 x-kubernetes-validations:
-                - message: keys that start with _nats or weir.dev/ are written by servers and by Weir; choose another key
+                - message: keys starting with _nats or weir.dev/ are reserved; choose another key
                   rule: self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))
               name:
-                description: 'The consumer''s name on the server. Default: the resource''s name.'
+                description: 'Durable name of the consumer on the server. Immutable. Default: `metadata.name`.'
                 maxLength: 255
                 minLength: 1
                 pattern: ^[^\s.*>/\\]+$
                 type: string
               pauseUntil:
-                description: Nothing is delivered before this time.
+                description: Pause delivery until this time.
                 format: date-time
                 type: string
               priority:
-                description: Shares messages among clients by group.
+                description: Priority groups, which control how messages are distributed among pull clients.
                 properties:
                   groups:
-                    description: Names of groups, one of which a client names when it asks.
+                    description: Priority group names. Each pull request must name one.
                     items:
                       maxLength: 16
                       minLength: 1
@@ -273,12 +287,15 @@ spec:
                     minItems: 1
                     type: array
                   pinnedTTL:
-                    description: 'After this time without asking a pinned client loses its place. Default: `2m`.'
+                    description: 'A pinned client is unpinned after this long without a pull request. Default: `2m`.'
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string
                   policy:
-                    description: Which client gets the next message.
+                    description: |-
+                      `overflow`: a client receives messages only above the backlog threshold in its request. `pinnedClient`: one
+                      client receives all messages until it stops pulling. `prioritized`: requests with the lowest priority number are
+                      served first.
                     enum:
                     - overflow
                     - pinnedClient
@@ -289,56 +306,56 @@ spec:
                 - policy
                 type: object
                 x-kubernetes-validations:
-                - message: 'priority.pinnedTTL belongs to policy: pinnedClient; set that or remove pinnedTTL'
+                - message: 'priority.pinnedTTL requires policy: pinnedClient; set it or remove pinnedTTL'
                   rule: '!has(self.pinnedTTL) || self.policy == ''pinnedClient'''
               pull:
-                description: What clients may ask for, for type `Pull`.
+                description: Pull request limits, for type `Pull`. Omitted limits are unlimited, except `maxWaiting`.
                 properties:
                   maxBatch:
-                    description: Messages of one request.
+                    description: Maximum number of messages per pull request.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   maxBytes:
-                    description: Bytes of one request.
+                    description: Maximum bytes per pull request.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   maxExpires:
-                    description: How long one request may wait.
+                    description: Maximum expiry of a pull request.
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string
                   maxWaiting:
-                    description: 'How many requests may wait. Default: 512.'
+                    description: 'Maximum number of waiting pull requests. Immutable. Default: 512.'
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                 type: object
               push:
-                description: Where messages are sent to, for type `Push`.
+                description: Push delivery settings. Required for type `Push`.
                 properties:
                   flowControl:
                     default: false
-                    description: Whether slow subscribers slow delivery down.
+                    description: Enable flow control, which slows delivery to the subscribers' pace. Requires `heartbeat`. Immutable.
                     type: boolean
                   group:
-                    description: Subscribers in this queue share the messages.
+                    description: Queue group whose subscribers share the messages.
                     maxLength: 255
                     minLength: 1
                     pattern: ^[^\s]+$
                     type: string
                   heartbeat:
-                    description: After this time without messages subscribers get a sign of life.
+                    description: Idle heartbeat interval. Immutable.
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string
                   rateLimit:
-                    description: 'Bits per second at most. Default: unlimited.'
+                    description: 'Maximum delivery rate in bits per second. Default: unlimited.'
                     minimum: 1.0
                     type: integer
                   subject:
-                    description: The subject messages are sent to.
+                    description: Subject that messages are delivered to.
                     maxLength: 1024
                     minLength: 1
                     pattern: ^[^\s.*>]+(\.[^\s.*>]+)*$
@@ -347,38 +364,38 @@ spec:
                 - subject
                 type: object
                 x-kubernetes-validations:
-                - message: 'push.flowControl needs push.heartbeat; set it, such as heartbeat: 5s'
+                - message: 'push.flowControl requires push.heartbeat; set it, such as heartbeat: 5s'
                   rule: '!self.flowControl || has(self.heartbeat)'
-                - message: push.flowControl and push.heartbeat are fixed; create another Consumer with a new name instead
+                - message: push.flowControl and push.heartbeat are immutable; create a new Consumer with another name
                   rule: self.flowControl == oldSelf.flowControl && has(self.heartbeat) == has(oldSelf.heartbeat) && (!has(self.heartbeat) || self.heartbeat == oldSelf.heartbeat)
               replayPolicy:
                 default: instant
-                description: How fast kept messages are delivered.
+                description: '`instant` delivers stored messages as fast as possible, `original` at the rate they were published. Immutable.'
                 enum:
                 - instant
                 - original
                 type: string
                 x-kubernetes-validations:
-                - message: replayPolicy is fixed; create another Consumer with a new name instead
+                - message: replayPolicy is immutable; create a new Consumer with another name
                   rule: self == oldSelf
               replicas:
-                description: 'How many servers keep its state. Default: as many as keep the stream.'
+                description: 'Number of replicas of the consumer''s state. Default: the stream''s replica count.'
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
               sampleFrequency:
-                description: Share of acknowledgements that are reported, in percent.
+                description: Percentage of acknowledgements that are sampled for metrics.
                 maximum: 100.0
                 minimum: 1.0
                 type: integer
               streamName:
-                description: The stream it reads from, by its name on the server; for streams without a resource.
+                description: Name on the server of the stream to consume from, for streams without a Stream resource. Immutable.
                 maxLength: 255
                 minLength: 1
                 pattern: ^[^\s.*>/\\]+$
                 type: string
               streamRef:
-                description: The Stream resource it reads from.
+                description: The Stream resource to consume from. Immutable. Set exactly one of `streamRef` and `streamName`.
                 properties:
                   name:
                     description: Name of the Stream resource, which may differ from the stream's name on the server.
@@ -390,51 +407,51 @@ spec:
                 type: object
               type:
                 default: Pull
-                description: Whether clients ask for messages or get them sent.
+                description: '`Pull`: clients fetch messages. `Push`: the server delivers them to `push.subject`. Immutable.'
                 enum:
                 - Pull
                 - Push
                 type: string
                 x-kubernetes-validations:
-                - message: type is fixed; create another Consumer with a new name instead
+                - message: type is immutable; create a new Consumer with another name
                   rule: self == oldSelf
             type: object
             x-kubernetes-validations:
-            - message: set exactly one of streamRef, which names a Stream resource, and streamName, which names a stream on the server
+            - message: set exactly one of streamRef (a Stream resource) and streamName (a stream on the server)
               rule: has(self.streamRef) != has(self.streamName)
-            - message: the stream is fixed; create another Consumer instead
+            - message: streamRef and streamName are immutable; create a new Consumer
               rule: has(self.streamRef) == has(oldSelf.streamRef) && (!has(self.streamRef) || self.streamRef == oldSelf.streamRef) && (!has(self.streamName) || !has(oldSelf.streamName) || self.streamName == oldSelf.streamName)
-            - message: 'name is fixed: servers can not rename a consumer; create another Consumer with the new name instead'
+            - message: 'name is immutable: consumers cannot be renamed; create a new Consumer with the new name'
               rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
-            - message: type Push needs push.subject and no pull block; type Pull takes no push block
+            - message: 'type: Push requires push.subject and does not allow pull; type: Pull does not allow push'
               rule: 'self.type == ''Push'' ? has(self.push) && !has(self.pull) : !has(self.push)'
-            - message: 'ack.policy: flowControl is for consumers that send to a mirror or source; set type: Push or another ack.policy'
+            - message: 'ack.policy: flowControl is for push consumers that feed a mirror or source; set type: Push or another ack.policy'
               rule: self.ack.policy != 'flowControl' || self.type == 'Push'
-            - message: 'priority is about clients that ask; use type: Pull or remove it'
+            - message: 'priority requires type: Pull; set it or remove priority'
               rule: '!has(self.priority) || self.type == ''Pull'''
-            - message: 'deliver is fixed: the consumer has started already; create another Consumer with a new name instead'
+            - message: deliver is immutable; create a new Consumer with another name
               rule: '!has(self.deliver) == !has(oldSelf.deliver) && (!has(self.deliver) || self.deliver == oldSelf.deliver)'
-            - message: pull.maxWaiting is fixed; create another Consumer with a new name instead
+            - message: pull.maxWaiting is immutable; create a new Consumer with another name
               rule: '(has(self.pull) && has(self.pull.maxWaiting) ? self.pull.maxWaiting : 512) == (has(oldSelf.pull) && has(oldSelf.pull.maxWaiting) ? oldSelf.pull.maxWaiting : 512)'
-            - message: set exactly one of accountRef, which names an Account, and connection, which names servers
+            - message: set exactly one of accountRef (an Account) and connection (external NATS servers)
               rule: has(self.accountRef) != has(self.connection)
-            - message: 'accountRef is fixed: a consumer can not move between accounts; create another Consumer instead'
+            - message: 'accountRef is immutable: a consumer cannot move between accounts; create a new Consumer'
               rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)
-            - message: 'domain is fixed: a consumer can not move between domains; create another Consumer instead'
+            - message: 'domain is immutable: a consumer cannot move between domains; create a new Consumer'
               rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
           status:
-            description: What is known about a consumer.
+            description: Observed state of the consumer.
             properties:
               ackFloor:
-                description: Everything up to this sequence of the stream is acknowledged.
+                description: Stream sequence up to which all messages are acknowledged.
                 minimum: 0.0
                 type: integer
               ackPending:
-                description: Messages that are delivered and not acknowledged.
+                description: Number of messages delivered but not acknowledged.
                 minimum: 0.0
                 type: integer
               conditions:
-                description: '`Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
+                description: 'Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -470,18 +487,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               diff:
-                description: 'What on the server differs from the resource: found and not yet corrected, or held back.'
+                description: 'Fields that differ between the server and the spec: drift not yet corrected, or changes that are blocked.'
                 items:
-                  description: One field that differs.
+                  description: A field that differs between the server and the spec.
                   properties:
                     desired:
-                      description: What the resource says.
+                      description: Value in the spec.
                       type: string
                     field:
-                      description: The field, by the name it has in the resource, such as `limits.maxAge`.
+                      description: Path of the field in the spec, such as `limits.maxAge`.
                       type: string
                     observed:
-                      description: What the server has.
+                      description: Value on the server.
                       type: string
                   required:
                   - desired
@@ -490,29 +507,29 @@ spec:
                   type: object
                 type: array
               lastSyncTime:
-                description: When the server was last brought to hold what the resource says.
+                description: When the server was last brought in sync with the spec.
                 format: date-time
                 type: string
               leader:
-                description: Name of the server that leads it.
+                description: Server that is the consumer's leader.
                 type: string
               observedGeneration:
-                description: The generation of the resource that this status is about.
+                description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
               paused:
-                description: Whether it is paused.
+                description: Whether the consumer is paused.
                 type: boolean
               pending:
-                description: Messages that are still to be delivered.
+                description: Number of messages not yet delivered.
                 minimum: 0.0
                 type: integer
               redelivered:
-                description: Messages that were delivered more than once and are not acknowledged.
+                description: Number of redelivered messages not yet acknowledged.
                 minimum: 0.0
                 type: integer
               waiting:
-                description: Requests of clients that wait.
+                description: Number of waiting pull requests.
                 minimum: 0.0
                 type: integer
             type: object

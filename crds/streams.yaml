@@ -1,4 +1,4 @@
-# Generated from operator/api; UPDATE_CRDS=1 cargo test -p api writes it again.
+# Generated from operator/api. To regenerate, run UPDATE_CRDS=1 cargo test -p api.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -38,13 +38,13 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A stream: messages of some subjects, kept within limits and replicated.'
+        description: 'A JetStream stream: stores and replicates the messages published to its subjects.'
         properties:
           spec:
-            description: A stream of an account.
+            description: Desired state of the stream.
             properties:
               accountRef:
-                description: The account the stream belongs to.
+                description: The Account that owns the stream. Immutable. Set exactly one of `accountRef` and `connection`.
                 properties:
                   name:
                     description: Name of the Account.
@@ -53,8 +53,8 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the Account, if it is another one. The Account must allow it in
-                      `allowedNamespaces`.
+                      Namespace of the Account. Default: this resource's namespace. An Account in another namespace must list this one
+                      in `allowedNamespaces`.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -63,72 +63,76 @@ spec:
                 type: object
               acknowledgePublishes:
                 default: true
-                description: Whether publishers learn that their messages are kept.
+                description: Send publish acknowledgements (the inverse of the JetStream API's `no_ack`).
                 type: boolean
               adoptionPolicy:
                 default: IfIdentical
-                description: What happens when the server already has a stream of that name that nobody manages.
+                description: |-
+                  What to do if an unmanaged stream of this name exists. `IfIdentical` adopts it if its configuration matches the
+                  spec. `Always` adopts and updates it. `Never` reports a conflict.
                 enum:
                 - Never
                 - IfIdentical
                 - Always
                 type: string
               allow:
-                description: What clients may do with the stream beyond publishing and consuming.
+                description: Optional stream features.
                 properties:
                   atomicPublish:
                     default: false
-                    description: Several messages may be published as one, all or none.
+                    description: 'Allow atomic batch publishing: a batch is stored completely or not at all.'
                     type: boolean
                   batchPublish:
                     default: false
-                    description: Messages may be published in fast batches.
+                    description: Allow fast batch publishing.
                     type: boolean
                   counters:
                     default: false
-                    description: Messages add to a number kept by subject.
+                    description: 'Make this a counter stream: each message increments a per-subject counter. Immutable.'
                     type: boolean
                   direct:
                     default: false
-                    description: Every replica answers requests for single messages.
+                    description: Allow Direct Get requests, which any replica can serve.
                     type: boolean
                   messageTTL:
                     default: false
-                    description: Messages may bring their own time to live.
+                    description: Allow per-message TTLs (`Nats-TTL` header). Cannot be disabled once enabled.
                     type: boolean
                   mirrorDirect:
                     default: false
-                    description: Mirrors of the stream answer requests for single messages too.
+                    description: Allow mirrors to serve Direct Get requests for the origin stream.
                     type: boolean
                   rollup:
                     default: false
-                    description: Messages may replace all earlier ones.
+                    description: Allow rollup messages (`Nats-Rollup` header), which replace all earlier messages.
                     type: boolean
                   schedules:
                     default: false
-                    description: Messages may ask to be published at a later time.
+                    description: Allow scheduled messages. Requires `rollup`. Cannot be disabled once enabled.
                     type: boolean
                 type: object
               compression:
                 default: none
-                description: How messages are stored.
+                description: 'Storage compression: `none` or `s2`.'
                 enum:
                 - none
                 - s2
                 type: string
               connection:
-                description: Servers that no Cluster describes, instead of an account.
+                description: External NATS servers that no Cluster manages, instead of `accountRef`.
                 properties:
                   credsSecretRef:
-                    description: 'A credentials file, as `nats` and `nsc` write it. Default: no credentials.'
+                    description: |-
+                      Secret key that holds a NATS credentials (`.creds`) file, as written by `nats` and `nsc`. Default: no
+                      credentials.
                     properties:
                       key:
-                        description: The entry in its data.
+                        description: Key in the Secret's data.
                         maxLength: 253
                         minLength: 1
                         type: string
                       name:
-                        description: Name of the Secret.
+                        description: Name of a Secret in the same namespace.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -137,7 +141,7 @@ spec:
                     - name
                     type: object
                   servers:
-                    description: URLs of servers of one cluster, such as `nats://nats.example:4222` or `tls://nats:4222`.
+                    description: Server URLs of one NATS cluster, such as `nats://nats.example:4222` or `tls://nats:4222`.
                     items:
                       maxLength: 1024
                       minLength: 1
@@ -147,12 +151,12 @@ spec:
                     minItems: 1
                     type: array
                   tls:
-                    description: How the servers prove who they are, and this client to them.
+                    description: TLS settings of the connection.
                     properties:
                       secretName:
                         description: |-
-                          Name of a Secret in the same namespace: `ca.crt` signs the servers' certificates; `tls.crt` and
-                          `tls.key`, where they are there, are shown to the servers.
+                          Name of a Secret in the same namespace with `ca.crt`, which verifies the servers, and optionally the client
+                          certificate in `tls.crt` and `tls.key`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -163,114 +167,116 @@ spec:
                 - servers
                 type: object
               consumerLimits:
-                description: Defaults and ceilings for the stream's consumers.
+                description: Defaults and upper limits for the stream's consumers.
                 properties:
                   inactiveThreshold:
-                    description: After this time without use a consumer is deleted.
+                    description: A consumer is deleted after it has been inactive for this long.
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string
                   maxAckPending:
-                    description: How many messages of one consumer may be unacknowledged.
+                    description: Maximum number of unacknowledged messages per consumer.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                 type: object
               deletionPolicy:
                 default: Retain
-                description: What happens on the server when the resource is deleted.
+                description: |-
+                  What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
+                  all its data.
                 enum:
                 - Delete
                 - Retain
                 type: string
               denyDelete:
                 default: false
-                description: Whether clients may not delete single messages.
+                description: Prevent clients from deleting individual messages. Cannot be undone.
                 type: boolean
                 x-kubernetes-validations:
-                - message: denyDelete can not be taken back; create another Stream with a new name instead
+                - message: denyDelete cannot be disabled once enabled; create a new Stream with another name
                   rule: '!oldSelf || self'
               denyPurge:
                 default: false
-                description: Whether clients may not purge messages.
+                description: Prevent clients from purging the stream. Cannot be undone.
                 type: boolean
                 x-kubernetes-validations:
-                - message: denyPurge can not be taken back; create another Stream with a new name instead
+                - message: denyPurge cannot be disabled once enabled; create a new Stream with another name
                   rule: '!oldSelf || self'
               description:
-                description: What the stream is for.
+                description: Description of the stream.
                 maxLength: 4096
                 type: string
               discard:
-                description: 'What happens when a limit is reached. Default: the oldest messages go.'
+                description: 'What happens when a limit is reached. Default: the oldest messages are discarded.'
                 properties:
                   perSubject:
                     default: false
-                    description: Whether the limit of messages per subject refuses new messages too.
+                    description: 'Also reject new messages when `limits.maxMessagesPerSubject` is reached. Requires `policy: new`.'
                     type: boolean
                   policy:
                     default: old
-                    description: Which messages go.
+                    description: '`old` removes the oldest messages. `new` rejects new messages.'
                     enum:
                     - old
                     - new
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: 'discard.perSubject refuses new messages, so it needs discard.policy: new; set that or remove perSubject'
+                - message: 'discard.perSubject requires discard.policy: new; set it or remove perSubject'
                   rule: '!self.perSubject || self.policy == ''new'''
               domain:
-                description: 'JetStream domain. Default: that of the servers.'
+                description: 'JetStream domain. Immutable. Default: the servers'' own domain.'
                 maxLength: 255
                 minLength: 1
                 pattern: ^[^\s.*>]+$
                 type: string
               duplicateWindow:
-                description: |-
-                  How long message ids are remembered to drop duplicates. Default: `2m`, or `maxAge` if that is
-                  shorter.
+                description: 'How long message IDs are tracked for deduplication. Default: `2m`, or `maxAge` if that is shorter.'
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
               firstSequence:
-                description: The sequence of the first message, for a new stream.
+                description: Sequence number of the first message of a new stream. Immutable.
                 minimum: 1.0
                 type: integer
               limits:
-                description: How much is kept. What is left out is unlimited.
+                description: Stream limits. Omitted limits are unlimited.
                 properties:
                   maxAge:
-                    description: Age of a message.
+                    description: Maximum age of a message.
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string
                   maxBytes:
-                    description: Bytes of one copy.
+                    description: Maximum size of the stream per replica.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   maxConsumers:
-                    description: Number of consumers.
+                    description: Maximum number of consumers.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   maxMessageSize:
-                    description: Size of one message with its headers.
+                    description: Maximum size of a message, including headers.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   maxMessages:
-                    description: Number of messages.
+                    description: Maximum number of messages.
                     minimum: 1.0
                     type: integer
                   maxMessagesPerSubject:
-                    description: Number of messages of each subject.
+                    description: Maximum number of messages per subject.
                     minimum: 1.0
                     type: integer
                 type: object
               managementPolicy:
                 default: Full
-                description: Which changes are made on the server.
+                description: |-
+                  Which changes the operator makes on the server. `Full` creates, updates and corrects drift. `CreateOnly`
+                  creates, then only reports drift. `Observe` changes nothing and reports drift.
                 enum:
                 - Full
                 - CreateOnly
@@ -279,26 +285,28 @@ spec:
               metadata:
                 additionalProperties:
                   type: string
-                description: Free labels on the server. Keys that start with `_nats.` or `weir.dev/` are not for people.
+                description: Custom metadata stored on the server. Keys starting with `_nats` or `weir.dev/` are reserved.
                 maxProperties: 256
                 type: object
                 x-kubernetes-validations:
-                - message: keys that start with _nats or weir.dev/ are written by servers and by Weir; choose another key
+                - message: keys starting with _nats or weir.dev/ are reserved; choose another key
                   rule: self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))
               mirror:
-                description: The one stream that this one is a copy of.
+                description: Stream to mirror. Can be removed, but not added or changed.
                 properties:
                   consumer:
-                    description: 'A consumer of that stream to read through. Default: servers make one for themselves.'
+                    description: |-
+                      An existing push consumer of the origin stream, with `ack.policy: flowControl`, to replicate through. Default:
+                      the server creates its own consumer.
                     properties:
                       deliverSubject:
-                        description: 'Where it delivers to: its `push.subject`, as it is called here.'
+                        description: The consumer's `push.subject`, as it appears in this account.
                         maxLength: 1024
                         minLength: 1
                         pattern: ^[^\s.*>]+(\.[^\s.*>]+)*$
                         type: string
                       name:
-                        description: The consumer's name on its server.
+                        description: Name of the consumer on its server.
                         maxLength: 255
                         minLength: 1
                         pattern: ^[^\s.*>/\\]+$
@@ -308,15 +316,15 @@ spec:
                     - name
                     type: object
                   external:
-                    description: For a stream of another account or domain.
+                    description: How to reach a stream in another account or JetStream domain.
                     properties:
                       apiPrefix:
-                        description: Prefix of its JetStream API, such as `$JS.hub.API`.
+                        description: JetStream API prefix of the other account or domain, such as `$JS.hub.API`.
                         maxLength: 1024
                         minLength: 1
                         type: string
                       deliverPrefix:
-                        description: Prefix of the subjects it delivers to.
+                        description: Prefix of the delivery subjects.
                         maxLength: 1024
                         minLength: 1
                         type: string
@@ -324,37 +332,37 @@ spec:
                     - apiPrefix
                     type: object
                   filterSubject:
-                    description: 'Subjects to copy. Default: all.'
+                    description: 'Replicate only messages on this subject. Default: all.'
                     maxLength: 1024
                     minLength: 1
                     pattern: ^[^\s.]+(\.[^\s.]+)*$
                     type: string
                   name:
-                    description: The stream's name on its server.
+                    description: Name of the origin stream on its server.
                     maxLength: 255
                     minLength: 1
                     pattern: ^[^\s.*>/\\]+$
                     type: string
                   startSequence:
-                    description: 'The first message to copy. Default: the oldest.'
+                    description: 'Sequence to start replicating at. Default: the oldest message.'
                     minimum: 1.0
                     type: integer
                   startTime:
-                    description: Copies messages that were kept at this time or later.
+                    description: Replicate messages stored at or after this time.
                     format: date-time
                     type: string
                   subjectTransforms:
-                    description: Copies only subjects that one of these names as its source, and rewrites them.
+                    description: Replicate only subjects that match the `source` of one of these transforms, and transform them.
                     items:
-                      description: A rewrite of subjects.
+                      description: A subject transform.
                       properties:
                         destination:
-                          description: What they become, such as `archive.{{wildcard(1)}}`.
+                          description: Destination subject, such as `archive.{{wildcard(1)}}`.
                           maxLength: 1024
                           minLength: 1
                           type: string
                         source:
-                          description: 'Subjects that are rewritten. Default: all.'
+                          description: 'Subjects to transform. Default: all.'
                           maxLength: 1024
                           minLength: 1
                           type: string
@@ -367,38 +375,40 @@ spec:
                 - name
                 type: object
                 x-kubernetes-validations:
-                - message: set startSequence or startTime, not both
+                - message: startSequence and startTime are mutually exclusive; remove one of them
                   rule: '!has(self.startSequence) || !has(self.startTime)'
-                - message: subjectTransforms filter by their source; remove filterSubject
+                - message: 'filterSubject and subjectTransforms are mutually exclusive: transforms filter by their source; remove filterSubject'
                   rule: '!has(self.filterSubject) || !has(self.subjectTransforms)'
-                - message: the consumer decides what is copied; remove filterSubject, startSequence and startTime, or consumer
+                - message: consumer cannot be combined with filterSubject, startSequence or startTime; remove them or remove consumer
                   rule: '!has(self.consumer) || !(has(self.filterSubject) || has(self.startSequence) || has(self.startTime))'
               name:
-                description: 'The stream''s name on the server. Default: the resource''s name.'
+                description: 'Name of the stream on the server. Immutable. Default: `metadata.name`.'
                 maxLength: 255
                 minLength: 1
                 pattern: ^[^\s.*>/\\]+$
                 type: string
               persistMode:
                 default: default
-                description: When messages count as stored.
+                description: |-
+                  `default` acknowledges messages once they are persisted. `async` acknowledges them on receipt, so a crash may
+                  lose the latest. Immutable.
                 enum:
                 - default
                 - async
                 type: string
                 x-kubernetes-validations:
-                - message: persistMode is fixed; create another Stream with a new name and move the messages
+                - message: persistMode is immutable; create a new Stream with another name and move the messages
                   rule: self == oldSelf
               placement:
-                description: Which servers may keep copies.
+                description: Placement constraints for the replicas.
                 properties:
                   cluster:
-                    description: Name of a cluster.
+                    description: Name of the NATS cluster to place replicas in.
                     maxLength: 255
                     minLength: 1
                     type: string
                   tags:
-                    description: Tags that servers must have.
+                    description: Server tags that every server with a replica must have.
                     items:
                       maxLength: 255
                       minLength: 1
@@ -408,24 +418,24 @@ spec:
                 type: object
               replicas:
                 default: 1
-                description: How many servers keep a copy. An odd number; 3 survives the loss of one server.
+                description: Number of replicas. Use an odd number; 3 tolerates the loss of one server.
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
               republish:
-                description: Publishes kept messages again under another subject.
+                description: Republishes stored messages to another subject.
                 properties:
                   destination:
-                    description: The subject they are published to.
+                    description: Destination subject.
                     maxLength: 1024
                     minLength: 1
                     type: string
                   headersOnly:
                     default: false
-                    description: Whether payloads are left out.
+                    description: Republish only headers, without payloads.
                     type: boolean
                   source:
-                    description: 'Subjects whose messages are published again. Default: all.'
+                    description: 'Subjects to republish. Default: all.'
                     maxLength: 1024
                     minLength: 1
                     type: string
@@ -434,38 +444,42 @@ spec:
                 type: object
               retention:
                 default: limits
-                description: How long messages are kept within the limits.
+                description: |-
+                  Retention policy. `limits` keeps messages until a limit removes them, `interest` until all interested consumers
+                  have acknowledged them, `workqueue` until one consumer has. Cannot be changed to or from `workqueue`.
                 enum:
                 - limits
                 - interest
                 - workqueue
                 type: string
                 x-kubernetes-validations:
-                - message: retention can not change to or from workqueue; create another Stream with a new name and move the messages
+                - message: retention cannot be changed to or from workqueue; create a new Stream with another name and move the messages
                   rule: (self == 'workqueue') == (oldSelf == 'workqueue')
               sealed:
                 default: false
-                description: 'Whether the stream is closed for ever: no message is added or removed.'
+                description: 'Seal the stream: messages can no longer be added or removed. Cannot be undone.'
                 type: boolean
                 x-kubernetes-validations:
-                - message: sealed can not be taken back; create another Stream with a new name instead
+                - message: sealed cannot be disabled once enabled; create a new Stream with another name
                   rule: '!oldSelf || self'
               sources:
-                description: Streams whose messages are copied into this one.
+                description: Streams whose messages are sourced into this one.
                 items:
-                  description: A stream to copy from.
+                  description: A source stream.
                   properties:
                     consumer:
-                      description: 'A consumer of that stream to read through. Default: servers make one for themselves.'
+                      description: |-
+                        An existing push consumer of the origin stream, with `ack.policy: flowControl`, to replicate through. Default:
+                        the server creates its own consumer.
                       properties:
                         deliverSubject:
-                          description: 'Where it delivers to: its `push.subject`, as it is called here.'
+                          description: The consumer's `push.subject`, as it appears in this account.
                           maxLength: 1024
                           minLength: 1
                           pattern: ^[^\s.*>]+(\.[^\s.*>]+)*$
                           type: string
                         name:
-                          description: The consumer's name on its server.
+                          description: Name of the consumer on its server.
                           maxLength: 255
                           minLength: 1
                           pattern: ^[^\s.*>/\\]+$
@@ -475,15 +489,15 @@ spec:
                       - name
                       type: object
                     external:
-                      description: For a stream of another account or domain.
+                      description: How to reach a stream in another account or JetStream domain.
                       properties:
                         apiPrefix:
-                          description: Prefix of its JetStream API, such as `$JS.hub.API`.
+                          description: JetStream API prefix of the other account or domain, such as `$JS.hub.API`.
                           maxLength: 1024
                           minLength: 1
                           type: string
                         deliverPrefix:
-                          description: Prefix of the subjects it delivers to.
+                          description: Prefix of the delivery subjects.
                           maxLength: 1024
                           minLength: 1
                           type: string
@@ -491,37 +505,37 @@ spec:
                       - apiPrefix
                       type: object
                     filterSubject:
-                      description: 'Subjects to copy. Default: all.'
+                      description: 'Replicate only messages on this subject. Default: all.'
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[^\s.]+(\.[^\s.]+)*$
                       type: string
                     name:
-                      description: The stream's name on its server.
+                      description: Name of the origin stream on its server.
                       maxLength: 255
                       minLength: 1
                       pattern: ^[^\s.*>/\\]+$
                       type: string
                     startSequence:
-                      description: 'The first message to copy. Default: the oldest.'
+                      description: 'Sequence to start replicating at. Default: the oldest message.'
                       minimum: 1.0
                       type: integer
                     startTime:
-                      description: Copies messages that were kept at this time or later.
+                      description: Replicate messages stored at or after this time.
                       format: date-time
                       type: string
                     subjectTransforms:
-                      description: Copies only subjects that one of these names as its source, and rewrites them.
+                      description: Replicate only subjects that match the `source` of one of these transforms, and transform them.
                       items:
-                        description: A rewrite of subjects.
+                        description: A subject transform.
                         properties:
                           destination:
-                            description: What they become, such as `archive.{{wildcard(1)}}`.
+                            description: Destination subject, such as `archive.{{wildcard(1)}}`.
                             maxLength: 1024
                             minLength: 1
                             type: string
                           source:
-                            description: 'Subjects that are rewritten. Default: all.'
+                            description: 'Subjects to transform. Default: all.'
                             maxLength: 1024
                             minLength: 1
                             type: string
@@ -534,39 +548,41 @@ spec:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: set startSequence or startTime, not both
+                  - message: startSequence and startTime are mutually exclusive; remove one of them
                     rule: '!has(self.startSequence) || !has(self.startTime)'
-                  - message: subjectTransforms filter by their source; remove filterSubject
+                  - message: 'filterSubject and subjectTransforms are mutually exclusive: transforms filter by their source; remove filterSubject'
                     rule: '!has(self.filterSubject) || !has(self.subjectTransforms)'
-                  - message: the consumer decides what is copied; remove filterSubject, startSequence and startTime, or consumer
+                  - message: consumer cannot be combined with filterSubject, startSequence or startTime; remove them or remove consumer
                     rule: '!has(self.consumer) || !(has(self.filterSubject) || has(self.startSequence) || has(self.startTime))'
                 maxItems: 256
                 type: array
               storage:
                 default: file
-                description: Where messages are kept.
+                description: 'Storage type: `file` or `memory`. Immutable.'
                 enum:
                 - file
                 - memory
                 type: string
                 x-kubernetes-validations:
-                - message: storage is fixed; create another Stream with a new name and move the messages
+                - message: storage is immutable; create a new Stream with another name and move the messages
                   rule: self == oldSelf
               subjectDeleteMarkerTTL:
-                description: Leaves a marker for this long where the last message of a subject expires.
+                description: |-
+                  How long a delete marker is kept after the last message of a subject expires, at least `1s`. Requires
+                  `allow.messageTTL` and `allow.rollup`.
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
               subjectTransform:
-                description: Rewrites subjects before messages are kept.
+                description: Transforms subjects before messages are stored.
                 properties:
                   destination:
-                    description: What they become, such as `archive.{{wildcard(1)}}`.
+                    description: Destination subject, such as `archive.{{wildcard(1)}}`.
                     maxLength: 1024
                     minLength: 1
                     type: string
                   source:
-                    description: 'Subjects that are rewritten. Default: all.'
+                    description: 'Subjects to transform. Default: all.'
                     maxLength: 1024
                     minLength: 1
                     type: string
@@ -574,7 +590,9 @@ spec:
                 - destination
                 type: object
               subjects:
-                description: 'Subjects whose messages are kept; wildcards are allowed. Default: the stream''s name.'
+                description: |-
+                  Subjects that the stream stores. Wildcards are allowed. Default: the stream's name, or none with `mirror` or
+                  `sources`.
                 items:
                   maxLength: 1024
                   minLength: 1
@@ -584,45 +602,45 @@ spec:
                 type: array
             type: object
             x-kubernetes-validations:
-            - message: 'name is fixed: servers can not rename a stream; create another Stream with the new name instead'
+            - message: 'name is immutable: streams cannot be renamed; create a new Stream with the new name'
               rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
-            - message: discard.perSubject needs limits.maxMessagesPerSubject; set that limit or remove perSubject
+            - message: discard.perSubject requires limits.maxMessagesPerSubject; set that limit or remove perSubject
               rule: '!has(self.discard) || !self.discard.perSubject || (has(self.limits) && has(self.limits.maxMessagesPerSubject))'
-            - message: allow.rollup needs purging; remove denyPurge or allow.rollup
+            - message: allow.rollup and denyPurge are mutually exclusive, because a rollup purges messages; remove one of them
               rule: '!self.denyPurge || !has(self.allow) || !self.allow.rollup'
-            - message: subjectDeleteMarkerTTL needs allow.messageTTL and allow.rollup; set both to true or remove it
+            - message: subjectDeleteMarkerTTL requires allow.messageTTL and allow.rollup; set both to true or remove it
               rule: '!has(self.subjectDeleteMarkerTTL) || (has(self.allow) && self.allow.messageTTL && self.allow.rollup)'
-            - message: allow.messageTTL can not be taken back; create another Stream with a new name instead
+            - message: allow.messageTTL cannot be disabled once enabled; create a new Stream with another name
               rule: '!has(oldSelf.allow) || !oldSelf.allow.messageTTL || (has(self.allow) && self.allow.messageTTL)'
-            - message: firstSequence counts for a new stream only; create another Stream with a new name instead
+            - message: firstSequence is immutable; create a new Stream with another name
               rule: has(self.firstSequence) == has(oldSelf.firstSequence) && (!has(self.firstSequence) || self.firstSequence == oldSelf.firstSequence)
-            - message: set exactly one of accountRef, which names an Account, and connection, which names servers
+            - message: set exactly one of accountRef (an Account) and connection (external NATS servers)
               rule: has(self.accountRef) != has(self.connection)
-            - message: 'accountRef is fixed: a stream can not move between accounts; create another Stream instead'
+            - message: 'accountRef is immutable: a stream cannot move between accounts; create a new Stream'
               rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)
-            - message: 'domain is fixed: a stream can not move between domains; create another Stream instead'
+            - message: 'domain is immutable: a stream cannot move between domains; create a new Stream'
               rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
-            - message: mirror can only be removed, which makes the copy a stream of its own; create another Stream instead
+            - message: mirror cannot be added or changed, only removed, which promotes the mirror to a regular stream; create a new Stream
               rule: 'has(oldSelf.mirror) ? !has(self.mirror) || self.mirror == oldSelf.mirror : !has(self.mirror)'
-            - message: a mirror holds what the other stream holds; remove subjects and sources, or mirror
+            - message: mirror cannot be combined with subjects or sources; remove them or remove mirror
               rule: '!has(self.mirror) || (!has(self.subjects) && !has(self.sources))'
-            - message: allow.counters is fixed; create another Stream with a new name instead
+            - message: allow.counters is immutable; create a new Stream with another name
               rule: (has(self.allow) && self.allow.counters) == (has(oldSelf.allow) && oldSelf.allow.counters)
-            - message: allow.schedules can not be taken back; create another Stream with a new name instead
+            - message: allow.schedules cannot be disabled once enabled; create a new Stream with another name
               rule: '!has(oldSelf.allow) || !oldSelf.allow.schedules || (has(self.allow) && self.allow.schedules)'
-            - message: allow.schedules needs allow.rollup; set that too or remove schedules
+            - message: allow.schedules requires allow.rollup; set it or remove schedules
               rule: '!has(self.allow) || !self.allow.schedules || self.allow.rollup'
-            - message: 'persistMode: async needs one replica, storage: file and no allow.atomicPublish; change these or remove persistMode'
+            - message: 'persistMode: async requires replicas: 1, storage: file and no allow.atomicPublish; change these or remove persistMode'
               rule: self.persistMode != 'async' || (self.replicas == 1 && self.storage == 'file' && (!has(self.allow) || !self.allow.atomicPublish))
           status:
-            description: What is known about a stream.
+            description: Observed state of the stream.
             properties:
               bytes:
-                description: Bytes of one copy.
+                description: Size in bytes per replica.
                 minimum: 0.0
                 type: integer
               conditions:
-                description: '`Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
+                description: 'Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -662,22 +680,22 @@ spec:
                 minimum: 0.0
                 type: integer
               created:
-                description: When the server created it.
+                description: When the stream was created on the server.
                 format: date-time
                 type: string
               diff:
-                description: 'What on the server differs from the resource: found and not yet corrected, or held back.'
+                description: 'Fields that differ between the server and the spec: drift not yet corrected, or changes that are blocked.'
                 items:
-                  description: One field that differs.
+                  description: A field that differs between the server and the spec.
                   properties:
                     desired:
-                      description: What the resource says.
+                      description: Value in the spec.
                       type: string
                     field:
-                      description: The field, by the name it has in the resource, such as `limits.maxAge`.
+                      description: Path of the field in the spec, such as `limits.maxAge`.
                       type: string
                     observed:
-                      description: What the server has.
+                      description: Value on the server.
                       type: string
                   required:
                   - desired
@@ -694,61 +712,61 @@ spec:
                 minimum: 0.0
                 type: integer
               lastSyncTime:
-                description: When the server was last brought to hold what the resource says.
+                description: When the server was last brought in sync with the spec.
                 format: date-time
                 type: string
               leader:
-                description: Name of the server that leads the stream.
+                description: Server that is the stream's leader.
                 type: string
               messages:
-                description: Messages it holds.
+                description: Number of messages.
                 minimum: 0.0
                 type: integer
               mirror:
-                description: How far the stream that this one mirrors is copied.
+                description: Replication status of `mirror`.
                 properties:
                   error:
-                    description: Why nothing is copied.
+                    description: The error that prevents replication, if any.
                     type: string
                   lag:
                     default: 0
-                    description: Messages that are still to be copied.
+                    description: Number of messages not yet replicated.
                     minimum: 0.0
                     type: integer
                   name:
                     default: ''
-                    description: The stream's name on its server.
+                    description: Name of the origin stream on its server.
                     type: string
                 type: object
               moving:
-                description: Where it moves to, while it is not where it belongs.
+                description: Set while the replicas are moving to other servers.
                 properties:
                   reason:
                     default: ''
-                    description: What it waits for.
+                    description: What the move is waiting for.
                     type: string
                   servers:
-                    description: Names of the servers that are to keep it. None as long as too few may.
+                    description: Target servers. Empty while too few servers are eligible.
                     items:
                       type: string
                     type: array
                 type: object
               observedGeneration:
-                description: The generation of the resource that this status is about.
+                description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
               replicas:
-                description: The other servers that keep copies.
+                description: The stream's follower replicas.
                 items:
-                  description: One replica of a stream or consumer.
+                  description: Status of one replica.
                   properties:
                     current:
                       default: false
-                      description: Whether it has everything the leader has.
+                      description: Whether the replica has caught up with the leader.
                       type: boolean
                     lag:
                       default: 0
-                      description: How many operations it is behind.
+                      description: Number of operations that the replica is behind the leader.
                       minimum: 0.0
                       type: integer
                     name:
@@ -758,21 +776,21 @@ spec:
                   type: object
                 type: array
               sources:
-                description: How far `sources` are copied.
+                description: Replication status of `sources`.
                 items:
-                  description: How far a stream has been copied.
+                  description: Replication status of a mirror or source.
                   properties:
                     error:
-                      description: Why nothing is copied.
+                      description: The error that prevents replication, if any.
                       type: string
                     lag:
                       default: 0
-                      description: Messages that are still to be copied.
+                      description: Number of messages not yet replicated.
                       minimum: 0.0
                       type: integer
                     name:
                       default: ''
-                      description: The stream's name on its server.
+                      description: Name of the origin stream on its server.
                       type: string
                   type: object
                 type: array

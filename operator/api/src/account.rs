@@ -21,7 +21,7 @@ pub use exchange::{
     Destination, ExchangeType, Export, Import, Importer, Latency, Mapping, ResponseType,
 };
 
-/// What an account may use.
+/// Desired state of the account.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
@@ -29,7 +29,7 @@ pub use exchange::{
     kind = "Account",
     namespaced,
     cel,
-    doc = "A tenant of the broker cluster: its users and streams are invisible to other accounts.",
+    doc = "A NATS account: a tenant whose subjects, users and streams are isolated from other accounts.",
     status = "AccountStatus",
     derive = "PartialEq",
     shortname = "wacc",
@@ -74,82 +74,86 @@ pub use exchange::{
 #[x_kube(validation = Rule::new(
     "!has(oldSelf.clusterRef) || (has(self.clusterRef) && self.clusterRef == oldSelf.clusterRef)"
 ).message(
-    "clusterRef is fixed: an account can not move between clusters; create another Account instead"
+    "clusterRef is immutable once set: an account cannot move between clusters; create a new Account"
 ))]
 #[x_kube(validation = Rule::new(
     "has(self.keySecretRef) == has(oldSelf.keySecretRef) && (!has(self.keySecretRef) || self.keySecretRef == oldSelf.keySecretRef)"
 ).message(
-    "keySecretRef is fixed: the key is the account's identity; create another Account instead"
+    "keySecretRef is immutable: the key is the account's identity; create a new Account"
 ))]
 #[x_kube(validation = Rule::new("!has(self.jetstreamLimits) || !has(self.jetstreamTiers)").message(
-    "jetstreamTiers takes the place of jetstreamLimits; remove one of them"
+    "jetstreamTiers and jetstreamLimits are mutually exclusive; remove one of them"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct AccountSpec {
-    /// The Cluster whose brokers serve the account. Default: the only Cluster of the namespace. An account that is on one
-    /// stays there when there are more.
+    /// The Cluster that hosts the account. Immutable once set. Default: the only Cluster in the namespace; an existing
+    /// account stays on its Cluster when more are added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<ClusterRef>,
-    /// An account seed (`SA…`) that exists already. Default: the operator makes one and keeps it.
+    /// Secret key that holds an existing account seed (`SA…`). Immutable. Default: the operator generates and stores a
+    /// seed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_secret_ref: Option<SecretKeyRef>,
-    /// Keys that sign the account's users, so that its own key signs nothing that can be stolen. Default: its own
-    /// key signs them. Once there are such keys, the last one goes on signing although this is taken back.
+    /// Sign user JWTs with separate signing keys instead of the account's identity key. Default: the identity key signs
+    /// them. If this field is removed later, the latest signing key stays in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signing_keys: Option<SigningKeys>,
     /// Revokes all credentials issued before this time, whoever issued them. Users get new ones. A future time takes effect
     /// when it comes. Removing the field restores nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revoke_issued_before: Option<Time>,
-    /// The name that servers show. Default: the resource's name.
+    /// Account name shown by the servers. Default: `metadata.name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub display_name: Option<String>,
-    /// What the account is for.
+    /// Description of the account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4096))]
     pub description: Option<String>,
-    /// Limits on connections and messages.
+    /// Connection, subscription and payload limits. Omitted limits are unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<AccountLimits>,
-    /// What streams and consumers may use. Without it and `jetstreamTiers`, the account has no JetStream.
+    /// JetStream limits of the account. JetStream is disabled unless this or `jetstreamTiers` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jetstream_limits: Option<JetStreamLimits>,
-    /// What they may use by the streams' number of replicas, `R1` to `R5`, in place of `jetstreamLimits`. Streams of
-    /// a number that is not here are refused.
+    /// JetStream limits by stream replica count, keyed `R1` to `R5`. Mutually exclusive with `jetstreamLimits`. Streams
+    /// whose replica count has no tier are rejected.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 5))]
     #[x_kube(validation = Rule::new("self.all(tier, tier in ['R1', 'R2', 'R3', 'R4', 'R5'])").message(
-        "tiers are called R1 to R5, by the number of replicas; correct the name"
+        "tier names must be R1 to R5, by replica count"
     ))]
     pub jetstream_tiers: BTreeMap<String, JetStreamLimits>,
-    /// For users that say nothing about permissions.
+    /// Permissions of users that define none of their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_permissions: Option<Permissions>,
-    /// A service that decides who may log in. Default: credentials that the account signed are enough.
+    /// Auth callout: delegates client authentication to a service that subscribes to `$SYS.REQ.USER.AUTH` in this
+    /// account. Default: any credentials signed by the account are accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization: Option<Authorization>,
-    /// Subjects that other accounts may use.
+    /// Streams and services that other accounts may import.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub exports: Vec<Export>,
-    /// Subjects of other accounts that this one uses.
+    /// Streams and services imported from other accounts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub imports: Vec<Import>,
-    /// Where messages of some subjects go instead.
+    /// Subject mappings, which rewrite the subjects of published messages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["subject"]))]
     pub mappings: Vec<Mapping>,
-    /// Other namespaces whose resources may belong to the account, and whose Accounts may import exports without
-    /// `importers`. `*` stands for all. Removing one revokes the credentials of its Users.
+    /// Other namespaces whose resources may reference this account, and whose Accounts may import exports that have no
+    /// `importers`. `*` matches all namespaces. Removing a namespace revokes the credentials of its Users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
     pub allowed_namespaces: Vec<String>,
-    /// Which changes are made on the server.
+    /// Which changes the operator makes on the server. `Full` creates, updates and corrects drift. `CreateOnly`
+    /// creates, then only reports drift. `Observe` changes nothing and reports drift.
     #[serde(default)]
     pub management_policy: ManagementPolicy,
-    /// What happens on the server when the resource is deleted.
+    /// What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
+    /// all its data.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 }
@@ -158,7 +162,7 @@ pub struct AccountSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SigningKeys {
-    /// When a new key takes the place of the last one, and users get new credentials. Default: never.
+    /// Periodic signing key rotation. Each rotation reissues the users' credentials. Default: no rotation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rotation: Option<KeyRotation>,
 }
@@ -167,10 +171,10 @@ pub struct SigningKeys {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KeyRotation {
-    /// How long a key signs.
+    /// Rotation interval. At least `1m`.
     pub every: Duration,
-    /// How long credentials that the key before signed are still accepted: until then clients must have read
-    /// the new ones in their Secret. At most `every`. Default: `1d`.
+    /// How long credentials signed by the previous key stay valid. Clients must reload their Secret within this time.
+    /// At most `every`. Default: `1d`.
     #[serde(default = "one_day")]
     pub overlap: Duration,
 }
@@ -179,71 +183,74 @@ pub struct KeyRotation {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccountLimits {
-    /// Client connections. The operator has one, too, while the account has JetStream.
+    /// Maximum number of client connections. The operator uses one while the account has JetStream enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub connections: Option<u32>,
-    /// Subscriptions of one connection.
+    /// Maximum number of subscriptions per connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub subscriptions: Option<u32>,
-    /// Size of one message.
+    /// Maximum message payload size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_payload: Option<Quantity>,
 }
 
-/// What streams and consumers of the account may use together.
+/// JetStream limits, shared by all streams and consumers that they apply to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.fileStore) || has(self.memoryStore)").message(
-    "set fileStore or memoryStore, such as fileStore: 1Gi; leave the whole block out for an account without JetStream"
+    "set fileStore or memoryStore, such as fileStore: 1Gi; to disable JetStream for the account, omit the \
+     whole block"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct JetStreamLimits {
-    /// Bytes of streams in files, all replicas counted; in a tier each stream is counted once. Default: none.
+    /// Maximum file storage in bytes, counting all replicas. In a tier, each stream counts once. Default: no file
+    /// storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file_store: Option<Quantity>,
-    /// Bytes of streams in memory, counted like those in files. They also use the volume. Default: none.
+    /// Maximum memory storage in bytes, counted like `fileStore`. Memory streams also use the volume. Default: no
+    /// memory storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_store: Option<Quantity>,
-    /// Number of streams, buckets included. Default: unlimited.
+    /// Maximum number of streams, including buckets. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub streams: Option<u32>,
-    /// Number of consumers. Default: unlimited.
+    /// Maximum number of consumers. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub consumers: Option<u32>,
-    /// Largest `ack.maxPending` of a consumer. Default: unlimited.
+    /// Upper limit for a consumer's `ack.maxPending`. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_ack_pending: Option<u32>,
-    /// Largest `limits.maxBytes` of a stream in files. Default: unlimited.
+    /// Upper limit for a file stream's `limits.maxBytes`. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file_max_stream_bytes: Option<Quantity>,
-    /// Largest `limits.maxBytes` of a stream in memory. Default: unlimited.
+    /// Upper limit for a memory stream's `limits.maxBytes`. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_max_stream_bytes: Option<Quantity>,
-    /// Whether every stream must set `limits.maxBytes`.
+    /// Require every stream to set `limits.maxBytes`.
     #[serde(default)]
     pub max_bytes_required: bool,
 }
 
-/// What is known about an account.
+/// Observed state of the account.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct AccountStatus {
     #[serde(flatten)]
     pub sync: SyncStatus,
-    /// The account's public key, its id on the servers.
+    /// The account's public key, which identifies it on the servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_key: Option<String>,
-    /// The public key that signs users, if it is not the account's own one.
+    /// Public key of the current signing key. Unset if the identity key signs user JWTs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signing_key: Option<String>,
-    /// Tells whether the claims that servers hold are those of this generation.
+    /// Hash of the account's desired JWT claims.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claims_hash: Option<String>,
-    /// About how much of its limits it uses.
+    /// Approximate usage across all servers. Values are rounded up and updated in steps to limit status writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<AccountUsage>,
 }
@@ -253,22 +260,22 @@ pub struct AccountStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct AccountUsage {
-    /// Client connections.
+    /// Number of client connections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<u64>,
-    /// Subscriptions of all connections.
+    /// Number of subscriptions across all connections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscriptions: Option<u64>,
-    /// Streams, buckets included.
+    /// Number of streams, including buckets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub streams: Option<u64>,
-    /// Consumers, those included that clients make for themselves.
+    /// Number of consumers, including those created by clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consumers: Option<u64>,
-    /// Bytes of streams in files, all replicas counted.
+    /// File storage used in bytes, counting all replicas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file_store: Option<Quantity>,
-    /// Bytes of streams in memory, all replicas counted.
+    /// Memory storage used in bytes, counting all replicas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_store: Option<Quantity>,
 }

@@ -30,7 +30,7 @@ pub use status::{
 };
 pub use tls::{ClientTls, IssuerRef, ROTATE_CA_ANNOTATION, RouteTls};
 
-/// Brokers that form one cluster.
+/// Desired state of the cluster.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
@@ -38,7 +38,7 @@ pub use tls::{ClientTls, IssuerRef, ROTATE_CA_ANNOTATION, RouteTls};
     kind = "Cluster",
     namespaced,
     cel,
-    doc = "A cluster of brokers: pods, their volumes, their configuration, and how they change.",
+    doc = "A cluster of Weir brokers: its pods, volumes, configuration and update policy.",
     status = "ClusterStatus",
     derive = "PartialEq",
     shortname = "wcl",
@@ -49,10 +49,11 @@ pub use tls::{ClientTls, IssuerRef, ROTATE_CA_ANNOTATION, RouteTls};
         label_selector_path = ".status.selector"
     ),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 36").message(
-        "the name becomes part of pod and DNS names: use at most 36 lower case letters, digits and dashes, and begin with a letter"
+        "metadata.name is used in pod and DNS names: use at most 36 lowercase letters, digits and dashes, \
+         starting with a letter"
     ),
     validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0)").message(
-        "volumes can not shrink; add a pool with smaller volumes, and scale the old one down"
+        "storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down"
     ),
     printcolumn(
         name = "Ready",
@@ -84,91 +85,96 @@ pub use tls::{ClientTls, IssuerRef, ROTATE_CA_ANNOTATION, RouteTls};
     )
 )]
 #[x_kube(validation = Rule::new("oldSelf.pools.all(old, old.replicas == 0 || self.pools.exists(new, new.name == old.name))").message(
-    "a pool can only be removed when it has no servers: set its replicas to 0 first, and wait until they are gone"
+    "a pool must be empty before it is removed: set its replicas to 0 and wait until its pods are gone"
 ))]
 #[x_kube(validation = Rule::new(pods::SAME_VOLUMES).message(
-    "volumes that exist keep their class and can not shrink, also if a pool gets storage of its own or loses it; add another pool, and scale this one down"
+    "existing volumes cannot change storage class or shrink, including when a pool's storage is added or \
+     removed; add a new pool and scale this one down"
 ))]
 #[x_kube(validation = Rule::new("!has(oldSelf.jetstream.encryption) || has(self.jetstream.encryption)").message(
-    "what is stored stays encrypted: keep jetstream.encryption, or restore a backup of the streams in another Cluster"
+    "jetstream.encryption cannot be removed once set; to decrypt, restore a backup of the streams into a new \
+     Cluster"
 ))]
 #[x_kube(validation = Rule::new("self.replicas > 0 || size(self.pools) > 0").message(
-    "a cluster needs servers: set replicas or pools; to stop all of them and keep their data, set hibernated: true"
+    "a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set \
+     hibernated: true"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSpec {
-    /// The brokers' image. Default: the one that belongs to the operator.
+    /// Broker container image. Default: the operator's `--broker-image` (Helm value `brokerImage`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub image: Option<String>,
-    /// When nodes fetch the image. Default: Kubernetes decides by the tag.
+    /// Image pull policy: `Always`, `IfNotPresent` or `Never`. Default: the Kubernetes default for the image tag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_pull_policy: Option<PullPolicy>,
-    /// Names of Secrets to fetch the image with.
+    /// Names of image pull Secrets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 253)))]
     pub image_pull_secrets: Vec<String>,
-    /// Servers of the default pool. 3 survive the loss of one, 5 of two. May be 0 if there are `pools`.
+    /// Number of brokers in the default pool. 3 tolerate one failure, 5 tolerate two. May be 0 if `pools` is set.
     #[serde(default = "three")]
     #[schemars(range(min = 0, max = 64))]
     pub replicas: u16,
-    /// More servers that differ from those of the default pool in what they say here.
+    /// Additional broker pools, each with its own tags, scheduling, resources and storage.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub pools: Vec<Pool>,
-    /// Tags of the servers, by which streams are placed.
+    /// Server tags, used for stream placement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_tags: Option<ServerTags>,
-    /// What streams may use on one server.
+    /// JetStream settings and storage limits of each broker.
     #[serde(default)]
     #[x_kube(validation = Rule::new("!has(self.archive) || has(self.fileStore)").message(
-        "say in fileStore what the volume and the archive of one server may hold together: unless set that is nine tenths of the volume, and an archive would be of no use"
+        "jetstream.archive requires jetstream.fileStore: set it to one broker's combined volume and archive \
+         capacity; the default, 90% of the volume, leaves none for the archive"
     ))]
     pub jetstream: JetStream,
-    /// Where connections are accepted.
+    /// Client, route and WebSocket listeners.
     #[serde(default)]
     pub listeners: Listeners,
-    /// Limits of one server's connections.
+    /// Connection limits of each broker. Omitted limits use nats-server's defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("(has(self.maxPayload) ? quantity(self.maxPayload) : quantity('1Mi')).compareTo(has(self.maxPending) ? quantity(self.maxPending) : quantity('64Mi')) <= 0").message(
-        "a message has to fit into what may wait for a connection: raise maxPending (64Mi unless set), or lower maxPayload (1Mi unless set)"
+        "maxPayload must not exceed maxPending: raise maxPending (default 64Mi) or lower maxPayload (default 1Mi)"
     ))]
     pub limits: Option<Limits>,
-    /// Options of the servers' configuration that have no field here, named and nested as in nats-server's
-    /// configuration file, such as `max_control_line: 8192` or `websocket: {handshake_timeout: 5s}`. Those that
-    /// have a field, and those that the operator needs, are refused. Servers get nothing that they could not read.
+    /// Broker options that have no field in this spec, named and nested as in a nats-server configuration file, such as
+    /// `max_control_line: 8192` or `websocket: {handshake_timeout: 5s}`. Options that have a field or that the operator
+    /// manages are rejected. The configuration is validated before brokers receive it.
     #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
     #[schemars(schema_with = "free_form")]
     pub config_overrides: serde_json::Map<String, serde_json::Value>,
-    /// What servers log.
+    /// Broker log level: `Info`, `Debug` or `Trace` (every protocol operation).
     #[serde(default)]
     pub log_level: LogLevel,
-    /// The volume of each server.
+    /// Persistent volume of each broker.
     #[serde(default)]
     pub storage: Storage,
-    /// What each server asks of its node. Default: `requests` of `cpu: 100m` and `memory: 256Mi`, so that it is not the
-    /// first to go when the node has no room.
+    /// Compute resources of each broker. Default: `requests` of `cpu: 100m` and `memory: 256Mi`, so that brokers are
+    /// not evicted first under node pressure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
-    /// Labels of the nodes that may run servers of the default pool, and of pools that name none.
+    /// Node selector of the default pool and of pools that set none.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub node_selector: std::collections::BTreeMap<String, String>,
-    /// Taints that servers of the default pool, and of pools that name none, may live with.
+    /// Tolerations of the default pool and of pools that set none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub tolerations: Vec<k8s_openapi::api::core::v1::Toleration>,
-    /// More about the pods.
+    /// Additional metadata and scheduling settings of broker pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<PodTemplate>,
-    /// How many servers others, such as a node's drain, may stop at once.
+    /// PodDisruptionBudget for voluntary disruptions such as node drains. It allows one unavailable broker, and none
+    /// while a restarted broker is catching up.
     #[serde(default)]
     pub pod_disruption_budget: PodDisruptionBudget,
-    /// Who may connect.
+    /// NetworkPolicy for broker pods. Traffic between brokers is always allowed.
     #[serde(default)]
     pub network_policy: NetworkPolicy,
-    /// Other namespaces whose Accounts may be on these servers. `*` stands for all. Removing one suspends its accounts and
-    /// revokes their credentials; their data stay. Default: none.
+    /// Other namespaces whose Accounts may use this cluster. `*` matches all namespaces. Removing a namespace suspends
+    /// its accounts and revokes their credentials; their data is kept. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
     pub allowed_namespaces: Vec<String>,
@@ -176,22 +182,21 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]
     pub namespace_quotas: Vec<NamespaceQuota>,
-    /// How changes that need a restart reach the servers.
+    /// Rolling update settings, for changes that require a restart.
     #[serde(default)]
     pub update: Update,
-    /// What happens to the data of servers that are taken away.
+    /// How stream replicas are handled when brokers are removed.
     #[serde(default)]
     pub scale_down: ScaleDown,
-    /// Whether nothing is changed until this is taken back. Servers go on.
+    /// Pause reconciliation. Brokers keep running, but no changes are applied.
     #[serde(default)]
     pub paused: bool,
-    /// Whether all servers are stopped. Their volumes stay, and they start again when this is taken
-    /// back.
+    /// Stop all brokers and keep their volumes. Set to false to start them again.
     #[serde(default)]
     pub hibernated: bool,
-    /// Whether the Cluster, its volumes and its keys can not be deleted until this is taken back. Who deletes the namespace
-    /// stops the servers nevertheless, and ends with a namespace in which nothing can be made any more: give the
-    /// namespace the label `weir.dev/protected: "true"`, by which the chart's policy protects it, too.
+    /// Block deletion of the Cluster, its PVCs and its keys Secret. Deleting the namespace still stops the brokers and
+    /// leaves the namespace stuck in Terminating; label it `weir.dev/protected: "true"` so that the chart's admission
+    /// policy protects it too.
     #[serde(default)]
     pub deletion_protection: bool,
 }
@@ -200,36 +205,38 @@ pub struct ClusterSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Update {
-    /// Who restarts servers.
+    /// `Rolling`: the operator restarts brokers one at a time. `Manual`: you delete the pods listed in
+    /// `status.update.waiting`.
     pub strategy: UpdateStrategy,
-    /// Whether a server is restarted only when every replicated stream goes on without it. Streams of
-    /// two replicas never do: with one of those, nothing is restarted until this is false.
+    /// Restart a broker only if the meta group and every stream with three or more replicas keep quorum without it.
+    /// Streams with one or two replicas are unavailable during the restart and do not block it, except a two-replica
+    /// stream whose other replica is not current. Ignored in clusters of fewer than three brokers.
     pub require_quorum: bool,
-    /// A roll that makes no progress for this long is reported as stalled. It goes on by itself when
-    /// what held it up is gone.
+    /// A rolling update that makes no progress for this long is reported as `Stalled`. It resumes automatically once
+    /// the cause is resolved.
     pub progress_deadline: Duration,
-    /// When a roll may restart servers. Default: always. Configuration that needs no restart, and servers that are
-    /// down already, do not wait.
+    /// Time windows in which a rolling update may restart brokers. Default: any time. Configuration reloads and
+    /// restarts of brokers that are already down do not wait for a window.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub maintenance_windows: Vec<MaintenanceWindow>,
 }
 
-/// A time of day at which servers may be restarted.
+/// A recurring maintenance window.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceWindow {
-    /// Days on which it begins. Default: every day.
+    /// Days on which the window starts. Default: every day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 7))]
     pub days: Vec<Weekday>,
-    /// When it begins, in UTC, such as `22:30`.
+    /// Start time in UTC, such as `22:30`.
     #[schemars(
         length(min = 5, max = 5),
         regex(pattern = r"^([01][0-9]|2[0-3]):[0-5][0-9]$")
     )]
     pub start: String,
-    /// How long it lasts, at most `24h`.
+    /// Length of the window, at most `24h`.
     pub duration: Duration,
 }
 
@@ -259,9 +266,10 @@ pub enum UpdateStrategy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ScaleDown {
-    /// What is done with replicas of streams on a server that is to leave.
+    /// `Evacuate` moves a broker's stream replicas to other brokers before removing it. `Refuse` keeps a broker that
+    /// holds any replicas.
     pub policy: ScaleDownPolicy,
-    /// An evacuation that takes longer is reported as stalled. It goes on.
+    /// An evacuation that takes longer than this is reported as `Stalled`, but continues.
     pub timeout: Duration,
 }
 

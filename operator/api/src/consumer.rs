@@ -12,7 +12,7 @@ use crate::{
     Quantity, StreamRef, SyncStatus,
 };
 
-/// A durable consumer of a stream.
+/// Desired state of the consumer.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
@@ -20,7 +20,7 @@ use crate::{
     kind = "Consumer",
     namespaced,
     cel,
-    doc = "A durable consumer: it delivers a stream's messages and remembers which are acknowledged.",
+    doc = "A durable JetStream consumer: it delivers a stream's messages and tracks their acknowledgements.",
     status = "ConsumerStatus",
     derive = "PartialEq",
     shortname = "wcon",
@@ -40,143 +40,147 @@ use crate::{
     )
 )]
 #[x_kube(validation = Rule::new("has(self.streamRef) != has(self.streamName)").message(
-    "set exactly one of streamRef, which names a Stream resource, and streamName, which names a stream on the server"
+    "set exactly one of streamRef (a Stream resource) and streamName (a stream on the server)"
 ))]
 #[x_kube(validation = Rule::new(
     "has(self.streamRef) == has(oldSelf.streamRef) && (!has(self.streamRef) || self.streamRef == oldSelf.streamRef) && (!has(self.streamName) || !has(oldSelf.streamName) || self.streamName == oldSelf.streamName)"
-).message("the stream is fixed; create another Consumer instead"))]
+).message("streamRef and streamName are immutable; create a new Consumer"))]
 #[x_kube(validation = Rule::new("has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)").message(
-    "name is fixed: servers can not rename a consumer; create another Consumer with the new name instead"
+    "name is immutable: consumers cannot be renamed; create a new Consumer with the new name"
 ))]
 #[x_kube(validation = Rule::new("self.type == 'Push' ? has(self.push) && !has(self.pull) : !has(self.push)").message(
-    "type Push needs push.subject and no pull block; type Pull takes no push block"
+    "type: Push requires push.subject and does not allow pull; type: Pull does not allow push"
 ))]
 #[x_kube(validation = Rule::new("self.ack.policy != 'flowControl' || self.type == 'Push'").message(
-    "ack.policy: flowControl is for consumers that send to a mirror or source; set type: Push or another ack.policy"
+    "ack.policy: flowControl is for push consumers that feed a mirror or source; set type: Push or another \
+     ack.policy"
 ))]
 #[x_kube(validation = Rule::new("!has(self.priority) || self.type == 'Pull'").message(
-    "priority is about clients that ask; use type: Pull or remove it"
+    "priority requires type: Pull; set it or remove priority"
 ))]
 #[x_kube(validation = Rule::new("!has(self.deliver) == !has(oldSelf.deliver) && (!has(self.deliver) || self.deliver == oldSelf.deliver)").message(
-    "deliver is fixed: the consumer has started already; create another Consumer with a new name instead"
+    "deliver is immutable; create a new Consumer with another name"
 ))]
 #[x_kube(validation = Rule::new(
     "(has(self.pull) && has(self.pull.maxWaiting) ? self.pull.maxWaiting : 512) == (has(oldSelf.pull) && has(oldSelf.pull.maxWaiting) ? oldSelf.pull.maxWaiting : 512)"
 ).message(
-    "pull.maxWaiting is fixed; create another Consumer with a new name instead"
+    "pull.maxWaiting is immutable; create a new Consumer with another name"
 ))]
 #[x_kube(validation = Rule::new("has(self.accountRef) != has(self.connection)").message(
-    "set exactly one of accountRef, which names an Account, and connection, which names servers"
+    "set exactly one of accountRef (an Account) and connection (external NATS servers)"
 ))]
 #[x_kube(validation = Rule::new(
     "has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)"
 ).message(
-    "accountRef is fixed: a consumer can not move between accounts; create another Consumer instead"
+    "accountRef is immutable: a consumer cannot move between accounts; create a new Consumer"
 ))]
 #[x_kube(validation = Rule::new("has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)").message(
-    "domain is fixed: a consumer can not move between domains; create another Consumer instead"
+    "domain is immutable: a consumer cannot move between domains; create a new Consumer"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ConsumerSpec {
-    /// The account the consumer belongs to.
+    /// The Account that owns the consumer. Immutable. Set exactly one of `accountRef` and `connection`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_ref: Option<AccountRef>,
-    /// Servers that no Cluster describes, instead of an account.
+    /// External NATS servers that no Cluster manages, instead of `accountRef`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connection: Option<Connection>,
-    /// JetStream domain. Default: that of the servers.
+    /// JetStream domain. Immutable. Default: the servers' own domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>]+$"))]
     pub domain: Option<String>,
-    /// The Stream resource it reads from.
+    /// The Stream resource to consume from. Immutable. Set exactly one of `streamRef` and `streamName`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stream_ref: Option<StreamRef>,
-    /// The stream it reads from, by its name on the server; for streams without a resource.
+    /// Name on the server of the stream to consume from, for streams without a Stream resource. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>/\\]+$"))]
     pub stream_name: Option<String>,
-    /// The consumer's name on the server. Default: the resource's name.
+    /// Durable name of the consumer on the server. Immutable. Default: `metadata.name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>/\\]+$"))]
     pub name: Option<String>,
-    /// What the consumer is for.
+    /// Description of the consumer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4096))]
     pub description: Option<String>,
-    /// Whether clients ask for messages or get them sent.
+    /// `Pull`: clients fetch messages. `Push`: the server delivers them to `push.subject`. Immutable.
     #[serde(rename = "type", default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "type is fixed; create another Consumer with a new name instead"
+        "type is immutable; create a new Consumer with another name"
     ))]
     pub type_: ConsumerType,
-    /// Subjects whose messages are delivered. Default: all of the stream.
+    /// Deliver only messages on these subjects. Default: all subjects of the stream.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 1024),
         inner(length(min = 1, max = 1024), regex(pattern = r"^[^\s.]+(\.[^\s.]+)*$"))
     )]
     pub filter_subjects: Vec<String>,
-    /// Which message comes first. Default: the oldest.
+    /// Where in the stream delivery starts. Immutable. Default: the oldest message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliver: Option<Deliver>,
-    /// How messages are acknowledged.
+    /// Acknowledgement and redelivery settings.
     #[serde(default)]
     pub ack: Ack,
-    /// How fast kept messages are delivered.
+    /// `instant` delivers stored messages as fast as possible, `original` at the rate they were published. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "replayPolicy is fixed; create another Consumer with a new name instead"
+        "replayPolicy is immutable; create a new Consumer with another name"
     ))]
     pub replay_policy: ReplayPolicy,
-    /// Where messages are sent to, for type `Push`.
+    /// Push delivery settings. Required for type `Push`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("self.flowControl == oldSelf.flowControl && has(self.heartbeat) == has(oldSelf.heartbeat) && (!has(self.heartbeat) || self.heartbeat == oldSelf.heartbeat)").message(
-        "push.flowControl and push.heartbeat are fixed; create another Consumer with a new name instead"
+        "push.flowControl and push.heartbeat are immutable; create a new Consumer with another name"
     ))]
     pub push: Option<Push>,
-    /// What clients may ask for, for type `Pull`.
+    /// Pull request limits, for type `Pull`. Omitted limits are unlimited, except `maxWaiting`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull: Option<Pull>,
-    /// Whether payloads are left out.
+    /// Deliver only headers, without payloads.
     #[serde(default)]
     pub headers_only: bool,
-    /// Share of acknowledgements that are reported, in percent.
+    /// Percentage of acknowledgements that are sampled for metrics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100))]
     pub sample_frequency: Option<u8>,
-    /// After this time without use the server deletes the consumer. Default: never.
+    /// The server deletes the consumer after it has been inactive for this long. Default: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inactive_threshold: Option<Duration>,
-    /// How many servers keep its state. Default: as many as keep the stream.
+    /// Number of replicas of the consumer's state. Default: the stream's replica count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
     pub replicas: Option<u8>,
-    /// Whether its state is kept in memory only.
+    /// Keep the consumer's state in memory only. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "memoryStorage is fixed; create another Consumer with a new name instead"
+        "memoryStorage is immutable; create a new Consumer with another name"
     ))]
     pub memory_storage: bool,
-    /// Shares messages among clients by group.
+    /// Priority groups, which control how messages are distributed among pull clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<Priority>,
-    /// Nothing is delivered before this time.
+    /// Pause delivery until this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_until: Option<Time>,
-    /// Free labels on the server. Keys that start with `_nats.` or `weir.dev/` are not for people.
+    /// Custom metadata stored on the server. Keys starting with `_nats` or `weir.dev/` are reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 256))]
     #[x_kube(validation = Rule::new("self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))").message(
-        "keys that start with _nats or weir.dev/ are written by servers and by Weir; choose another key"
+        "keys starting with _nats or weir.dev/ are reserved; choose another key"
     ))]
     pub metadata: BTreeMap<String, String>,
-    /// Which changes are made on the server.
+    /// Which changes the operator makes on the server. `Full` creates, updates and corrects drift. `CreateOnly`
+    /// creates, then only reports drift. `Observe` changes nothing and reports drift.
     #[serde(default)]
     pub management_policy: ManagementPolicy,
-    /// What happens on the server when the resource is deleted.
+    /// What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
+    /// all its data.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// What happens when the stream already has a consumer of that name that nobody manages.
+    /// What to do if an unmanaged consumer of this name exists. `IfIdentical` adopts it if its configuration matches
+    /// the spec. `Always` adopts and updates it. `Never` reports a conflict.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
 }
@@ -192,21 +196,23 @@ pub enum ConsumerType {
 /// Which message comes first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.startSequence) == (self.policy == 'byStartSequence')").message(
-    "startSequence belongs to deliver.policy: byStartSequence; set both or neither"
+    "startSequence and deliver.policy: byStartSequence must be set together"
 ))]
 #[x_kube(validation = Rule::new("has(self.startTime) == (self.policy == 'byStartTime')").message(
-    "startTime belongs to deliver.policy: byStartTime; set both or neither"
+    "startTime and deliver.policy: byStartTime must be set together"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Deliver {
-    /// Which message comes first.
+    /// First message to deliver: `all` (the oldest), `last` (the newest that matches), `new` (the first stored after
+    /// the consumer is created), `byStartSequence`, `byStartTime`, or `lastPerSubject` (the newest of each subject,
+    /// then all later ones).
     #[serde(default)]
     pub policy: DeliverPolicy,
-    /// For policy `byStartSequence`.
+    /// Stream sequence to start at, for policy `byStartSequence`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub start_sequence: Option<u64>,
-    /// For policy `byStartTime`.
+    /// Time to start at, for policy `byStartTime`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
 }
@@ -231,37 +237,39 @@ pub enum DeliverPolicy {
 /// How messages are acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!has(self.backoff) || !has(self.wait)").message(
-    "ack.backoff replaces ack.wait: its first step is the wait after the first delivery; remove one of them"
+    "ack.backoff and ack.wait are mutually exclusive: the first backoff step is the ack wait; remove one of them"
 ))]
 #[x_kube(validation = Rule::new("!has(self.backoff) || !has(self.maxDeliver) || self.maxDeliver >= size(self.backoff)").message(
     "ack.maxDeliver must be at least the number of steps in ack.backoff; raise it or remove steps"
 ))]
 #[x_kube(validation = Rule::new("self.policy != 'none' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff) && !has(self.maxPending))").message(
-    "with ack.policy: none nothing waits for an acknowledgement; remove wait, maxPending, maxDeliver and backoff"
+    "ack.policy: none does not allow wait, maxPending, maxDeliver or backoff; remove them"
 ))]
 #[x_kube(validation = Rule::new("self.policy != 'flowControl' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff))").message(
-    "with ack.policy: flowControl nothing is delivered twice; remove wait, maxDeliver and backoff"
+    "ack.policy: flowControl never redelivers and does not allow wait, maxDeliver or backoff; remove them"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Ack {
-    /// What an acknowledgement means.
+    /// `explicit`: each message is acknowledged individually. `all`: an acknowledgement also covers all earlier
+    /// messages. `none`: no acknowledgements. `flowControl`: a mirror or source acknowledges through flow control (see
+    /// `consumer` in a Stream's `mirror` and `sources`); implies `push.flowControl` and a 1s heartbeat. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "ack.policy is fixed; create another Consumer with a new name instead"
+        "ack.policy is immutable; create a new Consumer with another name"
     ))]
     pub policy: AckPolicy,
-    /// After this time without acknowledgement a message is delivered again. Default: `30s`.
+    /// How long to wait for an acknowledgement before redelivering. Default: `30s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Duration>,
-    /// How many messages may be unacknowledged. Default: 1000.
+    /// Maximum number of unacknowledged messages. Default: 1000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_pending: Option<u32>,
-    /// How often a message is delivered at most. Default: without end.
+    /// Maximum number of delivery attempts per message. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_deliver: Option<u32>,
-    /// Waits after the first, second, … delivery; the last one repeats.
+    /// Redelivery delays after the first, second, … attempt; the last one repeats. Replaces `wait`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub backoff: Option<Vec<Duration>>,
@@ -296,27 +304,27 @@ pub enum ReplayPolicy {
 /// Where messages are sent to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!self.flowControl || has(self.heartbeat)").message(
-    "push.flowControl needs push.heartbeat; set it, such as heartbeat: 5s"
+    "push.flowControl requires push.heartbeat; set it, such as heartbeat: 5s"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Push {
-    /// The subject messages are sent to.
+    /// Subject that messages are delivered to.
     #[schemars(
         length(min = 1, max = 1024),
         regex(pattern = r"^[^\s.*>]+(\.[^\s.*>]+)*$")
     )]
     pub subject: String,
-    /// Subscribers in this queue share the messages.
+    /// Queue group whose subscribers share the messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s]+$"))]
     pub group: Option<String>,
-    /// Whether slow subscribers slow delivery down.
+    /// Enable flow control, which slows delivery to the subscribers' pace. Requires `heartbeat`. Immutable.
     #[serde(default)]
     pub flow_control: bool,
-    /// After this time without messages subscribers get a sign of life.
+    /// Idle heartbeat interval. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<Duration>,
-    /// Bits per second at most. Default: unlimited.
+    /// Maximum delivery rate in bits per second. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub rate_limit: Option<u64>,
@@ -326,18 +334,18 @@ pub struct Push {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Pull {
-    /// How many requests may wait. Default: 512.
+    /// Maximum number of waiting pull requests. Immutable. Default: 512.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_waiting: Option<u32>,
-    /// Messages of one request.
+    /// Maximum number of messages per pull request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_batch: Option<u32>,
-    /// How long one request may wait.
+    /// Maximum expiry of a pull request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_expires: Option<Duration>,
-    /// Bytes of one request.
+    /// Maximum bytes per pull request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<Quantity>,
 }
@@ -345,19 +353,21 @@ pub struct Pull {
 /// How messages are shared among clients that ask for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!has(self.pinnedTTL) || self.policy == 'pinnedClient'").message(
-    "priority.pinnedTTL belongs to policy: pinnedClient; set that or remove pinnedTTL"
+    "priority.pinnedTTL requires policy: pinnedClient; set it or remove pinnedTTL"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Priority {
-    /// Which client gets the next message.
+    /// `overflow`: a client receives messages only above the backlog threshold in its request. `pinnedClient`: one
+    /// client receives all messages until it stops pulling. `prioritized`: requests with the lowest priority number are
+    /// served first.
     pub policy: PriorityPolicy,
-    /// Names of groups, one of which a client names when it asks.
+    /// Priority group names. Each pull request must name one.
     #[schemars(
         length(min = 1, max = 1),
         inner(length(min = 1, max = 16), regex(pattern = r"^[A-Za-z0-9/_=-]+$"))
     )]
     pub groups: Vec<String>,
-    /// After this time without asking a pinned client loses its place. Default: `2m`.
+    /// A pinned client is unpinned after this long without a pull request. Default: `2m`.
     #[serde(rename = "pinnedTTL", default, skip_serializing_if = "Option::is_none")]
     pub pinned_ttl: Option<Duration>,
 }
@@ -375,31 +385,31 @@ pub enum PriorityPolicy {
     Prioritized,
 }
 
-/// What is known about a consumer.
+/// Observed state of the consumer.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ConsumerStatus {
     #[serde(flatten)]
     pub sync: SyncStatus,
-    /// Messages that are still to be delivered.
+    /// Number of messages not yet delivered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pending: Option<u64>,
-    /// Messages that are delivered and not acknowledged.
+    /// Number of messages delivered but not acknowledged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ack_pending: Option<u64>,
-    /// Messages that were delivered more than once and are not acknowledged.
+    /// Number of redelivered messages not yet acknowledged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redelivered: Option<u64>,
-    /// Requests of clients that wait.
+    /// Number of waiting pull requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<u64>,
-    /// Everything up to this sequence of the stream is acknowledged.
+    /// Stream sequence up to which all messages are acknowledged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ack_floor: Option<u64>,
-    /// Whether it is paused.
+    /// Whether the consumer is paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
-    /// Name of the server that leads it.
+    /// Server that is the consumer's leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
 }

@@ -35,7 +35,7 @@ pub fn definition(kind: Kind) -> CustomResourceDefinition {
 pub fn to_yaml(definition: &CustomResourceDefinition) -> Result<String, serde_yaml::Error> {
     let text = serde_yaml::to_string(definition)?;
     Ok(format!(
-        "# Generated from operator/api; UPDATE_CRDS=1 cargo test -p api writes it again.\n{text}"
+        "# Generated from operator/api. To regenerate, run UPDATE_CRDS=1 cargo test -p api.\n{text}"
     ))
 }
 

@@ -43,7 +43,7 @@ pub struct Duration {
 pub enum DurationError {
     #[error("{0:?} is not a duration; write numbers with units, such as 7d, 2m30s or 500ms")]
     Form(String),
-    #[error("{0:?} is too long; durations end at 106751d")]
+    #[error("{0:?} is too long; the maximum duration is 106751d")]
     TooLong(String),
 }
 

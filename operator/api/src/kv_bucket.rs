@@ -13,7 +13,7 @@ use crate::{
     Quantity, SyncStatus,
 };
 
-/// A key-value bucket of an account.
+/// Desired state of the bucket.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
@@ -22,7 +22,7 @@ use crate::{
     plural = "kvbuckets",
     namespaced,
     cel,
-    doc = "A key-value bucket, usable by the key-value API of every NATS client.",
+    doc = "A JetStream key-value bucket.",
     status = "KVBucketStatus",
     derive = "PartialEq",
     shortname = "wkv",
@@ -42,141 +42,145 @@ use crate::{
     )
 )]
 #[x_kube(validation = Rule::new("has(self.bucket) == has(oldSelf.bucket) && (!has(self.bucket) || self.bucket == oldSelf.bucket)").message(
-    "bucket is fixed: servers can not rename a bucket; create another KVBucket with the new name instead"
+    "bucket is immutable: buckets cannot be renamed; create a new KVBucket with the new name"
 ))]
 #[x_kube(validation = Rule::new("!has(oldSelf.limitMarkerTTL) || has(self.limitMarkerTTL)").message(
-    "limitMarkerTTL can be changed but not removed; create another KVBucket with a new name instead"
+    "limitMarkerTTL can be changed but not removed; create a new KVBucket with another name"
 ))]
 #[x_kube(validation = Rule::new("has(self.accountRef) != has(self.connection)").message(
-    "set exactly one of accountRef, which names an Account, and connection, which names servers"
+    "set exactly one of accountRef (an Account) and connection (external NATS servers)"
 ))]
 #[x_kube(validation = Rule::new(
     "has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)"
 ).message(
-    "accountRef is fixed: a bucket can not move between accounts; create another KVBucket instead"
+    "accountRef is immutable: a bucket cannot move between accounts; create a new KVBucket"
 ))]
 #[x_kube(validation = Rule::new("has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)").message(
-    "domain is fixed: a bucket can not move between domains; create another KVBucket instead"
+    "domain is immutable: a bucket cannot move between domains; create a new KVBucket"
 ))]
 #[x_kube(validation = Rule::new("has(oldSelf.mirror) ? !has(self.mirror) || self.mirror == oldSelf.mirror : !has(self.mirror)").message(
-    "mirror can only be removed, which makes the copy a bucket of its own; create another KVBucket instead"
+    "mirror cannot be added or changed, only removed, which promotes the mirror to a regular bucket; create a \
+     new KVBucket"
 ))]
 #[x_kube(validation = Rule::new("!has(self.mirror) || !has(self.sources)").message(
-    "a mirror holds what the other bucket holds; remove sources or mirror"
+    "mirror and sources are mutually exclusive; remove one of them"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct KVBucketSpec {
-    /// The account the bucket belongs to.
+    /// The Account that owns the bucket. Immutable. Set exactly one of `accountRef` and `connection`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_ref: Option<AccountRef>,
-    /// Servers that no Cluster describes, instead of an account.
+    /// External NATS servers that no Cluster manages, instead of `accountRef`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connection: Option<Connection>,
-    /// JetStream domain. Default: that of the servers.
+    /// JetStream domain. Immutable. Default: the servers' own domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>]+$"))]
     pub domain: Option<String>,
-    /// The bucket's name on the server. Default: the resource's name.
+    /// Name of the bucket on the server. Immutable. Default: `metadata.name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 250), regex(pattern = r"^[a-zA-Z0-9_-]+$"))]
     pub bucket: Option<String>,
-    /// What the bucket is for.
+    /// Description of the bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4096))]
     pub description: Option<String>,
-    /// How many values of a key are kept.
+    /// Number of revisions kept per key.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 64))]
     pub history: u8,
-    /// Size of one value. Default: unlimited.
+    /// Maximum size of a value. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_value_size: Option<Quantity>,
-    /// Bytes of one copy of the bucket; beyond it new values are refused. Default: unlimited.
+    /// Maximum size of the bucket per replica. Writes beyond it are rejected. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<Quantity>,
     /// Age at which values expire. Default: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<Duration>,
-    /// Leaves a marker for this long where a value expires, and lets values bring their own time
-    /// to live.
+    /// How long a marker is kept after a value expires, at least `1s`. Also enables per-key TTLs. Cannot be removed
+    /// once set.
     #[serde(
         rename = "limitMarkerTTL",
         default,
         skip_serializing_if = "Option::is_none"
     )]
     pub limit_marker_ttl: Option<Duration>,
-    /// Where values are kept.
+    /// Storage type: `file` or `memory`. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "storage is fixed; create another KVBucket with a new name and copy the values"
+        "storage is immutable; create a new KVBucket with another name and copy the values"
     ))]
     pub storage: Storage,
-    /// How many servers keep a copy. An odd number; 3 survives the loss of one server.
+    /// Number of replicas. Use an odd number; 3 tolerates the loss of one server.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 5))]
     pub replicas: u8,
-    /// Which servers may keep copies.
+    /// Placement constraints for the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
-    /// How values are stored.
+    /// Storage compression: `none` or `s2`.
     #[serde(default)]
     pub compression: Compression,
-    /// The one bucket that this one is a copy of.
+    /// Bucket to mirror. Can be removed, but not added or changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirror: Option<BucketSource>,
-    /// Buckets whose values are copied into this one.
+    /// Buckets whose values are sourced into this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub sources: Vec<BucketSource>,
-    /// Publishes new values again under another subject.
+    /// Republishes new values to another subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub republish: Option<Republish>,
-    /// Free labels on the server. Keys that start with `_nats.` or `weir.dev/` are not for people.
+    /// Custom metadata stored on the server. Keys starting with `_nats` or `weir.dev/` are reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 256))]
     #[x_kube(validation = Rule::new("self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))").message(
-        "keys that start with _nats or weir.dev/ are written by servers and by Weir; choose another key"
+        "keys starting with _nats or weir.dev/ are reserved; choose another key"
     ))]
     pub metadata: BTreeMap<String, String>,
-    /// Which changes are made on the server.
+    /// Which changes the operator makes on the server. `Full` creates, updates and corrects drift. `CreateOnly`
+    /// creates, then only reports drift. `Observe` changes nothing and reports drift.
     #[serde(default)]
     pub management_policy: ManagementPolicy,
-    /// What happens on the server when the resource is deleted.
+    /// What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
+    /// all its data.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// What happens when the server already has a bucket of that name that nobody manages.
+    /// What to do if an unmanaged bucket of this name exists. `IfIdentical` adopts it if its configuration matches the
+    /// spec. `Always` adopts and updates it. `Never` reports a conflict.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
 }
 
-/// A bucket to copy from.
+/// A source bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BucketSource {
-    /// The bucket's name on its server.
+    /// Name of the origin bucket on its server.
     #[schemars(length(min = 1, max = 250), regex(pattern = r"^[a-zA-Z0-9_-]+$"))]
     pub bucket: String,
-    /// For a bucket of another account or domain.
+    /// How to reach a bucket in another account or JetStream domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<External>,
 }
 
-/// What is known about a bucket.
+/// Observed state of the bucket.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct KVBucketStatus {
     #[serde(flatten)]
     pub sync: SyncStatus,
-    /// Values it holds, history and markers of deletion included.
+    /// Number of values, including history and delete markers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub values: Option<u64>,
-    /// Bytes of one copy.
+    /// Size in bytes per replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// Name of the server that leads the bucket.
+    /// Server that is the bucket's leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// Where it moves to, while it is not where it belongs.
+    /// Set while the replicas are moving to other servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moving: Option<Moving>,
 }

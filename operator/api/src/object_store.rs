@@ -13,7 +13,7 @@ use crate::{
     Quantity, SyncStatus,
 };
 
-/// An object store of an account.
+/// Desired state of the object store.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
@@ -21,7 +21,7 @@ use crate::{
     kind = "ObjectStore",
     namespaced,
     cel,
-    doc = "An object store, usable by the object store API of every NATS client.",
+    doc = "A JetStream object store.",
     status = "ObjectStoreStatus",
     derive = "PartialEq",
     shortname = "wobj",
@@ -41,92 +41,95 @@ use crate::{
     )
 )]
 #[x_kube(validation = Rule::new("has(self.bucket) == has(oldSelf.bucket) && (!has(self.bucket) || self.bucket == oldSelf.bucket)").message(
-    "bucket is fixed: servers can not rename an object store; create another ObjectStore with the new name instead"
+    "bucket is immutable: object stores cannot be renamed; create a new ObjectStore with the new name"
 ))]
 #[x_kube(validation = Rule::new("has(self.accountRef) != has(self.connection)").message(
-    "set exactly one of accountRef, which names an Account, and connection, which names servers"
+    "set exactly one of accountRef (an Account) and connection (external NATS servers)"
 ))]
 #[x_kube(validation = Rule::new(
     "has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)"
 ).message(
-    "accountRef is fixed: an object store can not move between accounts; create another ObjectStore instead"
+    "accountRef is immutable: an object store cannot move between accounts; create a new ObjectStore"
 ))]
 #[x_kube(validation = Rule::new("has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)").message(
-    "domain is fixed: an object store can not move between domains; create another ObjectStore instead"
+    "domain is immutable: an object store cannot move between domains; create a new ObjectStore"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ObjectStoreSpec {
-    /// The account the object store belongs to.
+    /// The Account that owns the object store. Immutable. Set exactly one of `accountRef` and `connection`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_ref: Option<AccountRef>,
-    /// Servers that no Cluster describes, instead of an account.
+    /// External NATS servers that no Cluster manages, instead of `accountRef`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connection: Option<Connection>,
-    /// JetStream domain. Default: that of the servers.
+    /// JetStream domain. Immutable. Default: the servers' own domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>]+$"))]
     pub domain: Option<String>,
-    /// The store's name on the server. Default: the resource's name.
+    /// Name of the object store on the server. Immutable. Default: `metadata.name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 250), regex(pattern = r"^[a-zA-Z0-9_-]+$"))]
     pub bucket: Option<String>,
-    /// What the store is for.
+    /// Description of the object store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4096))]
     pub description: Option<String>,
     /// Age at which objects expire. Default: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<Duration>,
-    /// Bytes of one copy of the store; beyond it new objects are refused. Default: unlimited.
+    /// Maximum size of the object store per replica. Writes beyond it are rejected. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<Quantity>,
-    /// Where objects are kept.
+    /// Storage type: `file` or `memory`. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "storage is fixed; create another ObjectStore with a new name and copy the objects"
+        "storage is immutable; create a new ObjectStore with another name and copy the objects"
     ))]
     pub storage: Storage,
-    /// How many servers keep a copy. An odd number; 3 survives the loss of one server.
+    /// Number of replicas. Use an odd number; 3 tolerates the loss of one server.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 5))]
     pub replicas: u8,
-    /// Which servers may keep copies.
+    /// Placement constraints for the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
-    /// How objects are stored.
+    /// Storage compression: `none` or `s2`.
     #[serde(default)]
     pub compression: Compression,
-    /// Free labels on the server. Keys that start with `_nats.` or `weir.dev/` are not for people.
+    /// Custom metadata stored on the server. Keys starting with `_nats` or `weir.dev/` are reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 256))]
     #[x_kube(validation = Rule::new("self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))").message(
-        "keys that start with _nats or weir.dev/ are written by servers and by Weir; choose another key"
+        "keys starting with _nats or weir.dev/ are reserved; choose another key"
     ))]
     pub metadata: BTreeMap<String, String>,
-    /// Which changes are made on the server.
+    /// Which changes the operator makes on the server. `Full` creates, updates and corrects drift. `CreateOnly`
+    /// creates, then only reports drift. `Observe` changes nothing and reports drift.
     #[serde(default)]
     pub management_policy: ManagementPolicy,
-    /// What happens on the server when the resource is deleted.
+    /// What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
+    /// all its data.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// What happens when the server already has a store of that name that nobody manages.
+    /// What to do if an unmanaged object store of this name exists. `IfIdentical` adopts it if its configuration
+    /// matches the spec. `Always` adopts and updates it. `Never` reports a conflict.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
 }
 
-/// What is known about an object store.
+/// Observed state of the object store.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ObjectStoreStatus {
     #[serde(flatten)]
     pub sync: SyncStatus,
-    /// Bytes of one copy.
+    /// Size in bytes per replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// Name of the server that leads the store.
+    /// Server that is the object store's leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// Where it moves to, while it is not where it belongs.
+    /// Set while the replicas are moving to other servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moving: Option<Moving>,
 }

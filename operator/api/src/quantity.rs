@@ -41,7 +41,7 @@ pub struct Quantity {
 pub enum QuantityError {
     #[error("{0:?} is not a size; write a number of bytes, such as 1000, 256Mi or 1Gi")]
     Form(String),
-    #[error("{0:?} is too large; sizes end below 8Ei")]
+    #[error("{0:?} is too large; sizes must be below 8Ei")]
     TooLarge(String),
 }
 

@@ -11,8 +11,8 @@ pub struct AccountRef {
     /// Name of the Account.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// Namespace of the Account, if it is another one. The Account must allow it in
-    /// `allowedNamespaces`.
+    /// Namespace of the Account. Default: this resource's namespace. An Account in another namespace must list this one
+    /// in `allowedNamespaces`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub namespace: Option<String>,
@@ -34,7 +34,7 @@ pub struct ClusterRef {
     /// Name of the Cluster.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// Namespace of the Cluster, if it is another one. The Cluster must allow the Account's in
+    /// Namespace of the Cluster. Default: the Account's namespace. A Cluster in another namespace must list this one in
     /// `allowedNamespaces`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
@@ -47,10 +47,10 @@ pub struct ClusterRef {
 )]
 #[serde(rename_all = "camelCase")]
 pub struct SecretKeyRef {
-    /// Name of the Secret.
+    /// Name of a Secret in the same namespace.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// The entry in its data.
+    /// Key in the Secret's data.
     #[schemars(length(min = 1, max = 253))]
     pub key: String,
 }
@@ -61,7 +61,7 @@ pub struct SecretKeyRef {
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Connection {
-    /// URLs of servers of one cluster, such as `nats://nats.example:4222` or `tls://nats:4222`.
+    /// Server URLs of one NATS cluster, such as `nats://nats.example:4222` or `tls://nats:4222`.
     #[schemars(
         length(min = 1, max = 16),
         inner(
@@ -70,10 +70,11 @@ pub struct Connection {
         )
     )]
     pub servers: Vec<String>,
-    /// A credentials file, as `nats` and `nsc` write it. Default: no credentials.
+    /// Secret key that holds a NATS credentials (`.creds`) file, as written by `nats` and `nsc`. Default: no
+    /// credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub creds_secret_ref: Option<SecretKeyRef>,
-    /// How the servers prove who they are, and this client to them.
+    /// TLS settings of the connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<ConnectionTls>,
 }
@@ -84,8 +85,8 @@ pub struct Connection {
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ConnectionTls {
-    /// Name of a Secret in the same namespace: `ca.crt` signs the servers' certificates; `tls.crt` and
-    /// `tls.key`, where they are there, are shown to the servers.
+    /// Name of a Secret in the same namespace with `ca.crt`, which verifies the servers, and optionally the client
+    /// certificate in `tls.crt` and `tls.key`.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
 }

@@ -23,30 +23,30 @@ pub const CONFLICT: &str = "Conflict";
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SyncStatus {
-    /// The generation of the resource that this status is about.
+    /// The `metadata.generation` that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.
+    /// Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// What on the server differs from the resource: found and not yet corrected, or held back.
+    /// Fields that differ between the server and the spec: drift not yet corrected, or changes that are blocked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub diff: Vec<FieldDiff>,
-    /// When the server was last brought to hold what the resource says.
+    /// When the server was last brought in sync with the spec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_sync_time: Option<Time>,
 }
 
-/// One field that differs.
+/// A field that differs between the server and the spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FieldDiff {
-    /// The field, by the name it has in the resource, such as `limits.maxAge`.
+    /// Path of the field in the spec, such as `limits.maxAge`.
     pub field: String,
-    /// What the server has.
+    /// Value on the server.
     pub observed: String,
-    /// What the resource says.
+    /// Value in the spec.
     pub desired: String,
 }
 
@@ -59,20 +59,20 @@ impl fmt::Display for FieldDiff {
         } = self;
         write!(
             f,
-            "{field}: the server has {observed}, the resource says {desired}"
+            "{field}: the server has {observed}, the spec has {desired}"
         )
     }
 }
 
-/// One replica of a stream or consumer.
+/// Status of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ReplicaStatus {
     /// Name of the server.
     pub name: String,
-    /// Whether it has everything the leader has.
+    /// Whether the replica has caught up with the leader.
     pub current: bool,
-    /// How many operations it is behind.
+    /// Number of operations that the replica is behind the leader.
     pub lag: u64,
 }
 
@@ -80,10 +80,10 @@ pub struct ReplicaStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Moving {
-    /// Names of the servers that are to keep it. None as long as too few may.
+    /// Target servers. Empty while too few servers are eligible.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub servers: Vec<String>,
-    /// What it waits for.
+    /// What the move is waiting for.
     pub reason: String,
 }
 

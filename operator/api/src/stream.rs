@@ -17,7 +17,7 @@ use crate::{
 
 pub use source::{External, SourceConsumer, SourceStatus, StreamSource};
 
-/// A stream of an account.
+/// Desired state of the stream.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
@@ -25,7 +25,7 @@ pub use source::{External, SourceConsumer, SourceStatus, StreamSource};
     kind = "Stream",
     namespaced,
     cel,
-    doc = "A stream: messages of some subjects, kept within limits and replicated.",
+    doc = "A JetStream stream: stores and replicates the messages published to its subjects.",
     status = "StreamStatus",
     derive = "PartialEq",
     shortname = "wstr",
@@ -51,188 +51,197 @@ pub use source::{External, SourceConsumer, SourceStatus, StreamSource};
     )
 )]
 #[x_kube(validation = Rule::new("has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)").message(
-    "name is fixed: servers can not rename a stream; create another Stream with the new name instead"
+    "name is immutable: streams cannot be renamed; create a new Stream with the new name"
 ))]
 #[x_kube(validation = Rule::new(
     "!has(self.discard) || !self.discard.perSubject || (has(self.limits) && has(self.limits.maxMessagesPerSubject))"
 ).message(
-    "discard.perSubject needs limits.maxMessagesPerSubject; set that limit or remove perSubject"
+    "discard.perSubject requires limits.maxMessagesPerSubject; set that limit or remove perSubject"
 ))]
 #[x_kube(validation = Rule::new("!self.denyPurge || !has(self.allow) || !self.allow.rollup").message(
-    "allow.rollup needs purging; remove denyPurge or allow.rollup"
+    "allow.rollup and denyPurge are mutually exclusive, because a rollup purges messages; remove one of them"
 ))]
 #[x_kube(validation = Rule::new("!has(self.subjectDeleteMarkerTTL) || (has(self.allow) && self.allow.messageTTL && self.allow.rollup)").message(
-    "subjectDeleteMarkerTTL needs allow.messageTTL and allow.rollup; set both to true or remove it"
+    "subjectDeleteMarkerTTL requires allow.messageTTL and allow.rollup; set both to true or remove it"
 ))]
 #[x_kube(validation = Rule::new("!has(oldSelf.allow) || !oldSelf.allow.messageTTL || (has(self.allow) && self.allow.messageTTL)").message(
-    "allow.messageTTL can not be taken back; create another Stream with a new name instead"
+    "allow.messageTTL cannot be disabled once enabled; create a new Stream with another name"
 ))]
 #[x_kube(validation = Rule::new("has(self.firstSequence) == has(oldSelf.firstSequence) && (!has(self.firstSequence) || self.firstSequence == oldSelf.firstSequence)").message(
-    "firstSequence counts for a new stream only; create another Stream with a new name instead"
+    "firstSequence is immutable; create a new Stream with another name"
 ))]
 #[x_kube(validation = Rule::new("has(self.accountRef) != has(self.connection)").message(
-    "set exactly one of accountRef, which names an Account, and connection, which names servers"
+    "set exactly one of accountRef (an Account) and connection (external NATS servers)"
 ))]
 #[x_kube(validation = Rule::new(
     "has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)"
 ).message(
-    "accountRef is fixed: a stream can not move between accounts; create another Stream instead"
+    "accountRef is immutable: a stream cannot move between accounts; create a new Stream"
 ))]
 #[x_kube(validation = Rule::new("has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)").message(
-    "domain is fixed: a stream can not move between domains; create another Stream instead"
+    "domain is immutable: a stream cannot move between domains; create a new Stream"
 ))]
 #[x_kube(validation = Rule::new("has(oldSelf.mirror) ? !has(self.mirror) || self.mirror == oldSelf.mirror : !has(self.mirror)").message(
-    "mirror can only be removed, which makes the copy a stream of its own; create another Stream instead"
+    "mirror cannot be added or changed, only removed, which promotes the mirror to a regular stream; create a \
+     new Stream"
 ))]
 #[x_kube(validation = Rule::new("!has(self.mirror) || (!has(self.subjects) && !has(self.sources))").message(
-    "a mirror holds what the other stream holds; remove subjects and sources, or mirror"
+    "mirror cannot be combined with subjects or sources; remove them or remove mirror"
 ))]
 #[x_kube(validation = Rule::new(
     "(has(self.allow) && self.allow.counters) == (has(oldSelf.allow) && oldSelf.allow.counters)"
 ).message(
-    "allow.counters is fixed; create another Stream with a new name instead"
+    "allow.counters is immutable; create a new Stream with another name"
 ))]
 #[x_kube(validation = Rule::new("!has(oldSelf.allow) || !oldSelf.allow.schedules || (has(self.allow) && self.allow.schedules)").message(
-    "allow.schedules can not be taken back; create another Stream with a new name instead"
+    "allow.schedules cannot be disabled once enabled; create a new Stream with another name"
 ))]
 #[x_kube(validation = Rule::new("!has(self.allow) || !self.allow.schedules || self.allow.rollup").message(
-    "allow.schedules needs allow.rollup; set that too or remove schedules"
+    "allow.schedules requires allow.rollup; set it or remove schedules"
 ))]
 #[x_kube(validation = Rule::new(
     "self.persistMode != 'async' || (self.replicas == 1 && self.storage == 'file' && (!has(self.allow) || !self.allow.atomicPublish))"
 ).message(
-    "persistMode: async needs one replica, storage: file and no allow.atomicPublish; change these or remove persistMode"
+    "persistMode: async requires replicas: 1, storage: file and no allow.atomicPublish; change these or \
+     remove persistMode"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct StreamSpec {
-    /// The account the stream belongs to.
+    /// The Account that owns the stream. Immutable. Set exactly one of `accountRef` and `connection`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_ref: Option<AccountRef>,
-    /// Servers that no Cluster describes, instead of an account.
+    /// External NATS servers that no Cluster manages, instead of `accountRef`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connection: Option<Connection>,
-    /// JetStream domain. Default: that of the servers.
+    /// JetStream domain. Immutable. Default: the servers' own domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>]+$"))]
     pub domain: Option<String>,
-    /// The stream's name on the server. Default: the resource's name.
+    /// Name of the stream on the server. Immutable. Default: `metadata.name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>/\\]+$"))]
     pub name: Option<String>,
-    /// What the stream is for.
+    /// Description of the stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4096))]
     pub description: Option<String>,
-    /// Subjects whose messages are kept; wildcards are allowed. Default: the stream's name.
+    /// Subjects that the stream stores. Wildcards are allowed. Default: the stream's name, or none with `mirror` or
+    /// `sources`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 1024),
         inner(length(min = 1, max = 1024), regex(pattern = r"^[^\s.]+(\.[^\s.]+)*$"))
     )]
     pub subjects: Vec<String>,
-    /// How long messages are kept within the limits.
+    /// Retention policy. `limits` keeps messages until a limit removes them, `interest` until all interested consumers
+    /// have acknowledged them, `workqueue` until one consumer has. Cannot be changed to or from `workqueue`.
     #[serde(default)]
     #[x_kube(validation = Rule::new("(self == 'workqueue') == (oldSelf == 'workqueue')").message(
-        "retention can not change to or from workqueue; create another Stream with a new name and move the messages"
+        "retention cannot be changed to or from workqueue; create a new Stream with another name and move the \
+         messages"
     ))]
     pub retention: Retention,
-    /// Where messages are kept.
+    /// Storage type: `file` or `memory`. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "storage is fixed; create another Stream with a new name and move the messages"
+        "storage is immutable; create a new Stream with another name and move the messages"
     ))]
     pub storage: Storage,
-    /// How many servers keep a copy. An odd number; 3 survives the loss of one server.
+    /// Number of replicas. Use an odd number; 3 tolerates the loss of one server.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 5))]
     pub replicas: u8,
-    /// Which servers may keep copies.
+    /// Placement constraints for the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
-    /// How much is kept. What is left out is unlimited.
+    /// Stream limits. Omitted limits are unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<StreamLimits>,
-    /// What happens when a limit is reached. Default: the oldest messages go.
+    /// What happens when a limit is reached. Default: the oldest messages are discarded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub discard: Option<Discard>,
-    /// How long message ids are remembered to drop duplicates. Default: `2m`, or `maxAge` if that is
-    /// shorter.
+    /// How long message IDs are tracked for deduplication. Default: `2m`, or `maxAge` if that is shorter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duplicate_window: Option<Duration>,
-    /// How messages are stored.
+    /// Storage compression: `none` or `s2`.
     #[serde(default)]
     pub compression: Compression,
-    /// When messages count as stored.
+    /// `default` acknowledges messages once they are persisted. `async` acknowledges them on receipt, so a crash may
+    /// lose the latest. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "persistMode is fixed; create another Stream with a new name and move the messages"
+        "persistMode is immutable; create a new Stream with another name and move the messages"
     ))]
     pub persist_mode: PersistMode,
-    /// Whether publishers learn that their messages are kept.
+    /// Send publish acknowledgements (the inverse of the JetStream API's `no_ack`).
     #[serde(default = "yes")]
     pub acknowledge_publishes: bool,
-    /// The sequence of the first message, for a new stream.
+    /// Sequence number of the first message of a new stream. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub first_sequence: Option<u64>,
-    /// Whether the stream is closed for ever: no message is added or removed.
+    /// Seal the stream: messages can no longer be added or removed. Cannot be undone.
     #[serde(default)]
     #[x_kube(validation = Rule::new("!oldSelf || self").message(
-        "sealed can not be taken back; create another Stream with a new name instead"
+        "sealed cannot be disabled once enabled; create a new Stream with another name"
     ))]
     pub sealed: bool,
-    /// Whether clients may not delete single messages.
+    /// Prevent clients from deleting individual messages. Cannot be undone.
     #[serde(default)]
     #[x_kube(validation = Rule::new("!oldSelf || self").message(
-        "denyDelete can not be taken back; create another Stream with a new name instead"
+        "denyDelete cannot be disabled once enabled; create a new Stream with another name"
     ))]
     pub deny_delete: bool,
-    /// Whether clients may not purge messages.
+    /// Prevent clients from purging the stream. Cannot be undone.
     #[serde(default)]
     #[x_kube(validation = Rule::new("!oldSelf || self").message(
-        "denyPurge can not be taken back; create another Stream with a new name instead"
+        "denyPurge cannot be disabled once enabled; create a new Stream with another name"
     ))]
     pub deny_purge: bool,
-    /// What clients may do with the stream beyond publishing and consuming.
+    /// Optional stream features.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow: Option<Allow>,
-    /// Leaves a marker for this long where the last message of a subject expires.
+    /// How long a delete marker is kept after the last message of a subject expires, at least `1s`. Requires
+    /// `allow.messageTTL` and `allow.rollup`.
     #[serde(
         rename = "subjectDeleteMarkerTTL",
         default,
         skip_serializing_if = "Option::is_none"
     )]
     pub subject_delete_marker_ttl: Option<Duration>,
-    /// Rewrites subjects before messages are kept.
+    /// Transforms subjects before messages are stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject_transform: Option<SubjectTransform>,
-    /// The one stream that this one is a copy of.
+    /// Stream to mirror. Can be removed, but not added or changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirror: Option<StreamSource>,
-    /// Streams whose messages are copied into this one.
+    /// Streams whose messages are sourced into this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub sources: Vec<StreamSource>,
-    /// Publishes kept messages again under another subject.
+    /// Republishes stored messages to another subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub republish: Option<Republish>,
-    /// Defaults and ceilings for the stream's consumers.
+    /// Defaults and upper limits for the stream's consumers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer_limits: Option<ConsumerLimits>,
-    /// Free labels on the server. Keys that start with `_nats.` or `weir.dev/` are not for people.
+    /// Custom metadata stored on the server. Keys starting with `_nats` or `weir.dev/` are reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 256))]
     #[x_kube(validation = Rule::new("self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))").message(
-        "keys that start with _nats or weir.dev/ are written by servers and by Weir; choose another key"
+        "keys starting with _nats or weir.dev/ are reserved; choose another key"
     ))]
     pub metadata: BTreeMap<String, String>,
-    /// Which changes are made on the server.
+    /// Which changes the operator makes on the server. `Full` creates, updates and corrects drift. `CreateOnly`
+    /// creates, then only reports drift. `Observe` changes nothing and reports drift.
     #[serde(default)]
     pub management_policy: ManagementPolicy,
-    /// What happens on the server when the resource is deleted.
+    /// What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
+    /// all its data.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// What happens when the server already has a stream of that name that nobody manages.
+    /// What to do if an unmanaged stream of this name exists. `IfIdentical` adopts it if its configuration matches the
+    /// spec. `Always` adopts and updates it. `Never` reports a conflict.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
 }
@@ -297,11 +306,11 @@ pub enum DiscardPolicy {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Placement {
-    /// Name of a cluster.
+    /// Name of the NATS cluster to place replicas in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub cluster: Option<String>,
-    /// Tags that servers must have.
+    /// Server tags that every server with a replica must have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 255)))]
     pub tags: Vec<String>,
@@ -311,24 +320,24 @@ pub struct Placement {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StreamLimits {
-    /// Number of consumers.
+    /// Maximum number of consumers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_consumers: Option<u32>,
-    /// Number of messages.
+    /// Maximum number of messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_messages: Option<u64>,
-    /// Bytes of one copy.
+    /// Maximum size of the stream per replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<Quantity>,
-    /// Age of a message.
+    /// Maximum age of a message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_age: Option<Duration>,
-    /// Size of one message with its headers.
+    /// Maximum size of a message, including headers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_message_size: Option<Quantity>,
-    /// Number of messages of each subject.
+    /// Maximum number of messages per subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_messages_per_subject: Option<u64>,
@@ -337,14 +346,14 @@ pub struct StreamLimits {
 /// What happens when a limit is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!self.perSubject || self.policy == 'new'").message(
-    "discard.perSubject refuses new messages, so it needs discard.policy: new; set that or remove perSubject"
+    "discard.perSubject requires discard.policy: new; set it or remove perSubject"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Discard {
-    /// Which messages go.
+    /// `old` removes the oldest messages. `new` rejects new messages.
     #[serde(default)]
     pub policy: DiscardPolicy,
-    /// Whether the limit of messages per subject refuses new messages too.
+    /// Also reject new messages when `limits.maxMessagesPerSubject` is reached. Requires `policy: new`.
     #[serde(default)]
     pub per_subject: bool,
 }
@@ -353,41 +362,41 @@ pub struct Discard {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Allow {
-    /// Every replica answers requests for single messages.
+    /// Allow Direct Get requests, which any replica can serve.
     #[serde(default)]
     pub direct: bool,
-    /// Messages may replace all earlier ones.
+    /// Allow rollup messages (`Nats-Rollup` header), which replace all earlier messages.
     #[serde(default)]
     pub rollup: bool,
-    /// Messages may bring their own time to live.
+    /// Allow per-message TTLs (`Nats-TTL` header). Cannot be disabled once enabled.
     #[serde(rename = "messageTTL", default)]
     pub message_ttl: bool,
-    /// Mirrors of the stream answer requests for single messages too.
+    /// Allow mirrors to serve Direct Get requests for the origin stream.
     #[serde(default)]
     pub mirror_direct: bool,
-    /// Messages add to a number kept by subject.
+    /// Make this a counter stream: each message increments a per-subject counter. Immutable.
     #[serde(default)]
     pub counters: bool,
-    /// Several messages may be published as one, all or none.
+    /// Allow atomic batch publishing: a batch is stored completely or not at all.
     #[serde(default)]
     pub atomic_publish: bool,
-    /// Messages may be published in fast batches.
+    /// Allow fast batch publishing.
     #[serde(default)]
     pub batch_publish: bool,
-    /// Messages may ask to be published at a later time.
+    /// Allow scheduled messages. Requires `rollup`. Cannot be disabled once enabled.
     #[serde(default)]
     pub schedules: bool,
 }
 
-/// A rewrite of subjects.
+/// A subject transform.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SubjectTransform {
-    /// Subjects that are rewritten. Default: all.
+    /// Subjects to transform. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub source: Option<String>,
-    /// What they become, such as `archive.{{wildcard(1)}}`.
+    /// Destination subject, such as `archive.{{wildcard(1)}}`.
     #[schemars(length(min = 1, max = 1024))]
     pub destination: String,
 }
@@ -396,14 +405,14 @@ pub struct SubjectTransform {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Republish {
-    /// Subjects whose messages are published again. Default: all.
+    /// Subjects to republish. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub source: Option<String>,
-    /// The subject they are published to.
+    /// Destination subject.
     #[schemars(length(min = 1, max = 1024))]
     pub destination: String,
-    /// Whether payloads are left out.
+    /// Republish only headers, without payloads.
     #[serde(default)]
     pub headers_only: bool,
 }
@@ -412,25 +421,25 @@ pub struct Republish {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ConsumerLimits {
-    /// After this time without use a consumer is deleted.
+    /// A consumer is deleted after it has been inactive for this long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inactive_threshold: Option<Duration>,
-    /// How many messages of one consumer may be unacknowledged.
+    /// Maximum number of unacknowledged messages per consumer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_ack_pending: Option<u32>,
 }
 
-/// What is known about a stream.
+/// Observed state of the stream.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct StreamStatus {
     #[serde(flatten)]
     pub sync: SyncStatus,
-    /// Messages it holds.
+    /// Number of messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub messages: Option<u64>,
-    /// Bytes of one copy.
+    /// Size in bytes per replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
     /// Sequence of the oldest message.
@@ -442,22 +451,22 @@ pub struct StreamStatus {
     /// Number of consumers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consumers: Option<u64>,
-    /// Name of the server that leads the stream.
+    /// Server that is the stream's leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// The other servers that keep copies.
+    /// The stream's follower replicas.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<ReplicaStatus>,
-    /// Where it moves to, while it is not where it belongs.
+    /// Set while the replicas are moving to other servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moving: Option<Moving>,
-    /// How far the stream that this one mirrors is copied.
+    /// Replication status of `mirror`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mirror: Option<SourceStatus>,
-    /// How far `sources` are copied.
+    /// Replication status of `sources`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<SourceStatus>,
-    /// When the server created it.
+    /// When the stream was created on the server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created: Option<Time>,
 }

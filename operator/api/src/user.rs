@@ -14,7 +14,7 @@ pub use secret::{ExtraKey, SecretEntry, SecretTemplate};
 /// Long enough for the kubelet to update a mounted Secret.
 const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
 
-/// A user of an account. Its credentials are kept where the program that reconciles keeps secrets.
+/// Desired state of the user.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
@@ -22,7 +22,7 @@ const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
     kind = "User",
     namespaced,
     cel,
-    doc = "A user of an account: its permissions, and credentials that clients connect with.",
+    doc = "A NATS user: its permissions, and the credentials that clients connect with.",
     status = "UserStatus",
     derive = "PartialEq",
     shortname = "wusr",
@@ -46,58 +46,63 @@ const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
     )
 )]
 #[x_kube(validation = Rule::new("!has(self.rotateBefore) || has(self.expiresAfter)").message(
-    "rotateBefore needs expiresAfter: credentials that never expire are never renewed; set expiresAfter or remove rotateBefore"
+    "rotateBefore requires expiresAfter: credentials that never expire are not renewed; set expiresAfter or \
+     remove rotateBefore"
 ))]
 #[x_kube(validation = Rule::new("has(self.publicKey) == (self.authMethod == 'NKey')").message(
-    "publicKey belongs to authMethod: NKey: it names the key that the client keeps itself; set both or neither"
+    "publicKey and authMethod: NKey must be set together"
 ))]
 #[x_kube(validation = Rule::new(
     "!has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, extra.from != (self.authMethod == 'JWT' ? 'user.jwt' : 'user.creds'))"
 ).message(
-    "the Secret has user.creds with authMethod: JWT and user.jwt with any other; correct from in secretTemplate.extraKeys"
+    "secretTemplate.extraKeys: from must be user.creds with authMethod: JWT, and user.jwt with any other \
+     authMethod"
 ))]
 #[x_kube(validation = Rule::new(
     "(has(self.secretTemplate) && has(self.secretTemplate.type) ? self.secretTemplate.type : 'Opaque') == (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.type) ? oldSelf.secretTemplate.type : 'Opaque') || (has(self.secretTemplate) && has(self.secretTemplate.name) ? self.secretTemplate.name : '') != (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.name) ? oldSelf.secretTemplate.name : '')"
 ).message(
-    "Kubernetes can not change the type of a Secret; change secretTemplate.name too, so that another one is made"
+    "a Secret's type is immutable; also change secretTemplate.name so that a new Secret is created"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct UserSpec {
-    /// The account the user belongs to.
+    /// The Account that the user belongs to. Immutable.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "accountRef is fixed: credentials belong to one account; create another User instead"
+        "accountRef is immutable: credentials belong to one account; create a new User"
     ))]
     pub account_ref: AccountRef,
-    /// How clients prove to be the user. Brokers know users by tokens that their account signs, so that there are no
-    /// passwords here. Those, and tokens of ServiceAccounts, take a service that brokers ask about every connection
-    /// (an authentication callout).
+    /// How clients authenticate. `JWT`: a credentials file with the JWT and its seed (`user.creds`). `NKey`: the Secret
+    /// holds only the JWT (`user.jwt`), and the client keeps its own seed. `Bearer`: the JWT alone (`user.jwt`), for
+    /// clients that cannot sign, such as browsers; anyone who obtains it can use it. Passwords and ServiceAccount
+    /// tokens require an auth callout (the Account's `authorization`).
     #[serde(default)]
     pub auth_method: AuthMethod,
-    /// The public key (`U…`) of a key that the client keeps itself, for `authMethod: NKey`; `nk -gen user -pubout`
-    /// makes one. Another one takes the place of the last: `deletionPolicy` says whether that is revoked.
+    /// Public key (`U…`) of the client's own NKey, for `authMethod: NKey`; generate one with `nk -gen user -pubout`.
+    /// When it changes, `deletionPolicy` decides whether the previous key is revoked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 56, max = 56), regex(pattern = r"^U[A-Z2-7]{55}$"))]
     pub public_key: Option<String>,
-    /// What the Secret with the credentials looks like; on Kubernetes only. Default: it has the User's name.
+    /// Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
+    /// Kubernetes only. Default: a Secret named after the User.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_template: Option<SecretTemplate>,
-    /// What the user may do. Default: what the account's `defaultPermissions` say, else everything.
+    /// Publish and subscribe permissions. Default: the account's `defaultPermissions`, or unrestricted if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permissions: Option<Permissions>,
-    /// Limits on each connection of the user.
+    /// Limits for each of the user's connections. Omitted limits are unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<UserLimits>,
-    /// How long credentials are valid. Default: for ever.
+    /// Lifetime of the credentials, at least `1m`. Default: they never expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_after: Option<Duration>,
-    /// How long before they expire credentials are renewed. Default: a third of `expiresAfter`.
+    /// How long before expiry the credentials are renewed. Default: a third of `expiresAfter`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotate_before: Option<Duration>,
     /// How long the old credentials stay valid after a rotation: when the Secret is deleted, or `expiresAfter` is shortened.
     /// Narrowing permissions and deleting the User revoke at once. Default: `2m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotation_overlap: Option<Duration>,
-    /// Whether deleting the resource, or changing `publicKey` or `authMethod`, revokes the credentials that clients still hold.
+    /// Whether deleting the User, or changing `publicKey` or `authMethod`, revokes the credentials already issued.
+    /// `Delete` revokes them, `Retain` leaves them valid.
     #[serde(default = "delete")]
     pub deletion_policy: DeletionPolicy,
 }
@@ -119,13 +124,13 @@ pub enum AuthMethod {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Permissions {
-    /// Subjects to publish to. Default: all, but with `allowResponses` only responses and what `allow` lists.
+    /// Subjects the user may publish to. Default: all; with `allowResponses`, only reply subjects and those in `allow`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub publish: Option<SubjectRules>,
-    /// Subjects to subscribe to, each optionally followed by a space and a queue. Default: all.
+    /// Subjects the user may subscribe to, each optionally followed by a space and a queue group. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subscribe: Option<SubjectRules>,
-    /// Whether the user may answer requests whatever `publish` says.
+    /// Allow publishing to the reply subjects of received requests, regardless of `publish`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow_responses: Option<AllowResponses>,
 }
@@ -133,11 +138,11 @@ pub struct Permissions {
 /// Subjects that are allowed and denied. Denied wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.allow) || has(self.deny)").message(
-    "name subjects in allow or deny; to allow everything leave the whole block out, to allow nothing write deny: [\">\"]"
+    "set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [\">\"]"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct SubjectRules {
-    /// Default: everything.
+    /// Allowed subjects. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 1024),
@@ -147,7 +152,7 @@ pub struct SubjectRules {
         )
     )]
     pub allow: Option<Vec<String>>,
-    /// Default: nothing.
+    /// Denied subjects. Takes precedence over `allow`. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 1024),
@@ -163,11 +168,11 @@ pub struct SubjectRules {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AllowResponses {
-    /// Messages that may answer one request.
+    /// Maximum number of responses per request.
     #[serde(default = "one")]
     #[schemars(range(min = 1))]
     pub max_messages: u32,
-    /// How long after the request. Default: `2m`.
+    /// How long after a request responses are allowed. Default: `2m`.
     #[serde(default = "two_minutes")]
     pub expires: Duration,
 }
@@ -175,25 +180,25 @@ pub struct AllowResponses {
 /// Limits on one connection. What is left out is unlimited.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!has(self.timeZone) || has(self.allowedTimes)").message(
-    "timeZone says where allowedTimes are meant; set these too or remove timeZone"
+    "timeZone requires allowedTimes; set it or remove timeZone"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct UserLimits {
-    /// Subscriptions.
+    /// Maximum number of subscriptions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub subscriptions: Option<u32>,
-    /// Size of one message.
+    /// Maximum message payload size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_payload: Option<Quantity>,
-    /// Networks to connect from, such as `10.0.0.0/8`. Default: everywhere.
+    /// CIDRs that the user may connect from, such as `10.0.0.0/8`. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 256),
         inner(length(max = 64), regex(pattern = r"^[0-9a-fA-F.:]+/[0-9]{1,3}$"))
     )]
     pub allowed_networks: Vec<String>,
-    /// Kinds of connections, such as `WEBSOCKET`. Default: all.
+    /// Allowed connection types, such as `WEBSOCKET`. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 6))]
     pub allowed_connection_types: Vec<ConnectionType>,
@@ -201,13 +206,13 @@ pub struct UserLimits {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub allowed_times: Vec<TimeRange>,
-    /// Where `allowedTimes` are meant, such as `Europe/Berlin`. Default: `UTC`.
+    /// Time zone of `allowedTimes`, such as `Europe/Berlin`. Default: `UTC`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[A-Za-z0-9_+/-]+$"))]
     pub time_zone: Option<String>,
 }
 
-/// Kinds of connections, by the names that brokers have for them.
+/// A NATS connection type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum ConnectionType {
@@ -219,17 +224,17 @@ pub enum ConnectionType {
     MqttWs,
 }
 
-/// A part of the day.
+/// A daily time range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TimeRange {
-    /// Such as `08:00` or `08:00:30`.
+    /// Start time, such as `08:00` or `08:00:30`.
     #[schemars(
         length(max = 8),
         regex(pattern = r"^([01][0-9]|2[0-3]):[0-5][0-9](:[0-5][0-9])?$")
     )]
     pub start: String,
-    /// Then the user is disconnected. Before `start` it is on the next day.
+    /// End time, at which the user is disconnected. A time before `start` is on the next day.
     #[schemars(
         length(max = 8),
         regex(pattern = r"^([01][0-9]|2[0-3]):[0-5][0-9](:[0-5][0-9])?$")
@@ -237,7 +242,7 @@ pub struct TimeRange {
     pub end: String,
 }
 
-/// What is known about a user.
+/// Observed state of the user.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UserStatus {
@@ -246,13 +251,13 @@ pub struct UserStatus {
     /// The user's public key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_key: Option<String>,
-    /// Where the credentials are: a file or the name of a Secret.
+    /// Location of the credentials: a Secret name or a file path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credentials: Option<String>,
     /// When the credentials expire.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
-    /// When credentials that a rotation replaced are revoked.
+    /// When the credentials replaced by the last rotation are revoked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub overlap_ends_at: Option<Time>,
     /// Public key of the account that the credentials belong to.

@@ -46,7 +46,7 @@ mod tests {
         assert_eq!(
             diff(&[stream(field), stream(json!([]))]),
             "Stream/shop/orders: ApprovalNeeded: m\n  \
-             limits.maxAge: the server has 1d, the resource says 2d\n"
+             limits.maxAge: the server has 1d, the spec has 2d\n"
         );
         assert!(diff(&[stream(json!([]))]).starts_with("all servers hold"));
     }

@@ -1,4 +1,4 @@
-# Generated from operator/api; UPDATE_CRDS=1 cargo test -p api writes it again.
+# Generated from operator/api. To regenerate, run UPDATE_CRDS=1 cargo test -p api.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -41,15 +41,15 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A tenant of the broker cluster: its users and streams are invisible to other accounts.'
+        description: 'A NATS account: a tenant whose subjects, users and streams are isolated from other accounts.'
         properties:
           spec:
-            description: What an account may use.
+            description: Desired state of the account.
             properties:
               allowedNamespaces:
                 description: |-
-                  Other namespaces whose resources may belong to the account, and whose Accounts may import exports without
-                  `importers`. `*` stands for all. Removing one revokes the credentials of its Users.
+                  Other namespaces whose resources may reference this account, and whose Accounts may import exports that have no
+                  `importers`. `*` matches all namespaces. Removing a namespace revokes the credentials of its Users.
                 items:
                   maxLength: 63
                   minLength: 1
@@ -57,12 +57,14 @@ spec:
                 maxItems: 256
                 type: array
               authorization:
-                description: 'A service that decides who may log in. Default: credentials that the account signed are enough.'
+                description: |-
+                  Auth callout: delegates client authentication to a service that subscribes to `$SYS.REQ.USER.AUTH` in this
+                  account. Default: any credentials signed by the account are accepted.
                 properties:
                   allowedAccounts:
                     description: |-
-                      Other accounts that the service may put users into: names of Accounts of the same namespace, public keys
-                      (`A…`), or `*` for all. Default: none.
+                      Other accounts that the callout service may assign users to: names of Accounts in the same namespace, public
+                      keys (`A…`), or `*` for all. Default: none.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -72,8 +74,8 @@ spec:
                     type: array
                   authUsers:
                     description: |-
-                      As whom the service logs in, which nobody is asked about: names of Users of the same namespace, or public
-                      keys (`U…`). The operator itself is always let in.
+                      Users that bypass the callout, which the callout service connects as: names of Users in the same namespace, or
+                      public keys (`U…`). The operator always bypasses it.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -83,7 +85,9 @@ spec:
                     minItems: 1
                     type: array
                   xkey:
-                    description: 'The service''s public curve key (`X…`), for which questions are sealed. Default: they are not.'
+                    description: |-
+                      The callout service's public curve key (`X…`), used to encrypt authorization requests. Default: requests are not
+                      encrypted.
                     maxLength: 56
                     minLength: 56
                     pattern: ^X[A-Z2-7]{55}$
@@ -92,12 +96,12 @@ spec:
                 - authUsers
                 type: object
                 x-kubernetes-validations:
-                - message: 'in allowedAccounts * stands for all accounts: write it alone, or name the accounts'
+                - message: 'allowedAccounts: * matches all accounts and cannot be combined with other entries'
                   rule: '!has(self.allowedAccounts) || size(self.allowedAccounts) == 1 || !self.allowedAccounts.exists(account, account == ''*'')'
               clusterRef:
                 description: |-
-                  The Cluster whose brokers serve the account. Default: the only Cluster of the namespace. An account that is on one
-                  stays there when there are more.
+                  The Cluster that hosts the account. Immutable once set. Default: the only Cluster in the namespace; an existing
+                  account stays on its Cluster when more are added.
                 properties:
                   name:
                     description: Name of the Cluster.
@@ -106,7 +110,7 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the Cluster, if it is another one. The Cluster must allow the Account's in
+                      Namespace of the Cluster. Default: the Account's namespace. A Cluster in another namespace must list this one in
                       `allowedNamespaces`.
                     maxLength: 63
                     minLength: 1
@@ -115,29 +119,29 @@ spec:
                 - name
                 type: object
               defaultPermissions:
-                description: For users that say nothing about permissions.
+                description: Permissions of users that define none of their own.
                 properties:
                   allowResponses:
-                    description: Whether the user may answer requests whatever `publish` says.
+                    description: Allow publishing to the reply subjects of received requests, regardless of `publish`.
                     properties:
                       expires:
                         default: 2m
-                        description: 'How long after the request. Default: `2m`.'
+                        description: 'How long after a request responses are allowed. Default: `2m`.'
                         maxLength: 64
                         pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                         type: string
                       maxMessages:
                         default: 1
-                        description: Messages that may answer one request.
+                        description: Maximum number of responses per request.
                         maximum: 4294967295.0
                         minimum: 1.0
                         type: integer
                     type: object
                   publish:
-                    description: 'Subjects to publish to. Default: all, but with `allowResponses` only responses and what `allow` lists.'
+                    description: 'Subjects the user may publish to. Default: all; with `allowResponses`, only reply subjects and those in `allow`.'
                     properties:
                       allow:
-                        description: 'Default: everything.'
+                        description: 'Allowed subjects. Default: all.'
                         items:
                           maxLength: 1024
                           minLength: 1
@@ -147,7 +151,7 @@ spec:
                         minItems: 1
                         type: array
                       deny:
-                        description: 'Default: nothing.'
+                        description: 'Denied subjects. Takes precedence over `allow`. Default: none.'
                         items:
                           maxLength: 1024
                           minLength: 1
@@ -158,13 +162,13 @@ spec:
                         type: array
                     type: object
                     x-kubernetes-validations:
-                    - message: 'name subjects in allow or deny; to allow everything leave the whole block out, to allow nothing write deny: [">"]'
+                    - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
                       rule: has(self.allow) || has(self.deny)
                   subscribe:
-                    description: 'Subjects to subscribe to, each optionally followed by a space and a queue. Default: all.'
+                    description: 'Subjects the user may subscribe to, each optionally followed by a space and a queue group. Default: all.'
                     properties:
                       allow:
-                        description: 'Default: everything.'
+                        description: 'Allowed subjects. Default: all.'
                         items:
                           maxLength: 1024
                           minLength: 1
@@ -174,7 +178,7 @@ spec:
                         minItems: 1
                         type: array
                       deny:
-                        description: 'Default: nothing.'
+                        description: 'Denied subjects. Takes precedence over `allow`. Default: none.'
                         items:
                           maxLength: 1024
                           minLength: 1
@@ -185,58 +189,60 @@ spec:
                         type: array
                     type: object
                     x-kubernetes-validations:
-                    - message: 'name subjects in allow or deny; to allow everything leave the whole block out, to allow nothing write deny: [">"]'
+                    - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
                       rule: has(self.allow) || has(self.deny)
                 type: object
               deletionPolicy:
                 default: Retain
-                description: What happens on the server when the resource is deleted.
+                description: |-
+                  What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
+                  all its data.
                 enum:
                 - Delete
                 - Retain
                 type: string
               description:
-                description: What the account is for.
+                description: Description of the account.
                 maxLength: 4096
                 type: string
               displayName:
-                description: 'The name that servers show. Default: the resource''s name.'
+                description: 'Account name shown by the servers. Default: `metadata.name`.'
                 maxLength: 256
                 minLength: 1
                 type: string
               exports:
-                description: Subjects that other accounts may use.
+                description: Streams and services that other accounts may import.
                 items:
-                  description: Subjects that other accounts may use.
+                  description: A stream or service export.
                   properties:
                     accountTokenPosition:
-                      description: 'Which token of the subject must be the importing account''s key, counted from 1. Default: none.'
+                      description: 'Position (from 1) of the subject token that must equal the importing account''s public key. Default: none.'
                       maximum: 64.0
                       minimum: 1.0
                       type: integer
                     allowTrace:
                       default: false
-                      description: Whether traces of messages go on into this account.
+                      description: Allow message traces to continue into this account.
                       type: boolean
                     description:
-                      description: What is exported.
+                      description: Description of the export.
                       maxLength: 4096
                       type: string
                     importers:
                       description: |-
-                        Who may import it; they need no entry in `allowedNamespaces`. An empty list allows nobody. Default: Accounts of this
-                        namespace and of `allowedNamespaces`.
+                        Accounts that may import this export; they need no entry in `allowedNamespaces`. An empty list allows none.
+                        Default: Accounts in this namespace and in `allowedNamespaces`.
                       items:
-                        description: Who may import an export.
+                        description: An account or namespace that may import the export. Set exactly one field.
                         properties:
                           accountKey:
-                            description: One Account, by public key.
+                            description: An Account, by public key.
                             maxLength: 56
                             minLength: 56
                             pattern: ^A[A-Z2-7]{55}$
                             type: string
                           accountRef:
-                            description: One Account, by name.
+                            description: An Account, by name.
                             properties:
                               name:
                                 description: Name of the Account.
@@ -245,8 +251,8 @@ spec:
                                 type: string
                               namespace:
                                 description: |-
-                                  Namespace of the Account, if it is another one. The Account must allow it in
-                                  `allowedNamespaces`.
+                                  Namespace of the Account. Default: this resource's namespace. An Account in another namespace must list this one
+                                  in `allowedNamespaces`.
                                 maxLength: 63
                                 minLength: 1
                                 type: string
@@ -254,7 +260,7 @@ spec:
                             - name
                             type: object
                           fromNamespace:
-                            description: Every Account of this namespace.
+                            description: All Accounts in the given namespace.
                             maxLength: 63
                             minLength: 1
                             pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -266,16 +272,16 @@ spec:
                       maxItems: 64
                       type: array
                     latency:
-                      description: Measures how long answers take.
+                      description: Service latency tracking.
                       properties:
                         results:
-                          description: The subject of the measurements.
+                          description: Subject that latency measurements are published to.
                           maxLength: 1024
                           minLength: 1
                           pattern: ^[^\s.*>]+(\.[^\s.*>]+)*$
                           type: string
                         sampling:
-                          description: 'Share of requests that are measured, in percent. Default: those whose headers ask for it.'
+                          description: 'Percentage of requests to sample. Default: only requests with tracing headers.'
                           maximum: 100.0
                           minimum: 1.0
                           type: integer
@@ -283,31 +289,33 @@ spec:
                       - results
                       type: object
                     name:
-                      description: 'What the export is called. Default: its subject.'
+                      description: 'Name of the export. Default: its subject.'
                       maxLength: 256
                       minLength: 1
                       type: string
                     responseThreshold:
-                      description: 'How long answers may take. Default: `2m`.'
+                      description: 'Maximum time for the service to respond. Default: `2m`.'
                       maxLength: 64
                       pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                       type: string
                     responseType:
-                      description: How many messages answer a request.
+                      description: |-
+                        Responses per service request: `Singleton` (one), `Stream` (several) or `Chunked` (one, in parts).
+                        Default: `Singleton`.
                       enum:
                       - Singleton
                       - Stream
                       - Chunked
                       type: string
                     subject:
-                      description: The subjects; wildcards are allowed.
+                      description: Subject to export. Wildcards are allowed.
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[^\s.]+(\.[^\s.]+)*$
                       type: string
                     type:
                       default: Stream
-                      description: Whether messages flow out or requests flow in.
+                      description: '`Stream` exports messages published in this account. `Service` accepts requests from importing accounts.'
                       enum:
                       - Stream
                       - Service
@@ -316,23 +324,25 @@ spec:
                   - subject
                   type: object
                   x-kubernetes-validations:
-                  - message: 'responseType, responseThreshold and latency are about answers; set type: Service or remove them'
+                  - message: 'responseType, responseThreshold and latency require type: Service; set it or remove them'
                     rule: self.type == 'Service' || (!has(self.responseType) && !has(self.responseThreshold) && !has(self.latency))
                 maxItems: 256
                 type: array
               imports:
-                description: Subjects of other accounts that this one uses.
+                description: Streams and services imported from other accounts.
                 items:
-                  description: Subjects of another account that this one uses.
+                  description: A stream or service import.
                   properties:
                     accountKey:
-                      description: Public key of the exporting account. If it is that of an Account, the rules of `accountRef` apply.
+                      description: Public key of the exporting account. If an Account has this key, the rules of `accountRef` apply.
                       maxLength: 56
                       minLength: 56
                       pattern: ^A[A-Z2-7]{55}$
                       type: string
                     accountRef:
-                      description: The exporting Account. It must allow this one in the export's `importers` or, without those, by namespace.
+                      description: |-
+                        The exporting Account. It must allow this account in the export's `importers` or, if that is unset, by
+                        namespace.
                       properties:
                         name:
                           description: Name of the Account.
@@ -341,8 +351,8 @@ spec:
                           type: string
                         namespace:
                           description: |-
-                            Namespace of the Account, if it is another one. The Account must allow it in
-                            `allowedNamespaces`.
+                            Namespace of the Account. Default: this resource's namespace. An Account in another namespace must list this one
+                            in `allowedNamespaces`.
                           maxLength: 63
                           minLength: 1
                           type: string
@@ -351,32 +361,32 @@ spec:
                       type: object
                     allowTrace:
                       default: false
-                      description: Whether traces of messages go on into the other account.
+                      description: Allow message traces to continue into the exporting account.
                       type: boolean
                     localSubject:
-                      description: 'The subject in this account, which may name wildcards as `$1`. Default: the same.'
+                      description: 'Subject under which the import appears in this account. May reference wildcards as `$1`. Default: `subject`.'
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[^\s.]+(\.[^\s.]+)*$
                       type: string
                     name:
-                      description: 'What the import is called. Default: its subject.'
+                      description: 'Name of the import. Default: its subject.'
                       maxLength: 256
                       minLength: 1
                       type: string
                     share:
                       default: false
-                      description: Whether the other account may see who asks.
+                      description: Share the requesting client's connection details with the exporting account. Services only.
                       type: boolean
                     subject:
-                      description: The subject, as the other account exports it or narrower.
+                      description: 'Subject to import: the exported subject or a subset of it.'
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[^\s.]+(\.[^\s.]+)*$
                       type: string
                     type:
                       default: Stream
-                      description: As the other account exports it.
+                      description: '`Stream` or `Service`. Must match the export.'
                       enum:
                       - Stream
                       - Service
@@ -385,123 +395,133 @@ spec:
                   - subject
                   type: object
                   x-kubernetes-validations:
-                  - message: set exactly one of accountRef, which names an Account, and accountKey, an account's public key
+                  - message: set exactly one of accountRef (an Account) and accountKey (an account's public key)
                     rule: has(self.accountRef) != has(self.accountKey)
-                  - message: 'share tells who asks; set type: Service or remove it'
+                  - message: 'share requires type: Service; set it or remove share'
                     rule: self.type == 'Service' || !self.share
                 maxItems: 256
                 type: array
               jetstreamLimits:
-                description: What streams and consumers may use. Without it and `jetstreamTiers`, the account has no JetStream.
+                description: JetStream limits of the account. JetStream is disabled unless this or `jetstreamTiers` is set.
                 properties:
                   consumers:
-                    description: 'Number of consumers. Default: unlimited.'
+                    description: 'Maximum number of consumers. Default: unlimited.'
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   fileMaxStreamBytes:
-                    description: 'Largest `limits.maxBytes` of a stream in files. Default: unlimited.'
+                    description: 'Upper limit for a file stream''s `limits.maxBytes`. Default: unlimited.'
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   fileStore:
-                    description: 'Bytes of streams in files, all replicas counted; in a tier each stream is counted once. Default: none.'
+                    description: |-
+                      Maximum file storage in bytes, counting all replicas. In a tier, each stream counts once. Default: no file
+                      storage.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   maxAckPending:
-                    description: 'Largest `ack.maxPending` of a consumer. Default: unlimited.'
+                    description: 'Upper limit for a consumer''s `ack.maxPending`. Default: unlimited.'
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   maxBytesRequired:
                     default: false
-                    description: Whether every stream must set `limits.maxBytes`.
+                    description: Require every stream to set `limits.maxBytes`.
                     type: boolean
                   memoryMaxStreamBytes:
-                    description: 'Largest `limits.maxBytes` of a stream in memory. Default: unlimited.'
+                    description: 'Upper limit for a memory stream''s `limits.maxBytes`. Default: unlimited.'
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   memoryStore:
-                    description: 'Bytes of streams in memory, counted like those in files. They also use the volume. Default: none.'
+                    description: |-
+                      Maximum memory storage in bytes, counted like `fileStore`. Memory streams also use the volume. Default: no
+                      memory storage.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   streams:
-                    description: 'Number of streams, buckets included. Default: unlimited.'
+                    description: 'Maximum number of streams, including buckets. Default: unlimited.'
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'set fileStore or memoryStore, such as fileStore: 1Gi; leave the whole block out for an account without JetStream'
+                - message: 'set fileStore or memoryStore, such as fileStore: 1Gi; to disable JetStream for the account, omit the whole block'
                   rule: has(self.fileStore) || has(self.memoryStore)
               jetstreamTiers:
                 additionalProperties:
-                  description: What streams and consumers of the account may use together.
+                  description: JetStream limits, shared by all streams and consumers that they apply to.
                   properties:
                     consumers:
-                      description: 'Number of consumers. Default: unlimited.'
+                      description: 'Maximum number of consumers. Default: unlimited.'
                       maximum: 4294967295.0
                       minimum: 1.0
                       type: integer
                     fileMaxStreamBytes:
-                      description: 'Largest `limits.maxBytes` of a stream in files. Default: unlimited.'
+                      description: 'Upper limit for a file stream''s `limits.maxBytes`. Default: unlimited.'
                       minimum: 0.0
                       pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true
                     fileStore:
-                      description: 'Bytes of streams in files, all replicas counted; in a tier each stream is counted once. Default: none.'
+                      description: |-
+                        Maximum file storage in bytes, counting all replicas. In a tier, each stream counts once. Default: no file
+                        storage.
                       minimum: 0.0
                       pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true
                     maxAckPending:
-                      description: 'Largest `ack.maxPending` of a consumer. Default: unlimited.'
+                      description: 'Upper limit for a consumer''s `ack.maxPending`. Default: unlimited.'
                       maximum: 4294967295.0
                       minimum: 1.0
                       type: integer
                     maxBytesRequired:
                       default: false
-                      description: Whether every stream must set `limits.maxBytes`.
+                      description: Require every stream to set `limits.maxBytes`.
                       type: boolean
                     memoryMaxStreamBytes:
-                      description: 'Largest `limits.maxBytes` of a stream in memory. Default: unlimited.'
+                      description: 'Upper limit for a memory stream''s `limits.maxBytes`. Default: unlimited.'
                       minimum: 0.0
                       pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true
                     memoryStore:
-                      description: 'Bytes of streams in memory, counted like those in files. They also use the volume. Default: none.'
+                      description: |-
+                        Maximum memory storage in bytes, counted like `fileStore`. Memory streams also use the volume. Default: no
+                        memory storage.
                       minimum: 0.0
                       pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true
                     streams:
-                      description: 'Number of streams, buckets included. Default: unlimited.'
+                      description: 'Maximum number of streams, including buckets. Default: unlimited.'
                       maximum: 4294967295.0
                       minimum: 1.0
                       type: integer
                   type: object
                   x-kubernetes-validations:
-                  - message: 'set fileStore or memoryStore, such as fileStore: 1Gi; leave the whole block out for an account without JetStream'
+                  - message: 'set fileStore or memoryStore, such as fileStore: 1Gi; to disable JetStream for the account, omit the whole block'
                     rule: has(self.fileStore) || has(self.memoryStore)
                 description: |-
-                  What they may use by the streams' number of replicas, `R1` to `R5`, in place of `jetstreamLimits`. Streams of
-                  a number that is not here are refused.
+                  JetStream limits by stream replica count, keyed `R1` to `R5`. Mutually exclusive with `jetstreamLimits`. Streams
+                  whose replica count has no tier are rejected.
                 maxProperties: 5
                 type: object
                 x-kubernetes-validations:
-                - message: tiers are called R1 to R5, by the number of replicas; correct the name
+                - message: tier names must be R1 to R5, by replica count
                   rule: self.all(tier, tier in ['R1', 'R2', 'R3', 'R4', 'R5'])
               keySecretRef:
-                description: 'An account seed (`SA…`) that exists already. Default: the operator makes one and keeps it.'
+                description: |-
+                  Secret key that holds an existing account seed (`SA…`). Immutable. Default: the operator generates and stores a
+                  seed.
                 properties:
                   key:
-                    description: The entry in its data.
+                    description: Key in the Secret's data.
                     maxLength: 253
                     minLength: 1
                     type: string
                   name:
-                    description: Name of the Secret.
+                    description: Name of a Secret in the same namespace.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -510,54 +530,56 @@ spec:
                 - name
                 type: object
               limits:
-                description: Limits on connections and messages.
+                description: Connection, subscription and payload limits. Omitted limits are unlimited.
                 properties:
                   connections:
-                    description: Client connections. The operator has one, too, while the account has JetStream.
+                    description: Maximum number of client connections. The operator uses one while the account has JetStream enabled.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   maxPayload:
-                    description: Size of one message.
+                    description: Maximum message payload size.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   subscriptions:
-                    description: Subscriptions of one connection.
+                    description: Maximum number of subscriptions per connection.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                 type: object
               managementPolicy:
                 default: Full
-                description: Which changes are made on the server.
+                description: |-
+                  Which changes the operator makes on the server. `Full` creates, updates and corrects drift. `CreateOnly`
+                  creates, then only reports drift. `Observe` changes nothing and reports drift.
                 enum:
                 - Full
                 - CreateOnly
                 - Observe
                 type: string
               mappings:
-                description: Where messages of some subjects go instead.
+                description: Subject mappings, which rewrite the subjects of published messages.
                 items:
-                  description: Where messages of a subject go instead.
+                  description: A subject mapping.
                   properties:
                     destinations:
-                      description: Where its messages go, by weight.
+                      description: Weighted destination subjects.
                       items:
-                        description: One of the subjects that messages go to.
+                        description: A destination of the mapping.
                         properties:
                           cluster:
-                            description: Counts only for clients of this cluster.
+                            description: Apply this destination only to clients of the named cluster.
                             maxLength: 255
                             minLength: 1
                             type: string
                           subject:
-                            description: The subject, which may name wildcards as `$1` or `{{wildcard(1)}}`.
+                            description: Destination subject. May reference wildcards as `$1` or `{{wildcard(1)}}`.
                             maxLength: 1024
                             minLength: 1
                             type: string
                           weight:
-                            description: 'Share of the messages, in percent. Default: all.'
+                            description: 'Percentage of messages mapped to this destination. Default: 100.'
                             maximum: 100.0
                             minimum: 1.0
                             type: integer
@@ -568,7 +590,7 @@ spec:
                       minItems: 1
                       type: array
                     subject:
-                      description: The subject that is published to; wildcards are allowed.
+                      description: Source subject. Wildcards are allowed.
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[^\s.]+(\.[^\s.]+)*$
@@ -590,22 +612,22 @@ spec:
                 type: string
               signingKeys:
                 description: |-
-                  Keys that sign the account's users, so that its own key signs nothing that can be stolen. Default: its own
-                  key signs them. Once there are such keys, the last one goes on signing although this is taken back.
+                  Sign user JWTs with separate signing keys instead of the account's identity key. Default: the identity key signs
+                  them. If this field is removed later, the latest signing key stays in use.
                 properties:
                   rotation:
-                    description: 'When a new key takes the place of the last one, and users get new credentials. Default: never.'
+                    description: 'Periodic signing key rotation. Each rotation reissues the users'' credentials. Default: no rotation.'
                     properties:
                       every:
-                        description: How long a key signs.
+                        description: Rotation interval. At least `1m`.
                         maxLength: 64
                         pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                         type: string
                       overlap:
                         default: 1d
                         description: |-
-                          How long credentials that the key before signed are still accepted: until then clients must have read
-                          the new ones in their Secret. At most `every`. Default: `1d`.
+                          How long credentials signed by the previous key stay valid. Clients must reload their Secret within this time.
+                          At most `every`. Default: `1d`.
                         maxLength: 64
                         pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                         type: string
@@ -615,20 +637,20 @@ spec:
                 type: object
             type: object
             x-kubernetes-validations:
-            - message: 'clusterRef is fixed: an account can not move between clusters; create another Account instead'
+            - message: 'clusterRef is immutable once set: an account cannot move between clusters; create a new Account'
               rule: '!has(oldSelf.clusterRef) || (has(self.clusterRef) && self.clusterRef == oldSelf.clusterRef)'
-            - message: 'keySecretRef is fixed: the key is the account''s identity; create another Account instead'
+            - message: 'keySecretRef is immutable: the key is the account''s identity; create a new Account'
               rule: has(self.keySecretRef) == has(oldSelf.keySecretRef) && (!has(self.keySecretRef) || self.keySecretRef == oldSelf.keySecretRef)
-            - message: jetstreamTiers takes the place of jetstreamLimits; remove one of them
+            - message: jetstreamTiers and jetstreamLimits are mutually exclusive; remove one of them
               rule: '!has(self.jetstreamLimits) || !has(self.jetstreamTiers)'
           status:
-            description: What is known about an account.
+            description: Observed state of the account.
             properties:
               claimsHash:
-                description: Tells whether the claims that servers hold are those of this generation.
+                description: Hash of the account's desired JWT claims.
                 type: string
               conditions:
-                description: '`Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
+                description: 'Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -664,18 +686,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               diff:
-                description: 'What on the server differs from the resource: found and not yet corrected, or held back.'
+                description: 'Fields that differ between the server and the spec: drift not yet corrected, or changes that are blocked.'
                 items:
-                  description: One field that differs.
+                  description: A field that differs between the server and the spec.
                   properties:
                     desired:
-                      description: What the resource says.
+                      description: Value in the spec.
                       type: string
                     field:
-                      description: The field, by the name it has in the resource, such as `limits.maxAge`.
+                      description: Path of the field in the spec, such as `limits.maxAge`.
                       type: string
                     observed:
-                      description: What the server has.
+                      description: Value on the server.
                       type: string
                   required:
                   - desired
@@ -684,46 +706,46 @@ spec:
                   type: object
                 type: array
               lastSyncTime:
-                description: When the server was last brought to hold what the resource says.
+                description: When the server was last brought in sync with the spec.
                 format: date-time
                 type: string
               observedGeneration:
-                description: The generation of the resource that this status is about.
+                description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
               publicKey:
-                description: The account's public key, its id on the servers.
+                description: The account's public key, which identifies it on the servers.
                 type: string
               signingKey:
-                description: The public key that signs users, if it is not the account's own one.
+                description: Public key of the current signing key. Unset if the identity key signs user JWTs.
                 type: string
               usage:
-                description: About how much of its limits it uses.
+                description: Approximate usage across all servers. Values are rounded up and updated in steps to limit status writes.
                 properties:
                   connections:
-                    description: Client connections.
+                    description: Number of client connections.
                     minimum: 0.0
                     type: integer
                   consumers:
-                    description: Consumers, those included that clients make for themselves.
+                    description: Number of consumers, including those created by clients.
                     minimum: 0.0
                     type: integer
                   fileStore:
-                    description: Bytes of streams in files, all replicas counted.
+                    description: File storage used in bytes, counting all replicas.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   memoryStore:
-                    description: Bytes of streams in memory, all replicas counted.
+                    description: Memory storage used in bytes, counting all replicas.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   streams:
-                    description: Streams, buckets included.
+                    description: Number of streams, including buckets.
                     minimum: 0.0
                     type: integer
                   subscriptions:
-                    description: Subscriptions of all connections.
+                    description: Number of subscriptions across all connections.
                     minimum: 0.0
                     type: integer
                 type: object

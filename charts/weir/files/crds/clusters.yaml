@@ -1,4 +1,4 @@
-# Generated from operator/api; UPDATE_CRDS=1 cargo test -p api writes it again.
+# Generated from operator/api. To regenerate, run UPDATE_CRDS=1 cargo test -p api.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -39,15 +39,15 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A cluster of brokers: pods, their volumes, their configuration, and how they change.'
+        description: 'A cluster of Weir brokers: its pods, volumes, configuration and update policy.'
         properties:
           spec:
-            description: Brokers that form one cluster.
+            description: Desired state of the cluster.
             properties:
               allowedNamespaces:
                 description: |-
-                  Other namespaces whose Accounts may be on these servers. `*` stands for all. Removing one suspends its accounts and
-                  revokes their credentials; their data stay. Default: none.
+                  Other namespaces whose Accounts may use this cluster. `*` matches all namespaces. Removing a namespace suspends
+                  its accounts and revokes their credentials; their data is kept. Default: none.
                 items:
                   maxLength: 63
                   minLength: 1
@@ -56,39 +56,37 @@ spec:
                 type: array
               configOverrides:
                 description: |-
-                  Options of the servers' configuration that have no field here, named and nested as in nats-server's
-                  configuration file, such as `max_control_line: 8192` or `websocket: {handshake_timeout: 5s}`. Those that
-                  have a field, and those that the operator needs, are refused. Servers get nothing that they could not read.
+                  Broker options that have no field in this spec, named and nested as in a nats-server configuration file, such as
+                  `max_control_line: 8192` or `websocket: {handshake_timeout: 5s}`. Options that have a field or that the operator
+                  manages are rejected. The configuration is validated before brokers receive it.
                 maxProperties: 64
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               deletionProtection:
                 default: false
                 description: |-
-                  Whether the Cluster, its volumes and its keys can not be deleted until this is taken back. Who deletes the namespace
-                  stops the servers nevertheless, and ends with a namespace in which nothing can be made any more: give the
-                  namespace the label `weir.dev/protected: "true"`, by which the chart's policy protects it, too.
+                  Block deletion of the Cluster, its PVCs and its keys Secret. Deleting the namespace still stops the brokers and
+                  leaves the namespace stuck in Terminating; label it `weir.dev/protected: "true"` so that the chart's admission
+                  policy protects it too.
                 type: boolean
               hibernated:
                 default: false
-                description: |-
-                  Whether all servers are stopped. Their volumes stay, and they start again when this is taken
-                  back.
+                description: Stop all brokers and keep their volumes. Set to false to start them again.
                 type: boolean
               image:
-                description: 'The brokers'' image. Default: the one that belongs to the operator.'
+                description: 'Broker container image. Default: the operator''s `--broker-image` (Helm value `brokerImage`).'
                 maxLength: 1024
                 minLength: 1
                 type: string
               imagePullPolicy:
-                description: When nodes fetch an image.
+                description: 'Image pull policy: `Always`, `IfNotPresent` or `Never`. Default: the Kubernetes default for the image tag.'
                 enum:
                 - Always
                 - IfNotPresent
                 - Never
                 type: string
               imagePullSecrets:
-                description: Names of Secrets to fetch the image with.
+                description: Names of image pull Secrets.
                 items:
                   maxLength: 253
                   minLength: 1
@@ -97,36 +95,39 @@ spec:
                 type: array
               jetstream:
                 default: {}
-                description: What streams may use on one server.
+                description: JetStream settings and storage limits of each broker.
                 properties:
                   archive:
                     description: |-
-                      Keeps old messages in object storage, and the volumes for new ones. Default: all are on the volumes. What is there is
-                      missed while this says another place, or none: who changes `bucket` or `prefix` has to bring the objects along.
+                      Tiered storage: moves old messages from the volumes to S3-compatible object storage. Default: all messages stay
+                      on the volumes. Archived messages are unavailable while this is removed or points elsewhere; copy the objects
+                      when you change `bucket` or `prefix`.
                     properties:
                       after:
-                        description: 'Age at which messages go there. A stream says otherwise with the metadata `weir.archive.after`. Default: 24h.'
+                        description: |-
+                          Age at which messages are archived. A stream can override it with the metadata key `weir.archive.after`.
+                          Default: 24h.
                         maxLength: 64
                         pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                         type: string
                       bucket:
-                        description: The bucket's name.
+                        description: Name of the S3 bucket.
                         maxLength: 255
                         minLength: 1
                         pattern: ^[^\s"\\]+$
                         type: string
                       endpoint:
-                        description: Where the service is, if it is not Amazon's, such as `https://minio.example:9000`.
+                        description: URL of an S3-compatible service other than Amazon S3, such as `https://minio.example:9000`.
                         maxLength: 1024
                         minLength: 1
                         type: string
                       maxCache:
-                        description: 'Bytes of messages that were brought back to be read and stay on a volume. Default: 1Gi.'
+                        description: 'Size of each volume''s read cache for archived messages. Default: 1Gi.'
                         minimum: 0.0
                         pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                         x-kubernetes-int-or-string: true
                       prefix:
-                        description: 'A folder in the bucket, in which nothing else may write. Default: the whole bucket.'
+                        description: 'Key prefix in the bucket. Nothing else may write under it. Default: the whole bucket.'
                         maxLength: 512
                         minLength: 1
                         pattern: ^[^\s"\\/]([^\s"\\]*[^\s"\\/])?$
@@ -139,8 +140,8 @@ spec:
                         type: string
                       secretName:
                         description: |-
-                          Name of a Secret in the same namespace whose entries `accessKeyId` and `secretAccessKey` may read, write, list
-                          and delete objects. Servers are restarted one after the other when it changes. Default: the role that the nodes have.
+                          Name of a Secret in the same namespace with `accessKeyId` and `secretAccessKey`. The credentials must be allowed
+                          to read, write, list and delete objects. Changing them triggers a rolling restart. Default: the nodes' IAM role.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -148,9 +149,9 @@ spec:
                     - bucket
                     type: object
                     x-kubernetes-validations:
-                    - message: write the name of the bucket alone, without s3://; a folder in it is prefix, and the address of a service that is not Amazon's endpoint
+                    - message: bucket must be a plain bucket name, without s3://; use prefix for a path in the bucket and endpoint for a service other than Amazon S3
                       rule: '!self.bucket.contains(''/'')'
-                    - message: endpoint is a URL, such as https://minio.example:9000; for Amazon's S3 write region instead
+                    - message: endpoint must be an http:// or https:// URL, such as https://minio.example:9000; for Amazon S3, set region instead
                       rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || self.endpoint.startsWith(''http://'')'
                   domain:
                     description: The JetStream domain.
@@ -159,23 +160,22 @@ spec:
                     pattern: ^[-_A-Za-z0-9]+$
                     type: string
                   encryption:
-                    description: |-
-                      Encrypts what servers store, also what they have stored already. Default: nothing is encrypted. It
-                      can not be taken back.
+                    description: 'Encryption at rest, including data already stored. Cannot be removed once set. Default: no encryption.'
                     properties:
                       cipher:
                         default: ChaCha
-                        description: How it is encrypted. Another one is for what is stored from then on, and for the rest by and by.
+                        description: |-
+                          Cipher: `ChaCha` (ChaCha20-Poly1305) or `AES` (AES-256-GCM). A change applies to new data at once and to
+                          existing data gradually.
                         enum:
                         - ChaCha
                         - AES
                         type: string
                       secretName:
                         description: |-
-                          Name of a Secret in the same namespace whose entry `key` is the key, any text that is hard to guess.
-                          Without it nobody can read the volumes any more: keep a copy elsewhere. To change the key, put the
-                          present one into `previousKey` and a new one into `key`. Servers are restarted one after the other;
-                          then `previousKey` may go.
+                          Name of a Secret in the same namespace whose `key` entry is the encryption key, any hard-to-guess string. Back
+                          it up: the volumes are unreadable without it. To rotate the key, move it to `previousKey` and put a new one in
+                          `key`; remove `previousKey` after the resulting rolling restart.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -183,111 +183,110 @@ spec:
                     - secretName
                     type: object
                   fileStore:
-                    description: 'Bytes of streams in files, those in the archive included. Default: nine tenths of the volume.'
+                    description: 'Maximum file storage per broker in bytes, including archived messages. Default: 90% of the volume.'
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   limits:
-                    description: Ceilings for streams and consumers.
+                    description: Per-broker limits for streams and consumers.
                     properties:
                       duplicateWindow:
-                        description: Longest `duplicateWindow` of a stream.
+                        description: Upper limit for a stream's `duplicateWindow`.
                         maxLength: 64
                         pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                         type: string
                       maxAckPending:
-                        description: Largest `ack.maxPending` of a consumer.
+                        description: Upper limit for a consumer's `ack.maxPending`.
                         maximum: 4294967295.0
                         minimum: 1.0
                         type: integer
                       maxReplicasPerServer:
-                        description: Largest number of replicas on one server.
+                        description: Maximum number of replicas on one broker (`max_ha_assets`).
                         maximum: 4294967295.0
                         minimum: 1.0
                         type: integer
                       maxRequestBatch:
-                        description: Largest batch of one request for messages.
+                        description: Maximum batch size of a pull request.
                         maximum: 4294967295.0
                         minimum: 1.0
                         type: integer
                     type: object
                   memoryStore:
-                    description: 'Bytes of streams in memory; they also count as bytes in files. Default: servers take three quarters of their memory.'
+                    description: |-
+                      Maximum memory storage per broker in bytes. Memory streams also count as file storage. Default: 75% of the
+                      broker's memory.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   syncInterval:
                     description: |-
-                      How often data are made durable. Default: before every acknowledgement. With a time, a crash
-                      of a node can lose what was acknowledged since the last fsync. Replicas make that less likely,
-                      but do not rule it out.
+                      Interval between fsyncs. Default: fsync before every acknowledgement. With an interval, a node crash can lose
+                      writes acknowledged since the last fsync. Replication makes that less likely but does not rule it out.
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string
                   uniqueTag:
-                    description: |-
-                      Replicas of one stream are put on servers that differ in tags with this beginning, such as
-                      `zone:`.
+                    description: Tag prefix, such as `zone:`. The replicas of a stream are placed on brokers whose tags with this prefix differ.
                     maxLength: 64
                     minLength: 1
                     pattern: ^[^\s"\\]+$
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: 'say in fileStore what the volume and the archive of one server may hold together: unless set that is nine tenths of the volume, and an archive would be of no use'
+                - message: 'jetstream.archive requires jetstream.fileStore: set it to one broker''s combined volume and archive capacity; the default, 90% of the volume, leaves none for the archive'
                   rule: '!has(self.archive) || has(self.fileStore)'
               limits:
-                description: Limits of one server's connections.
+                description: Connection limits of each broker. Omitted limits use nats-server's defaults.
                 properties:
                   maxConnections:
-                    description: 'Client connections. Default: 65536.'
+                    description: 'Maximum number of client connections. Default: 65536.'
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   maxPayload:
-                    description: 'Size of one message, at most `maxPending`. Default: 1Mi.'
+                    description: 'Maximum message payload size, at most `maxPending`. Default: 1Mi.'
                     maxLength: 32
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string
                   maxPending:
-                    description: 'Bytes that wait for one slow connection. Default: 64Mi.'
+                    description: 'Maximum bytes buffered for one connection before it is a slow consumer. Default: 64Mi.'
                     maxLength: 32
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string
                   maxSubscriptions:
-                    description: 'Subscriptions of one connection. Default: unlimited.'
+                    description: 'Maximum number of subscriptions per connection. Default: unlimited.'
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   writeDeadline:
-                    description: 'How long a write may wait before a connection counts as slow. Default: 10s.'
+                    description: 'How long a write may block before the connection is a slow consumer. Default: 10s.'
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: 'a message has to fit into what may wait for a connection: raise maxPending (64Mi unless set), or lower maxPayload (1Mi unless set)'
+                - message: 'maxPayload must not exceed maxPending: raise maxPending (default 64Mi) or lower maxPayload (default 1Mi)'
                   rule: '(has(self.maxPayload) ? quantity(self.maxPayload) : quantity(''1Mi'')).compareTo(has(self.maxPending) ? quantity(self.maxPending) : quantity(''64Mi'')) <= 0'
               listeners:
                 default:
                   client: {}
                   cluster: {}
-                description: Where connections are accepted.
+                description: Client, route and WebSocket listeners.
                 properties:
                   client:
                     default: {}
-                    description: Clients, on port 4222.
+                    description: Client listener, on port 4222.
                     properties:
                       expose:
                         description: |-
-                          Lets clients outside Kubernetes connect: the Service that has the Cluster's name. Default: it is
-                          reached from inside Kubernetes only.
+                          Exposes the client Service, which is named after the Cluster, outside Kubernetes. Default: in-cluster access
+                          only.
                         properties:
                           advertise:
                             description: |-
-                              The host, and optionally the port, that servers tell clients as their address, such as `nats.example:4222`:
-                              where the load balancer is found. Default: each server's name inside Kubernetes; but none with `noAdvertise`, or
-                              if servers are reached from outside, where nobody could use these names.
+                              Host and optional port that brokers advertise to clients, usually the load balancer's address, such as
+                              `nats.example:4222`. Default: each broker's in-cluster DNS name; none if `noAdvertise` is set or brokers are
+                              exposed externally, where those names do not resolve.
                             maxLength: 260
                             minLength: 1
                             pattern: ^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(:[1-9][0-9]{0,4})?$
@@ -295,23 +294,27 @@ spec:
                           annotations:
                             additionalProperties:
                               type: string
-                            description: Annotations of the Service, which load balancers and DNS controllers read.
+                            description: Service annotations, for example for load balancer and DNS controllers.
                             maxProperties: 64
                             type: object
                           externalTrafficPolicy:
-                            description: Which nodes connections from outside may go through.
+                            description: |-
+                              The Service's `externalTrafficPolicy`. `Local` preserves client source IPs for brokers and `networkPolicy` rules.
+                              Default: `Cluster`.
                             enum:
                             - Cluster
                             - Local
                             type: string
                           loadBalancerClass:
-                            description: 'Who provides the load balancer, such as `service.k8s.aws/nlb`. Default: Kubernetes decides.'
+                            description: |-
+                              The Service's `loadBalancerClass`, such as `service.k8s.aws/nlb`. Immutable while `type` is `LoadBalancer`.
+                              Default: the Kubernetes cluster's default load balancer.
                             maxLength: 317
                             minLength: 1
                             pattern: ^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$
                             type: string
                           loadBalancerSourceRanges:
-                            description: 'Networks that the load balancer lets in, such as `203.0.113.0/24`. Default: all.'
+                            description: 'Client CIDRs that the load balancer accepts, such as `203.0.113.0/24`. Default: all.'
                             items:
                               maxLength: 64
                               pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
@@ -320,7 +323,7 @@ spec:
                             type: array
                           type:
                             default: ClusterIP
-                            description: The Service's type.
+                            description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
                             enum:
                             - ClusterIP
                             - NodePort
@@ -328,24 +331,22 @@ spec:
                             type: string
                         type: object
                         x-kubernetes-validations:
-                        - message: 'loadBalancerClass and loadBalancerSourceRanges are for load balancers: set type: LoadBalancer, or remove them'
+                        - message: 'loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them'
                           rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
-                        - message: 'externalTrafficPolicy is for connections from outside: set type to LoadBalancer or NodePort, or remove it'
+                        - message: externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it
                           rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
-                        - message: 'loadBalancerClass is fixed for a load balancer that exists: set type: ClusterIP first, then LoadBalancer with the other class'
+                        - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                           rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
                       noAdvertise:
-                        description: |-
-                          Whether servers do not tell clients the names of the others. For clients outside Kubernetes,
-                          which can not use them.
+                        description: Do not advertise broker addresses to clients. Use it for clients outside Kubernetes, which cannot resolve them.
                         type: boolean
                       tls:
-                        description: 'Encrypts connections. Default: they are not encrypted.'
+                        description: 'TLS for client connections. Default: plaintext.'
                         properties:
                           dnsNames:
                             description: |-
-                              More names that clients connect to, such as `nats.example`. What `expose` advertises, and the addresses
-                              of load balancers, are in the certificate anyway.
+                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef`. `expose.advertise` and
+                              the load balancer addresses are always included.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -355,25 +356,25 @@ spec:
                             type: array
                           issuerRef:
                             description: |-
-                              An issuer of cert-manager, in place of a Secret. The operator has a certificate made for the names and
-                              addresses at which clients find the servers, and renewed. Issuers that everybody trusts do not sign names
-                              inside Kubernetes: with one of those make the certificate yourself, and name its Secret.
+                              A cert-manager issuer, instead of `secretName`. The operator creates a Certificate for the brokers' DNS names
+                              and addresses, which cert-manager renews. Public CAs do not sign in-cluster names: with those, create the
+                              certificate yourself and set `secretName`.
                             properties:
                               group:
                                 default: cert-manager.io
-                                description: Its API group. Others than cert-manager's have kinds of their own.
+                                description: API group of the issuer. Set it for external issuers.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
                               kind:
                                 default: Issuer
-                                description: '`Issuer`, which is in the same namespace, or `ClusterIssuer`.'
+                                description: 'Kind of the issuer: `Issuer` (in the same namespace), `ClusterIssuer`, or the kind of an external issuer.'
                                 maxLength: 63
                                 minLength: 1
                                 pattern: ^[A-Za-z][A-Za-z0-9]*$
                                 type: string
                               name:
-                                description: Its name.
+                                description: Name of the issuer.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -381,35 +382,35 @@ spec:
                             - name
                             type: object
                             x-kubernetes-validations:
-                            - message: cert-manager's own issuers are of kind Issuer, for one namespace, or ClusterIssuer, for all; for those of others write their group, too
+                            - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
                               rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
                           secretName:
                             description: |-
-                              Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, if clients show
-                              certificates, `ca.crt`. When it changes, servers use the new one without a restart. What they could
-                              not use is reported, and they keep the one they have.
+                              Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
+                              `ca.crt`. Brokers reload it without a restart. An invalid certificate is reported, and brokers keep their
+                              current one.
                             maxLength: 253
                             minLength: 1
                             type: string
                           verify:
                             default: false
                             description: |-
-                              Whether clients must show a certificate that `ca.crt` signed. The operator shows `tls.crt`, so that has to
-                              be issued for clients, too.
+                              Require client certificates signed by `ca.crt` (mutual TLS). The operator presents `tls.crt`, so that
+                              certificate must also be valid for client authentication.
                             type: boolean
                         type: object
                         x-kubernetes-validations:
-                        - message: 'say where the certificate comes from: write either secretName, for a Secret that holds one, or issuerRef, for an issuer of cert-manager'
+                        - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
                           rule: has(self.secretName) != has(self.issuerRef)
-                        - message: dnsNames are put into certificates that issuerRef signs; remove them, and have the Secret's certificate made for these names
+                        - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
                           rule: '!has(self.dnsNames) || has(self.issuerRef)'
                     type: object
                     x-kubernetes-validations:
-                    - message: 'expose.advertise says what clients are told, and noAdvertise that they are told nothing: remove one of them'
+                    - message: expose.advertise and noAdvertise are mutually exclusive; remove one of them
                       rule: '!has(self.noAdvertise) || !self.noAdvertise || !has(self.expose) || !has(self.expose.advertise)'
                   cluster:
                     default: {}
-                    description: Other servers of the cluster, on port 6222.
+                    description: Route listener for traffic between brokers, on port 6222.
                     properties:
                       tls:
                         description: |-
@@ -417,25 +418,23 @@ spec:
                           changed or removed while the cluster runs.
                         properties:
                           issuerRef:
-                            description: |-
-                              An issuer of cert-manager, in place of a Secret. It has to say who it is (`ca.crt`), as those of kind CA
-                              and Vault do.
+                            description: A cert-manager issuer, instead of `secretName`. It must provide `ca.crt`, as CA and Vault issuers do.
                             properties:
                               group:
                                 default: cert-manager.io
-                                description: Its API group. Others than cert-manager's have kinds of their own.
+                                description: API group of the issuer. Set it for external issuers.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
                               kind:
                                 default: Issuer
-                                description: '`Issuer`, which is in the same namespace, or `ClusterIssuer`.'
+                                description: 'Kind of the issuer: `Issuer` (in the same namespace), `ClusterIssuer`, or the kind of an external issuer.'
                                 maxLength: 63
                                 minLength: 1
                                 pattern: ^[A-Za-z][A-Za-z0-9]*$
                                 type: string
                               name:
-                                description: Its name.
+                                description: Name of the issuer.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -443,28 +442,26 @@ spec:
                             - name
                             type: object
                             x-kubernetes-validations:
-                            - message: cert-manager's own issuers are of kind Issuer, for one namespace, or ClusterIssuer, for all; for those of others write their group, too
+                            - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
                               rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
                           secretName:
                             description: |-
-                              Name of a Secret in the same namespace with `tls.crt`, `tls.key` and `ca.crt`, for the names
-                              `*.CLUSTER-servers.NAMESPACE.svc`. Each server presents it and pins its key: other certificates of the same CA are refused. What
-                              servers could not use is reported, and they keep the one they have.
+                              Name of a Secret in the same namespace with `tls.crt`, `tls.key` and `ca.crt`, valid for
+                              `*.CLUSTER-servers.NAMESPACE.svc`. Each broker presents the certificate and pins its key: other certificates
+                              from the same CA are rejected. An invalid certificate is reported, and brokers keep their current one.
                             maxLength: 253
                             minLength: 1
                             type: string
                         type: object
                         x-kubernetes-validations:
-                        - message: 'say where the certificate comes from: write either secretName, for a Secret that holds one, or issuerRef, for an issuer of cert-manager'
+                        - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
                           rule: has(self.secretName) != has(self.issuerRef)
                     type: object
                   websocket:
-                    description: 'Clients that speak WebSocket, such as browsers, on port 8080. Default: none are accepted.'
+                    description: 'WebSocket listener, for clients such as browsers, on port 8080. Default: disabled.'
                     properties:
                       allowedOrigins:
-                        description: |-
-                          Origins of the pages that may connect, such as `https://shop.example`. Default: all, as far as
-                          `sameOrigin` does not forbid it.
+                        description: 'Allowed origins, such as `https://shop.example`. Default: all, unless `sameOrigin` is set.'
                         items:
                           maxLength: 256
                           pattern: ^https?://[^\s"\\/]+$
@@ -472,18 +469,18 @@ spec:
                         maxItems: 64
                         type: array
                       compression:
-                        description: Whether messages are compressed for clients that ask for it.
+                        description: Enable WebSocket compression for clients that request it.
                         type: boolean
                       expose:
                         description: |-
-                          Gives this listener a Service of its own, called `CLUSTER-websocket`. Default: it is a port of the
-                          clients' Service, and exposed as that is.
+                          Creates a separate Service, `CLUSTER-websocket`, for this listener. Default: the port is part of the client
+                          Service and is exposed with it.
                         properties:
                           advertise:
                             description: |-
-                              The host, and optionally the port, that servers tell clients as their address, such as `nats.example:4222`:
-                              where the load balancer is found. Default: each server's name inside Kubernetes; but none with `noAdvertise`, or
-                              if servers are reached from outside, where nobody could use these names.
+                              Host and optional port that brokers advertise to clients, usually the load balancer's address, such as
+                              `nats.example:4222`. Default: each broker's in-cluster DNS name; none if `noAdvertise` is set or brokers are
+                              exposed externally, where those names do not resolve.
                             maxLength: 260
                             minLength: 1
                             pattern: ^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(:[1-9][0-9]{0,4})?$
@@ -491,23 +488,27 @@ spec:
                           annotations:
                             additionalProperties:
                               type: string
-                            description: Annotations of the Service, which load balancers and DNS controllers read.
+                            description: Service annotations, for example for load balancer and DNS controllers.
                             maxProperties: 64
                             type: object
                           externalTrafficPolicy:
-                            description: Which nodes connections from outside may go through.
+                            description: |-
+                              The Service's `externalTrafficPolicy`. `Local` preserves client source IPs for brokers and `networkPolicy` rules.
+                              Default: `Cluster`.
                             enum:
                             - Cluster
                             - Local
                             type: string
                           loadBalancerClass:
-                            description: 'Who provides the load balancer, such as `service.k8s.aws/nlb`. Default: Kubernetes decides.'
+                            description: |-
+                              The Service's `loadBalancerClass`, such as `service.k8s.aws/nlb`. Immutable while `type` is `LoadBalancer`.
+                              Default: the Kubernetes cluster's default load balancer.
                             maxLength: 317
                             minLength: 1
                             pattern: ^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$
                             type: string
                           loadBalancerSourceRanges:
-                            description: 'Networks that the load balancer lets in, such as `203.0.113.0/24`. Default: all.'
+                            description: 'Client CIDRs that the load balancer accepts, such as `203.0.113.0/24`. Default: all.'
                             items:
                               maxLength: 64
                               pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
@@ -516,7 +517,7 @@ spec:
                             type: array
                           type:
                             default: ClusterIP
-                            description: The Service's type.
+                            description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
                             enum:
                             - ClusterIP
                             - NodePort
@@ -524,24 +525,22 @@ spec:
                             type: string
                         type: object
                         x-kubernetes-validations:
-                        - message: 'loadBalancerClass and loadBalancerSourceRanges are for load balancers: set type: LoadBalancer, or remove them'
+                        - message: 'loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them'
                           rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
-                        - message: 'externalTrafficPolicy is for connections from outside: set type to LoadBalancer or NodePort, or remove it'
+                        - message: externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it
                           rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
-                        - message: 'loadBalancerClass is fixed for a load balancer that exists: set type: ClusterIP first, then LoadBalancer with the other class'
+                        - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                           rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
                       sameOrigin:
-                        description: Whether pages may connect only to the host that they came from.
+                        description: Require the request's origin to match its host.
                         type: boolean
                       tls:
-                        description: |-
-                          Encrypts connections. Default: they are not encrypted, for an Ingress or a gateway that does
-                          so itself.
+                        description: 'TLS for WebSocket connections. Default: plaintext, for use behind an Ingress or gateway that terminates TLS.'
                         properties:
                           dnsNames:
                             description: |-
-                              More names that clients connect to, such as `nats.example`. What `expose` advertises, and the addresses
-                              of load balancers, are in the certificate anyway.
+                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef`. `expose.advertise` and
+                              the load balancer addresses are always included.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -551,25 +550,25 @@ spec:
                             type: array
                           issuerRef:
                             description: |-
-                              An issuer of cert-manager, in place of a Secret. The operator has a certificate made for the names and
-                              addresses at which clients find the servers, and renewed. Issuers that everybody trusts do not sign names
-                              inside Kubernetes: with one of those make the certificate yourself, and name its Secret.
+                              A cert-manager issuer, instead of `secretName`. The operator creates a Certificate for the brokers' DNS names
+                              and addresses, which cert-manager renews. Public CAs do not sign in-cluster names: with those, create the
+                              certificate yourself and set `secretName`.
                             properties:
                               group:
                                 default: cert-manager.io
-                                description: Its API group. Others than cert-manager's have kinds of their own.
+                                description: API group of the issuer. Set it for external issuers.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
                               kind:
                                 default: Issuer
-                                description: '`Issuer`, which is in the same namespace, or `ClusterIssuer`.'
+                                description: 'Kind of the issuer: `Issuer` (in the same namespace), `ClusterIssuer`, or the kind of an external issuer.'
                                 maxLength: 63
                                 minLength: 1
                                 pattern: ^[A-Za-z][A-Za-z0-9]*$
                                 type: string
                               name:
-                                description: Its name.
+                                description: Name of the issuer.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -577,33 +576,33 @@ spec:
                             - name
                             type: object
                             x-kubernetes-validations:
-                            - message: cert-manager's own issuers are of kind Issuer, for one namespace, or ClusterIssuer, for all; for those of others write their group, too
+                            - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
                               rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
                           secretName:
                             description: |-
-                              Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, if clients show
-                              certificates, `ca.crt`. When it changes, servers use the new one without a restart. What they could
-                              not use is reported, and they keep the one they have.
+                              Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
+                              `ca.crt`. Brokers reload it without a restart. An invalid certificate is reported, and brokers keep their
+                              current one.
                             maxLength: 253
                             minLength: 1
                             type: string
                           verify:
                             default: false
                             description: |-
-                              Whether clients must show a certificate that `ca.crt` signed. The operator shows `tls.crt`, so that has to
-                              be issued for clients, too.
+                              Require client certificates signed by `ca.crt` (mutual TLS). The operator presents `tls.crt`, so that
+                              certificate must also be valid for client authentication.
                             type: boolean
                         type: object
                         x-kubernetes-validations:
-                        - message: 'say where the certificate comes from: write either secretName, for a Secret that holds one, or issuerRef, for an issuer of cert-manager'
+                        - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
                           rule: has(self.secretName) != has(self.issuerRef)
-                        - message: dnsNames are put into certificates that issuerRef signs; remove them, and have the Secret's certificate made for these names
+                        - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
                           rule: '!has(self.dnsNames) || has(self.issuerRef)'
                     type: object
                 type: object
               logLevel:
                 default: Info
-                description: What servers log.
+                description: 'Broker log level: `Info`, `Debug` or `Trace` (every protocol operation).'
                 enum:
                 - Info
                 - Debug
@@ -612,7 +611,7 @@ spec:
               namespaceQuotas:
                 description: 'Quotas for the Accounts of each namespace. Default: Accounts choose their own limits.'
                 items:
-                  description: Caps the sum of the limits of a namespace's Accounts. An omitted field caps nothing.
+                  description: A quota on the summed limits of a namespace's Accounts. Omitted fields are unlimited.
                   properties:
                     connections:
                       description: Number of client connections.
@@ -620,12 +619,12 @@ spec:
                       minimum: 0.0
                       type: integer
                     fileStore:
-                      description: Bytes of file storage, all replicas counted.
+                      description: File storage in bytes, counting all replicas.
                       minimum: 0.0
                       pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true
                     memoryStore:
-                      description: Bytes of memory storage, all replicas counted.
+                      description: Memory storage in bytes, counting all replicas.
                       minimum: 0.0
                       pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true
@@ -636,7 +635,7 @@ spec:
                       pattern: ^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$
                       type: string
                     streams:
-                      description: Number of streams, buckets included.
+                      description: Number of streams, including buckets.
                       maximum: 4294967295.0
                       minimum: 0.0
                       type: integer
@@ -651,10 +650,10 @@ spec:
               networkPolicy:
                 default:
                   enabled: true
-                description: Who may connect.
+                description: NetworkPolicy for broker pods. Traffic between brokers is always allowed.
                 properties:
                   clientsFrom:
-                    description: 'Who may connect as a client. Default: everybody.'
+                    description: 'Peers that may connect to the client and WebSocket ports. Default: all.'
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                       properties:
@@ -743,10 +742,10 @@ spec:
                     type: array
                   enabled:
                     default: true
-                    description: Whether there is a policy.
+                    description: Create the NetworkPolicy.
                     type: boolean
                   monitorFrom:
-                    description: 'Who may read monitoring pages and metrics, besides the operator. Default: all pods.'
+                    description: 'Peers that may connect to the monitoring and metrics port, in addition to the operator. Default: all pods.'
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                       properties:
@@ -837,42 +836,42 @@ spec:
               nodeSelector:
                 additionalProperties:
                   type: string
-                description: Labels of the nodes that may run servers of the default pool, and of pools that name none.
+                description: Node selector of the default pool and of pools that set none.
                 maxProperties: 32
                 type: object
               paused:
                 default: false
-                description: Whether nothing is changed until this is taken back. Servers go on.
+                description: Pause reconciliation. Brokers keep running, but no changes are applied.
                 type: boolean
               podDisruptionBudget:
                 default:
                   enabled: true
-                description: How many servers others, such as a node's drain, may stop at once.
+                description: |-
+                  PodDisruptionBudget for voluntary disruptions such as node drains. It allows one unavailable broker, and none
+                  while a restarted broker is catching up.
                 properties:
                   enabled:
                     default: true
-                    description: Whether there is a budget.
+                    description: Create the PodDisruptionBudget.
                     type: boolean
                 type: object
               podTemplate:
-                description: More about the pods.
+                description: Additional metadata and scheduling settings of broker pods.
                 properties:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Annotations.
+                    description: Pod annotations.
                     maxProperties: 32
                     type: object
                   labels:
                     additionalProperties:
                       type: string
-                    description: Labels, besides those that Weir writes.
+                    description: Pod labels, in addition to those that the operator sets.
                     maxProperties: 32
                     type: object
                   nodeAffinity:
-                    description: |-
-                      Nodes that servers must or should run on, where `nodeSelector` does not say enough: all but those of a kind,
-                      for example.
+                    description: Node affinity of broker pods, for rules that `nodeSelector` cannot express.
                     properties:
                       preferredDuringSchedulingIgnoredDuringExecution:
                         description: The scheduler will prefer to schedule pods to nodes that satisfy the affinity expressions specified by this field, but it may choose a node that violates one or more of the expressions. The node that is most preferred is the one with the greatest sum of weights, i.e. for each node that meets all of the scheduling requirements (resource request, requiredDuringScheduling affinity expressions, etc.), compute a sum by iterating through the elements of this field and adding "weight" to the sum if the node matches the corresponding matchExpressions; the node(s) with the highest sum are the most preferred.
@@ -991,7 +990,9 @@ spec:
                         type: object
                     type: object
                   onePerNode:
-                    description: 'Whether two servers never share a node. Default: they do so only if there is no other way.'
+                    description: |-
+                      Never schedule two brokers on the same node (required pod anti-affinity). Default: anti-affinity is only
+                      preferred.
                     type: boolean
                   priorityClassName:
                     description: Name of the pods' PriorityClass.
@@ -999,7 +1000,7 @@ spec:
                     minLength: 1
                     type: string
                   spreadOver:
-                    description: 'Node labels over whose values servers are spread. Default: `topology.kubernetes.io/zone`.'
+                    description: 'Topology keys (node labels) to spread brokers across. Default: `topology.kubernetes.io/zone`.'
                     items:
                       maxLength: 317
                       minLength: 1
@@ -1007,19 +1008,19 @@ spec:
                     maxItems: 4
                     type: array
                   terminationGracePeriodSeconds:
-                    description: 'Seconds that a server has for handing over and writing out before it is killed. Default: 60.'
+                    description: 'Seconds a broker has to transfer leadership and flush its data before it is killed. Default: 60.'
                     maximum: 3600.0
                     minimum: 10.0
                     type: integer
                 type: object
               pools:
                 default: []
-                description: More servers that differ from those of the default pool in what they say here.
+                description: Additional broker pools, each with its own tags, scheduling, resources and storage.
                 items:
-                  description: Servers of one cluster that differ from the others.
+                  description: A pool of brokers with its own settings.
                   properties:
                     name:
-                      description: Becomes part of the servers' names. A pool that is renamed is another one.
+                      description: Pool name, used in pod names. Renaming a pool creates a new one.
                       maxLength: 15
                       minLength: 1
                       pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
@@ -1027,34 +1028,34 @@ spec:
                     nodeSelector:
                       additionalProperties:
                         type: string
-                      description: 'Labels of the nodes that may run them. Default: those of the cluster.'
+                      description: 'Node selector of the pool. Default: `spec.nodeSelector`.'
                       type: object
                     replicas:
-                      description: Servers of the pool.
+                      description: Number of brokers in the pool.
                       maximum: 64.0
                       minimum: 0.0
                       type: integer
                     resources:
-                      description: 'What each asks of its node. Default: the same as in the cluster.'
+                      description: 'Compute resources of each broker in the pool. Default: `spec.resources`.'
                       properties:
                         limits:
                           additionalProperties:
                             x-kubernetes-int-or-string: true
-                          description: What is not exceeded. Servers plan with the limit of memory.
+                          description: Resource limits. Brokers derive their memory budgets from the memory limit.
                           maxProperties: 16
                           type: object
                         requests:
                           additionalProperties:
                             x-kubernetes-int-or-string: true
-                          description: 'What is set aside, such as `cpu: 500m` and `memory: 1Gi`.'
+                          description: 'Resource requests, such as `cpu: 500m` and `memory: 1Gi`.'
                           maxProperties: 16
                           type: object
                       type: object
                     storage:
-                      description: 'The volume of each. Default: the same as in the cluster.'
+                      description: 'Persistent volume of each broker in the pool. Default: `spec.storage`.'
                       properties:
                         className:
-                          description: 'Storage class. Default: the one of the Kubernetes cluster.'
+                          description: 'StorageClass name. Immutable. Default: the Kubernetes cluster''s default StorageClass.'
                           maxLength: 253
                           minLength: 1
                           type: string
@@ -1062,11 +1063,11 @@ spec:
                           default:
                             whenDeleted: Retain
                             whenScaled: Retain
-                          description: What becomes of volumes that no server uses any more.
+                          description: PVC retention policy.
                           properties:
                             whenDeleted:
                               default: Retain
-                              description: When the Cluster is deleted.
+                              description: Whether to `Retain` or `Delete` the PVCs, with all their data, when the Cluster is deleted.
                               enum:
                               - Retain
                               - Delete
@@ -1074,8 +1075,8 @@ spec:
                             whenScaled:
                               default: Retain
                               description: |-
-                                When a server is taken away, after its data were moved to others. A volume that stays is emptied
-                                when a server of that name is added again.
+                                Whether to `Retain` or `Delete` a broker's PVC after a scale-down has evacuated it. A retained PVC is wiped when
+                                a broker of the same name is added again.
                               enum:
                               - Retain
                               - Delete
@@ -1083,18 +1084,20 @@ spec:
                           type: object
                         size:
                           default: 10Gi
-                          description: Size of the volume, which memory streams use too. It can grow if the storage class allows it.
+                          description: |-
+                            Volume size. Memory streams use the volume too. Can be increased if the StorageClass allows volume expansion,
+                            but not decreased.
                           maxLength: 32
                           pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                           type: string
                       type: object
                       x-kubernetes-validations:
-                      - message: className is fixed for volumes that exist; add a pool with the other class, and scale the old one down
+                      - message: storage.className is immutable; add a pool with the new class and scale the old one down
                         rule: has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)
-                      - message: volumes can not shrink; add a pool with smaller volumes, and scale the old one down
+                      - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
                         rule: quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0
                     tags:
-                      description: Tags of its servers, besides those of `serverTags`.
+                      description: Server tags of the pool's brokers, in addition to `serverTags`.
                       items:
                         maxLength: 128
                         minLength: 1
@@ -1103,7 +1106,7 @@ spec:
                       maxItems: 32
                       type: array
                     tolerations:
-                      description: 'Taints they may live with. Default: those of the cluster.'
+                      description: 'Tolerations of the pool. Default: `spec.tolerations`.'
                       items:
                         description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
                         properties:
@@ -1131,7 +1134,7 @@ spec:
                   - replicas
                   type: object
                   x-kubernetes-validations:
-                  - message: the servers that spec.replicas counts are the pool default; choose another name
+                  - message: the pool name default is reserved for spec.replicas; choose another name
                     rule: self.name != 'default'
                 maxItems: 16
                 type: array
@@ -1140,25 +1143,25 @@ spec:
                 x-kubernetes-list-type: map
               replicas:
                 default: 3
-                description: Servers of the default pool. 3 survive the loss of one, 5 of two. May be 0 if there are `pools`.
+                description: Number of brokers in the default pool. 3 tolerate one failure, 5 tolerate two. May be 0 if `pools` is set.
                 maximum: 64.0
                 minimum: 0.0
                 type: integer
               resources:
                 description: |-
-                  What each server asks of its node. Default: `requests` of `cpu: 100m` and `memory: 256Mi`, so that it is not the
-                  first to go when the node has no room.
+                  Compute resources of each broker. Default: `requests` of `cpu: 100m` and `memory: 256Mi`, so that brokers are
+                  not evicted first under node pressure.
                 properties:
                   limits:
                     additionalProperties:
                       x-kubernetes-int-or-string: true
-                    description: What is not exceeded. Servers plan with the limit of memory.
+                    description: Resource limits. Brokers derive their memory budgets from the memory limit.
                     maxProperties: 16
                     type: object
                   requests:
                     additionalProperties:
                       x-kubernetes-int-or-string: true
-                    description: 'What is set aside, such as `cpu: 500m` and `memory: 1Gi`.'
+                    description: 'Resource requests, such as `cpu: 500m` and `memory: 1Gi`.'
                     maxProperties: 16
                     type: object
                 type: object
@@ -1166,35 +1169,37 @@ spec:
                 default:
                   policy: Evacuate
                   timeout: 30m
-                description: What happens to the data of servers that are taken away.
+                description: How stream replicas are handled when brokers are removed.
                 properties:
                   policy:
                     default: Evacuate
-                    description: What is done with replicas of streams on a server that is to leave.
+                    description: |-
+                      `Evacuate` moves a broker's stream replicas to other brokers before removing it. `Refuse` keeps a broker that
+                      holds any replicas.
                     enum:
                     - Evacuate
                     - Refuse
                     type: string
                   timeout:
                     default: 30m
-                    description: An evacuation that takes longer is reported as stalled. It goes on.
+                    description: An evacuation that takes longer than this is reported as `Stalled`, but continues.
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string
                 type: object
               serverTags:
-                description: Tags of the servers, by which streams are placed.
+                description: Server tags, used for stream placement.
                 properties:
                   fromNodeLabels:
                     additionalProperties:
                       type: string
                     description: |-
-                      Tags from labels of the node that a server runs on: `zone: topology.kubernetes.io/zone` gives the
-                      tag `zone:eu-1` where the label's value is `eu-1`. A changed label reaches the running server.
+                      Tags derived from the labels of a broker's node: `zone: topology.kubernetes.io/zone` yields the tag `zone:eu-1`
+                      on a node whose label value is `eu-1`. Label changes are applied without a restart.
                     maxProperties: 16
                     type: object
                   static:
-                    description: Tags that every server has.
+                    description: Tags applied to every broker.
                     items:
                       maxLength: 128
                       minLength: 1
@@ -1209,10 +1214,10 @@ spec:
                     whenDeleted: Retain
                     whenScaled: Retain
                   size: 10Gi
-                description: The volume of each server.
+                description: Persistent volume of each broker.
                 properties:
                   className:
-                    description: 'Storage class. Default: the one of the Kubernetes cluster.'
+                    description: 'StorageClass name. Immutable. Default: the Kubernetes cluster''s default StorageClass.'
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -1220,11 +1225,11 @@ spec:
                     default:
                       whenDeleted: Retain
                       whenScaled: Retain
-                    description: What becomes of volumes that no server uses any more.
+                    description: PVC retention policy.
                     properties:
                       whenDeleted:
                         default: Retain
-                        description: When the Cluster is deleted.
+                        description: Whether to `Retain` or `Delete` the PVCs, with all their data, when the Cluster is deleted.
                         enum:
                         - Retain
                         - Delete
@@ -1232,8 +1237,8 @@ spec:
                       whenScaled:
                         default: Retain
                         description: |-
-                          When a server is taken away, after its data were moved to others. A volume that stays is emptied
-                          when a server of that name is added again.
+                          Whether to `Retain` or `Delete` a broker's PVC after a scale-down has evacuated it. A retained PVC is wiped when
+                          a broker of the same name is added again.
                         enum:
                         - Retain
                         - Delete
@@ -1241,16 +1246,18 @@ spec:
                     type: object
                   size:
                     default: 10Gi
-                    description: Size of the volume, which memory streams use too. It can grow if the storage class allows it.
+                    description: |-
+                      Volume size. Memory streams use the volume too. Can be increased if the StorageClass allows volume expansion,
+                      but not decreased.
                     maxLength: 32
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: className is fixed for volumes that exist; add a pool with the other class, and scale the old one down
+                - message: storage.className is immutable; add a pool with the new class and scale the old one down
                   rule: has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)
               tolerations:
-                description: Taints that servers of the default pool, and of pools that name none, may live with.
+                description: Tolerations of the default pool and of pools that set none.
                 items:
                   description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
                   properties:
@@ -1278,17 +1285,17 @@ spec:
                   progressDeadline: 10m
                   requireQuorum: true
                   strategy: Rolling
-                description: How changes that need a restart reach the servers.
+                description: Rolling update settings, for changes that require a restart.
                 properties:
                   maintenanceWindows:
                     description: |-
-                      When a roll may restart servers. Default: always. Configuration that needs no restart, and servers that are
-                      down already, do not wait.
+                      Time windows in which a rolling update may restart brokers. Default: any time. Configuration reloads and
+                      restarts of brokers that are already down do not wait for a window.
                     items:
-                      description: A time of day at which servers may be restarted.
+                      description: A recurring maintenance window.
                       properties:
                         days:
-                          description: 'Days on which it begins. Default: every day.'
+                          description: 'Days on which the window starts. Default: every day.'
                           items:
                             description: A day of the week.
                             enum:
@@ -1303,12 +1310,12 @@ spec:
                           maxItems: 7
                           type: array
                         duration:
-                          description: How long it lasts, at most `24h`.
+                          description: Length of the window, at most `24h`.
                           maxLength: 64
                           pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                           type: string
                         start:
-                          description: When it begins, in UTC, such as `22:30`.
+                          description: Start time in UTC, such as `22:30`.
                           maxLength: 5
                           minLength: 5
                           pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
@@ -1322,20 +1329,23 @@ spec:
                   progressDeadline:
                     default: 10m
                     description: |-
-                      A roll that makes no progress for this long is reported as stalled. It goes on by itself when
-                      what held it up is gone.
+                      A rolling update that makes no progress for this long is reported as `Stalled`. It resumes automatically once
+                      the cause is resolved.
                     maxLength: 64
                     pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                     type: string
                   requireQuorum:
                     default: true
                     description: |-
-                      Whether a server is restarted only when every replicated stream goes on without it. Streams of
-                      two replicas never do: with one of those, nothing is restarted until this is false.
+                      Restart a broker only if the meta group and every stream with three or more replicas keep quorum without it.
+                      Streams with one or two replicas are unavailable during the restart and do not block it, except a two-replica
+                      stream whose other replica is not current. Ignored in clusters of fewer than three brokers.
                     type: boolean
                   strategy:
                     default: Rolling
-                    description: Who restarts servers.
+                    description: |-
+                      `Rolling`: the operator restarts brokers one at a time. `Manual`: you delete the pods listed in
+                      `status.update.waiting`.
                     enum:
                     - Rolling
                     - Manual
@@ -1343,40 +1353,40 @@ spec:
                 type: object
             type: object
             x-kubernetes-validations:
-            - message: 'a pool can only be removed when it has no servers: set its replicas to 0 first, and wait until they are gone'
+            - message: 'a pool must be empty before it is removed: set its replicas to 0 and wait until its pods are gone'
               rule: oldSelf.pools.all(old, old.replicas == 0 || self.pools.exists(new, new.name == old.name))
-            - message: volumes that exist keep their class and can not shrink, also if a pool gets storage of its own or loses it; add another pool, and scale this one down
+            - message: existing volumes cannot change storage class or shrink, including when a pool's storage is added or removed; add a new pool and scale this one down
               rule: 'oldSelf.pools.all(old, self.pools.all(new, new.name != old.name || has(new.storage) == has(old.storage) || ((has(new.storage) ? (has(new.storage.className) ? new.storage.className : '''') : (has(self.storage.className) ? self.storage.className : '''')) == (has(old.storage) ? (has(old.storage.className) ? old.storage.className : '''') : (has(oldSelf.storage.className) ? oldSelf.storage.className : '''')) && quantity(has(new.storage) ? new.storage.size : self.storage.size).compareTo(quantity(has(old.storage) ? old.storage.size : oldSelf.storage.size)) >= 0)))'
-            - message: 'what is stored stays encrypted: keep jetstream.encryption, or restore a backup of the streams in another Cluster'
+            - message: jetstream.encryption cannot be removed once set; to decrypt, restore a backup of the streams into a new Cluster
               rule: '!has(oldSelf.jetstream.encryption) || has(self.jetstream.encryption)'
-            - message: 'a cluster needs servers: set replicas or pools; to stop all of them and keep their data, set hibernated: true'
+            - message: 'a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set hibernated: true'
               rule: self.replicas > 0 || size(self.pools) > 0
           status:
-            description: What is known about a cluster.
+            description: Observed state of the cluster.
             properties:
               certificates:
-                description: Certificates in use.
+                description: TLS certificates in use.
                 items:
-                  description: A certificate in use.
+                  description: A TLS certificate in use.
                   properties:
                     listener:
                       default: ''
-                      description: 'Who shows it: `client`, `cluster` or `websocket`, as under `spec.listeners`.'
+                      description: 'Listener that presents the certificate: `client`, `cluster` or `websocket`, as in `spec.listeners`.'
                       type: string
                     notAfter:
-                      description: When it ends.
+                      description: Expiry time of the certificate.
                       format: date-time
                       type: string
                     secretName:
                       default: ''
-                      description: The Secret that holds it.
+                      description: Name of the Secret that holds the certificate.
                       type: string
                   type: object
                 type: array
               conditions:
                 description: |-
-                  `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`, `Resizing`,
-                  `ConfigApplied`, `ServersApart`, `CertificateExpiring` and `RoutesAuthenticated`.
+                  Conditions: `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`,
+                  `Resizing`, `ConfigApplied`, `ServersApart`, `CertificateExpiring` and `RoutesAuthenticated`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1412,86 +1422,86 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               configHash:
-                description: Tells configurations apart.
+                description: Hash of the broker configuration.
                 type: string
               endpoints:
-                description: Where to connect.
+                description: Connection URLs and node ports.
                 properties:
                   client:
                     default: ''
-                    description: For clients inside Kubernetes.
+                    description: URL for clients inside Kubernetes.
                     type: string
                   clientExternal:
-                    description: 'For clients outside Kubernetes: the addresses of the load balancer, once it has any.'
+                    description: URLs for clients outside Kubernetes, once the load balancer has addresses.
                     items:
                       type: string
                     type: array
                   clientNodePort:
-                    description: The port of every node that leads to the clients' listener, if it is exposed.
+                    description: Node port of the client listener, if it is exposed.
                     format: int32
                     type: integer
                   websocket:
-                    description: For clients that speak WebSocket, if they are accepted.
+                    description: WebSocket URL for clients inside Kubernetes, if the listener is enabled.
                     type: string
                   websocketExternal:
-                    description: 'For those outside Kubernetes: the addresses of the load balancer, once it has any.'
+                    description: WebSocket URLs for clients outside Kubernetes, once the load balancer has addresses.
                     items:
                       type: string
                     type: array
                   websocketNodePort:
-                    description: The port of every node that leads to the listener for WebSocket, if it is exposed.
+                    description: Node port of the WebSocket listener, if it is exposed.
                     format: int32
                     type: integer
                 type: object
               image:
                 default: ''
-                description: The image that servers should run.
+                description: Desired broker image.
                 type: string
               members:
-                description: Every server.
+                description: Status of each broker.
                 items:
-                  description: One server.
+                  description: Status of one broker.
                   properties:
                     evacuating:
-                      description: Whether its streams are being moved to others.
+                      description: Whether the broker's stream replicas are being moved to other brokers.
                       type: boolean
                     healthy:
                       default: false
-                      description: Whether it is ready.
+                      description: Whether the pod is ready.
                       type: boolean
                     name:
                       default: ''
-                      description: Name of the server and its pod.
+                      description: Name of the broker and its pod.
                       type: string
                     node:
-                      description: The node it runs on.
+                      description: Node that the pod runs on.
                       type: string
                     pool:
                       default: ''
-                      description: Its pool.
+                      description: Pool that the broker belongs to.
                       type: string
                     storageUsed:
                       description: |-
-                        About how much messages take in its files, rounded up. What it really is moves by up to about
-                        a sixteenth, or 2Mi, before this follows.
+                        Approximate file storage used by messages, rounded up. Updated when actual usage has changed by about 1/16, or
+                        2Mi.
                       minimum: 0.0
                       pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true
                     streams:
-                      description: Replicas of streams on it.
+                      description: Number of stream replicas on the broker.
                       minimum: 0.0
                       type: integer
                     tags:
-                      description: Tags that it should have.
+                      description: Desired server tags.
                       items:
                         type: string
                       type: array
                     upToDate:
                       default: false
-                      description: Whether it runs with the wanted image, pod template and configuration.
+                      description: Whether the broker runs the desired image, pod template and configuration.
                       type: boolean
                     zone:
-                      description: 'That node''s zone: its label `topology.kubernetes.io/zone`.'
+                      description: The node's `topology.kubernetes.io/zone` label.
                       type: string
                   type: object
                 type: array
@@ -1499,49 +1509,53 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               metaLeader:
-                description: The server that leads the meta group.
+                description: The broker that is the JetStream meta leader.
                 type: string
               observedGeneration:
-                description: The generation of the resource that this status is about.
+                description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
               operatorKey:
-                description: The public key of whoever signs accounts, which servers trust. Its seed is in the Secret `CLUSTER-keys`.
+                description: |-
+                  Public key of the NATS operator that signs account JWTs, which the brokers trust. Its seed is in the Secret
+                  `CLUSTER-keys`.
                 type: string
               readyReplicas:
                 default: 0
-                description: Servers of all pools that are ready.
+                description: Number of ready brokers across all pools.
                 format: int32
                 type: integer
               replicas:
                 default: 0
-                description: Servers of the default pool that exist.
+                description: Number of existing pods in the default pool.
                 format: int32
                 type: integer
               selector:
                 default: ''
-                description: Selects the pods of the default pool.
+                description: Label selector of the default pool's pods, for the scale subresource.
                 type: string
               servers:
                 default: ''
-                description: Ready servers of those that are wanted, such as `3/3`.
+                description: Ready and desired brokers, such as `3/3`.
                 type: string
               update:
-                description: The roll or evacuation that goes on.
+                description: The rolling update or evacuation in progress.
                 properties:
                   lastProgressTime:
-                    description: When the list became shorter last.
+                    description: When a broker last left `waiting`.
                     format: date-time
                     type: string
                   waiting:
                     default: []
-                    description: 'What is left to do: names of servers to restart or to take away.'
+                    description: Brokers still to be restarted or removed.
                     items:
                       type: string
                     type: array
                 type: object
               volumeSize:
-                description: What each volume of the default pool has at least. If they can not grow, `storage.size` can be set back to it.
+                description: |-
+                  Size of the smallest volume in the default pool. If volume expansion fails, `storage.size` can be reverted to
+                  this value.
                 maxLength: 32
                 pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                 type: string
@@ -1551,9 +1565,9 @@ spec:
         title: Cluster
         type: object
         x-kubernetes-validations:
-        - message: 'the name becomes part of pod and DNS names: use at most 36 lower case letters, digits and dashes, and begin with a letter'
+        - message: 'metadata.name is used in pod and DNS names: use at most 36 lowercase letters, digits and dashes, starting with a letter'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 36
-        - message: volumes can not shrink; add a pool with smaller volumes, and scale the old one down
+        - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
           rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0)
     served: true
     storage: true

@@ -1,4 +1,4 @@
-# Generated from operator/api; UPDATE_CRDS=1 cargo test -p api writes it again.
+# Generated from operator/api. To regenerate, run UPDATE_CRDS=1 cargo test -p api.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -34,13 +34,13 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A key-value bucket, usable by the key-value API of every NATS client.
+        description: A JetStream key-value bucket.
         properties:
           spec:
-            description: A key-value bucket of an account.
+            description: Desired state of the bucket.
             properties:
               accountRef:
-                description: The account the bucket belongs to.
+                description: The Account that owns the bucket. Immutable. Set exactly one of `accountRef` and `connection`.
                 properties:
                   name:
                     description: Name of the Account.
@@ -49,8 +49,8 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the Account, if it is another one. The Account must allow it in
-                      `allowedNamespaces`.
+                      Namespace of the Account. Default: this resource's namespace. An Account in another namespace must list this one
+                      in `allowedNamespaces`.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -59,38 +59,42 @@ spec:
                 type: object
               adoptionPolicy:
                 default: IfIdentical
-                description: What happens when the server already has a bucket of that name that nobody manages.
+                description: |-
+                  What to do if an unmanaged bucket of this name exists. `IfIdentical` adopts it if its configuration matches the
+                  spec. `Always` adopts and updates it. `Never` reports a conflict.
                 enum:
                 - Never
                 - IfIdentical
                 - Always
                 type: string
               bucket:
-                description: 'The bucket''s name on the server. Default: the resource''s name.'
+                description: 'Name of the bucket on the server. Immutable. Default: `metadata.name`.'
                 maxLength: 250
                 minLength: 1
                 pattern: ^[a-zA-Z0-9_-]+$
                 type: string
               compression:
                 default: none
-                description: How values are stored.
+                description: 'Storage compression: `none` or `s2`.'
                 enum:
                 - none
                 - s2
                 type: string
               connection:
-                description: Servers that no Cluster describes, instead of an account.
+                description: External NATS servers that no Cluster manages, instead of `accountRef`.
                 properties:
                   credsSecretRef:
-                    description: 'A credentials file, as `nats` and `nsc` write it. Default: no credentials.'
+                    description: |-
+                      Secret key that holds a NATS credentials (`.creds`) file, as written by `nats` and `nsc`. Default: no
+                      credentials.
                     properties:
                       key:
-                        description: The entry in its data.
+                        description: Key in the Secret's data.
                         maxLength: 253
                         minLength: 1
                         type: string
                       name:
-                        description: Name of the Secret.
+                        description: Name of a Secret in the same namespace.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -99,7 +103,7 @@ spec:
                     - name
                     type: object
                   servers:
-                    description: URLs of servers of one cluster, such as `nats://nats.example:4222` or `tls://nats:4222`.
+                    description: Server URLs of one NATS cluster, such as `nats://nats.example:4222` or `tls://nats:4222`.
                     items:
                       maxLength: 1024
                       minLength: 1
@@ -109,12 +113,12 @@ spec:
                     minItems: 1
                     type: array
                   tls:
-                    description: How the servers prove who they are, and this client to them.
+                    description: TLS settings of the connection.
                     properties:
                       secretName:
                         description: |-
-                          Name of a Secret in the same namespace: `ca.crt` signs the servers' certificates; `tls.crt` and
-                          `tls.key`, where they are there, are shown to the servers.
+                          Name of a Secret in the same namespace with `ca.crt`, which verifies the servers, and optionally the client
+                          certificate in `tls.crt` and `tls.key`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -126,80 +130,84 @@ spec:
                 type: object
               deletionPolicy:
                 default: Retain
-                description: What happens on the server when the resource is deleted.
+                description: |-
+                  What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
+                  all its data.
                 enum:
                 - Delete
                 - Retain
                 type: string
               description:
-                description: What the bucket is for.
+                description: Description of the bucket.
                 maxLength: 4096
                 type: string
               domain:
-                description: 'JetStream domain. Default: that of the servers.'
+                description: 'JetStream domain. Immutable. Default: the servers'' own domain.'
                 maxLength: 255
                 minLength: 1
                 pattern: ^[^\s.*>]+$
                 type: string
               history:
                 default: 1
-                description: How many values of a key are kept.
+                description: Number of revisions kept per key.
                 maximum: 64.0
                 minimum: 1.0
                 type: integer
               limitMarkerTTL:
                 description: |-
-                  Leaves a marker for this long where a value expires, and lets values bring their own time
-                  to live.
+                  How long a marker is kept after a value expires, at least `1s`. Also enables per-key TTLs. Cannot be removed
+                  once set.
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
               managementPolicy:
                 default: Full
-                description: Which changes are made on the server.
+                description: |-
+                  Which changes the operator makes on the server. `Full` creates, updates and corrects drift. `CreateOnly`
+                  creates, then only reports drift. `Observe` changes nothing and reports drift.
                 enum:
                 - Full
                 - CreateOnly
                 - Observe
                 type: string
               maxBytes:
-                description: 'Bytes of one copy of the bucket; beyond it new values are refused. Default: unlimited.'
+                description: 'Maximum size of the bucket per replica. Writes beyond it are rejected. Default: unlimited.'
                 minimum: 0.0
                 pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                 x-kubernetes-int-or-string: true
               maxValueSize:
-                description: 'Size of one value. Default: unlimited.'
+                description: 'Maximum size of a value. Default: unlimited.'
                 minimum: 0.0
                 pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                 x-kubernetes-int-or-string: true
               metadata:
                 additionalProperties:
                   type: string
-                description: Free labels on the server. Keys that start with `_nats.` or `weir.dev/` are not for people.
+                description: Custom metadata stored on the server. Keys starting with `_nats` or `weir.dev/` are reserved.
                 maxProperties: 256
                 type: object
                 x-kubernetes-validations:
-                - message: keys that start with _nats or weir.dev/ are written by servers and by Weir; choose another key
+                - message: keys starting with _nats or weir.dev/ are reserved; choose another key
                   rule: self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))
               mirror:
-                description: The one bucket that this one is a copy of.
+                description: Bucket to mirror. Can be removed, but not added or changed.
                 properties:
                   bucket:
-                    description: The bucket's name on its server.
+                    description: Name of the origin bucket on its server.
                     maxLength: 250
                     minLength: 1
                     pattern: ^[a-zA-Z0-9_-]+$
                     type: string
                   external:
-                    description: For a bucket of another account or domain.
+                    description: How to reach a bucket in another account or JetStream domain.
                     properties:
                       apiPrefix:
-                        description: Prefix of its JetStream API, such as `$JS.hub.API`.
+                        description: JetStream API prefix of the other account or domain, such as `$JS.hub.API`.
                         maxLength: 1024
                         minLength: 1
                         type: string
                       deliverPrefix:
-                        description: Prefix of the subjects it delivers to.
+                        description: Prefix of the delivery subjects.
                         maxLength: 1024
                         minLength: 1
                         type: string
@@ -210,15 +218,15 @@ spec:
                 - bucket
                 type: object
               placement:
-                description: Which servers may keep copies.
+                description: Placement constraints for the replicas.
                 properties:
                   cluster:
-                    description: Name of a cluster.
+                    description: Name of the NATS cluster to place replicas in.
                     maxLength: 255
                     minLength: 1
                     type: string
                   tags:
-                    description: Tags that servers must have.
+                    description: Server tags that every server with a replica must have.
                     items:
                       maxLength: 255
                       minLength: 1
@@ -228,24 +236,24 @@ spec:
                 type: object
               replicas:
                 default: 1
-                description: How many servers keep a copy. An odd number; 3 survives the loss of one server.
+                description: Number of replicas. Use an odd number; 3 tolerates the loss of one server.
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
               republish:
-                description: Publishes new values again under another subject.
+                description: Republishes new values to another subject.
                 properties:
                   destination:
-                    description: The subject they are published to.
+                    description: Destination subject.
                     maxLength: 1024
                     minLength: 1
                     type: string
                   headersOnly:
                     default: false
-                    description: Whether payloads are left out.
+                    description: Republish only headers, without payloads.
                     type: boolean
                   source:
-                    description: 'Subjects whose messages are published again. Default: all.'
+                    description: 'Subjects to republish. Default: all.'
                     maxLength: 1024
                     minLength: 1
                     type: string
@@ -253,26 +261,26 @@ spec:
                 - destination
                 type: object
               sources:
-                description: Buckets whose values are copied into this one.
+                description: Buckets whose values are sourced into this one.
                 items:
-                  description: A bucket to copy from.
+                  description: A source bucket.
                   properties:
                     bucket:
-                      description: The bucket's name on its server.
+                      description: Name of the origin bucket on its server.
                       maxLength: 250
                       minLength: 1
                       pattern: ^[a-zA-Z0-9_-]+$
                       type: string
                     external:
-                      description: For a bucket of another account or domain.
+                      description: How to reach a bucket in another account or JetStream domain.
                       properties:
                         apiPrefix:
-                          description: Prefix of its JetStream API, such as `$JS.hub.API`.
+                          description: JetStream API prefix of the other account or domain, such as `$JS.hub.API`.
                           maxLength: 1024
                           minLength: 1
                           type: string
                         deliverPrefix:
-                          description: Prefix of the subjects it delivers to.
+                          description: Prefix of the delivery subjects.
                           maxLength: 1024
                           minLength: 1
                           type: string
@@ -286,13 +294,13 @@ spec:
                 type: array
               storage:
                 default: file
-                description: Where values are kept.
+                description: 'Storage type: `file` or `memory`. Immutable.'
                 enum:
                 - file
                 - memory
                 type: string
                 x-kubernetes-validations:
-                - message: storage is fixed; create another KVBucket with a new name and copy the values
+                - message: storage is immutable; create a new KVBucket with another name and copy the values
                   rule: self == oldSelf
               ttl:
                 description: 'Age at which values expire. Default: never.'
@@ -301,29 +309,29 @@ spec:
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: 'bucket is fixed: servers can not rename a bucket; create another KVBucket with the new name instead'
+            - message: 'bucket is immutable: buckets cannot be renamed; create a new KVBucket with the new name'
               rule: has(self.bucket) == has(oldSelf.bucket) && (!has(self.bucket) || self.bucket == oldSelf.bucket)
-            - message: limitMarkerTTL can be changed but not removed; create another KVBucket with a new name instead
+            - message: limitMarkerTTL can be changed but not removed; create a new KVBucket with another name
               rule: '!has(oldSelf.limitMarkerTTL) || has(self.limitMarkerTTL)'
-            - message: set exactly one of accountRef, which names an Account, and connection, which names servers
+            - message: set exactly one of accountRef (an Account) and connection (external NATS servers)
               rule: has(self.accountRef) != has(self.connection)
-            - message: 'accountRef is fixed: a bucket can not move between accounts; create another KVBucket instead'
+            - message: 'accountRef is immutable: a bucket cannot move between accounts; create a new KVBucket'
               rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)
-            - message: 'domain is fixed: a bucket can not move between domains; create another KVBucket instead'
+            - message: 'domain is immutable: a bucket cannot move between domains; create a new KVBucket'
               rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
-            - message: mirror can only be removed, which makes the copy a bucket of its own; create another KVBucket instead
+            - message: mirror cannot be added or changed, only removed, which promotes the mirror to a regular bucket; create a new KVBucket
               rule: 'has(oldSelf.mirror) ? !has(self.mirror) || self.mirror == oldSelf.mirror : !has(self.mirror)'
-            - message: a mirror holds what the other bucket holds; remove sources or mirror
+            - message: mirror and sources are mutually exclusive; remove one of them
               rule: '!has(self.mirror) || !has(self.sources)'
           status:
-            description: What is known about a bucket.
+            description: Observed state of the bucket.
             properties:
               bytes:
-                description: Bytes of one copy.
+                description: Size in bytes per replica.
                 minimum: 0.0
                 type: integer
               conditions:
-                description: '`Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
+                description: 'Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -359,18 +367,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               diff:
-                description: 'What on the server differs from the resource: found and not yet corrected, or held back.'
+                description: 'Fields that differ between the server and the spec: drift not yet corrected, or changes that are blocked.'
                 items:
-                  description: One field that differs.
+                  description: A field that differs between the server and the spec.
                   properties:
                     desired:
-                      description: What the resource says.
+                      description: Value in the spec.
                       type: string
                     field:
-                      description: The field, by the name it has in the resource, such as `limits.maxAge`.
+                      description: Path of the field in the spec, such as `limits.maxAge`.
                       type: string
                     observed:
-                      description: What the server has.
+                      description: Value on the server.
                       type: string
                   required:
                   - desired
@@ -379,31 +387,31 @@ spec:
                   type: object
                 type: array
               lastSyncTime:
-                description: When the server was last brought to hold what the resource says.
+                description: When the server was last brought in sync with the spec.
                 format: date-time
                 type: string
               leader:
-                description: Name of the server that leads the bucket.
+                description: Server that is the bucket's leader.
                 type: string
               moving:
-                description: Where it moves to, while it is not where it belongs.
+                description: Set while the replicas are moving to other servers.
                 properties:
                   reason:
                     default: ''
-                    description: What it waits for.
+                    description: What the move is waiting for.
                     type: string
                   servers:
-                    description: Names of the servers that are to keep it. None as long as too few may.
+                    description: Target servers. Empty while too few servers are eligible.
                     items:
                       type: string
                     type: array
                 type: object
               observedGeneration:
-                description: The generation of the resource that this status is about.
+                description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
               values:
-                description: Values it holds, history and markers of deletion included.
+                description: Number of values, including history and delete markers.
                 minimum: 0.0
                 type: integer
             type: object

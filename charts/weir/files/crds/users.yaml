@@ -1,4 +1,4 @@
-# Generated from operator/api; UPDATE_CRDS=1 cargo test -p api writes it again.
+# Generated from operator/api. To regenerate, run UPDATE_CRDS=1 cargo test -p api.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -34,13 +34,13 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A user of an account: its permissions, and credentials that clients connect with.'
+        description: 'A NATS user: its permissions, and the credentials that clients connect with.'
         properties:
           spec:
-            description: A user of an account. Its credentials are kept where the program that reconciles keeps secrets.
+            description: Desired state of the user.
             properties:
               accountRef:
-                description: The account the user belongs to.
+                description: The Account that the user belongs to. Immutable.
                 properties:
                   name:
                     description: Name of the Account.
@@ -49,8 +49,8 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the Account, if it is another one. The Account must allow it in
-                      `allowedNamespaces`.
+                      Namespace of the Account. Default: this resource's namespace. An Account in another namespace must list this one
+                      in `allowedNamespaces`.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -58,14 +58,15 @@ spec:
                 - name
                 type: object
                 x-kubernetes-validations:
-                - message: 'accountRef is fixed: credentials belong to one account; create another User instead'
+                - message: 'accountRef is immutable: credentials belong to one account; create a new User'
                   rule: self == oldSelf
               authMethod:
                 default: JWT
                 description: |-
-                  How clients prove to be the user. Brokers know users by tokens that their account signs, so that there are no
-                  passwords here. Those, and tokens of ServiceAccounts, take a service that brokers ask about every connection
-                  (an authentication callout).
+                  How clients authenticate. `JWT`: a credentials file with the JWT and its seed (`user.creds`). `NKey`: the Secret
+                  holds only the JWT (`user.jwt`), and the client keeps its own seed. `Bearer`: the JWT alone (`user.jwt`), for
+                  clients that cannot sign, such as browsers; anyone who obtains it can use it. Passwords and ServiceAccount
+                  tokens require an auth callout (the Account's `authorization`).
                 enum:
                 - JWT
                 - NKey
@@ -73,23 +74,25 @@ spec:
                 type: string
               deletionPolicy:
                 default: Delete
-                description: Whether deleting the resource, or changing `publicKey` or `authMethod`, revokes the credentials that clients still hold.
+                description: |-
+                  Whether deleting the User, or changing `publicKey` or `authMethod`, revokes the credentials already issued.
+                  `Delete` revokes them, `Retain` leaves them valid.
                 enum:
                 - Delete
                 - Retain
                 type: string
               expiresAfter:
-                description: 'How long credentials are valid. Default: for ever.'
+                description: 'Lifetime of the credentials, at least `1m`. Default: they never expire.'
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
               limits:
-                description: Limits on each connection of the user.
+                description: Limits for each of the user's connections. Omitted limits are unlimited.
                 properties:
                   allowedConnectionTypes:
-                    description: 'Kinds of connections, such as `WEBSOCKET`. Default: all.'
+                    description: 'Allowed connection types, such as `WEBSOCKET`. Default: all.'
                     items:
-                      description: Kinds of connections, by the names that brokers have for them.
+                      description: A NATS connection type.
                       enum:
                       - STANDARD
                       - WEBSOCKET
@@ -101,7 +104,7 @@ spec:
                     maxItems: 6
                     type: array
                   allowedNetworks:
-                    description: 'Networks to connect from, such as `10.0.0.0/8`. Default: everywhere.'
+                    description: 'CIDRs that the user may connect from, such as `10.0.0.0/8`. Default: all.'
                     items:
                       maxLength: 64
                       pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
@@ -111,15 +114,15 @@ spec:
                   allowedTimes:
                     description: 'Times of day at which the user may be connected. Default: always.'
                     items:
-                      description: A part of the day.
+                      description: A daily time range.
                       properties:
                         end:
-                          description: Then the user is disconnected. Before `start` it is on the next day.
+                          description: End time, at which the user is disconnected. A time before `start` is on the next day.
                           maxLength: 8
                           pattern: ^([01][0-9]|2[0-3]):[0-5][0-9](:[0-5][0-9])?$
                           type: string
                         start:
-                          description: Such as `08:00` or `08:00:30`.
+                          description: Start time, such as `08:00` or `08:00:30`.
                           maxLength: 8
                           pattern: ^([01][0-9]|2[0-3]):[0-5][0-9](:[0-5][0-9])?$
                           type: string
@@ -130,49 +133,49 @@ spec:
                     maxItems: 64
                     type: array
                   maxPayload:
-                    description: Size of one message.
+                    description: Maximum message payload size.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   subscriptions:
-                    description: Subscriptions.
+                    description: Maximum number of subscriptions.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   timeZone:
-                    description: 'Where `allowedTimes` are meant, such as `Europe/Berlin`. Default: `UTC`.'
+                    description: 'Time zone of `allowedTimes`, such as `Europe/Berlin`. Default: `UTC`.'
                     maxLength: 64
                     minLength: 1
                     pattern: ^[A-Za-z0-9_+/-]+$
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: timeZone says where allowedTimes are meant; set these too or remove timeZone
+                - message: timeZone requires allowedTimes; set it or remove timeZone
                   rule: '!has(self.timeZone) || has(self.allowedTimes)'
               permissions:
-                description: 'What the user may do. Default: what the account''s `defaultPermissions` say, else everything.'
+                description: 'Publish and subscribe permissions. Default: the account''s `defaultPermissions`, or unrestricted if it has none.'
                 properties:
                   allowResponses:
-                    description: Whether the user may answer requests whatever `publish` says.
+                    description: Allow publishing to the reply subjects of received requests, regardless of `publish`.
                     properties:
                       expires:
                         default: 2m
-                        description: 'How long after the request. Default: `2m`.'
+                        description: 'How long after a request responses are allowed. Default: `2m`.'
                         maxLength: 64
                         pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                         type: string
                       maxMessages:
                         default: 1
-                        description: Messages that may answer one request.
+                        description: Maximum number of responses per request.
                         maximum: 4294967295.0
                         minimum: 1.0
                         type: integer
                     type: object
                   publish:
-                    description: 'Subjects to publish to. Default: all, but with `allowResponses` only responses and what `allow` lists.'
+                    description: 'Subjects the user may publish to. Default: all; with `allowResponses`, only reply subjects and those in `allow`.'
                     properties:
                       allow:
-                        description: 'Default: everything.'
+                        description: 'Allowed subjects. Default: all.'
                         items:
                           maxLength: 1024
                           minLength: 1
@@ -182,7 +185,7 @@ spec:
                         minItems: 1
                         type: array
                       deny:
-                        description: 'Default: nothing.'
+                        description: 'Denied subjects. Takes precedence over `allow`. Default: none.'
                         items:
                           maxLength: 1024
                           minLength: 1
@@ -193,13 +196,13 @@ spec:
                         type: array
                     type: object
                     x-kubernetes-validations:
-                    - message: 'name subjects in allow or deny; to allow everything leave the whole block out, to allow nothing write deny: [">"]'
+                    - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
                       rule: has(self.allow) || has(self.deny)
                   subscribe:
-                    description: 'Subjects to subscribe to, each optionally followed by a space and a queue. Default: all.'
+                    description: 'Subjects the user may subscribe to, each optionally followed by a space and a queue group. Default: all.'
                     properties:
                       allow:
-                        description: 'Default: everything.'
+                        description: 'Allowed subjects. Default: all.'
                         items:
                           maxLength: 1024
                           minLength: 1
@@ -209,7 +212,7 @@ spec:
                         minItems: 1
                         type: array
                       deny:
-                        description: 'Default: nothing.'
+                        description: 'Denied subjects. Takes precedence over `allow`. Default: none.'
                         items:
                           maxLength: 1024
                           minLength: 1
@@ -220,19 +223,19 @@ spec:
                         type: array
                     type: object
                     x-kubernetes-validations:
-                    - message: 'name subjects in allow or deny; to allow everything leave the whole block out, to allow nothing write deny: [">"]'
+                    - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
                       rule: has(self.allow) || has(self.deny)
                 type: object
               publicKey:
                 description: |-
-                  The public key (`U…`) of a key that the client keeps itself, for `authMethod: NKey`; `nk -gen user -pubout`
-                  makes one. Another one takes the place of the last: `deletionPolicy` says whether that is revoked.
+                  Public key (`U…`) of the client's own NKey, for `authMethod: NKey`; generate one with `nk -gen user -pubout`.
+                  When it changes, `deletionPolicy` decides whether the previous key is revoked.
                 maxLength: 56
                 minLength: 56
                 pattern: ^U[A-Z2-7]{55}$
                 type: string
               rotateBefore:
-                description: 'How long before they expire credentials are renewed. Default: a third of `expiresAfter`.'
+                description: 'How long before expiry the credentials are renewed. Default: a third of `expiresAfter`.'
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
@@ -244,24 +247,28 @@ spec:
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
               secretTemplate:
-                description: 'What the Secret with the credentials looks like; on Kubernetes only. Default: it has the User''s name.'
+                description: |-
+                  Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
+                  Kubernetes only. Default: a Secret named after the User.
                 properties:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Annotations beside the operator's own.
+                    description: Secret annotations, in addition to those that the operator sets.
                     maxProperties: 64
                     type: object
                     x-kubernetes-validations:
-                    - message: weir.dev/… is written by the operator; choose another key
+                    - message: weir.dev/* is reserved for the operator; choose another key
                       rule: self.all(key, !key.startsWith('weir.dev/'))
                   extraKeys:
-                    description: Entries that are there under a further name, such as `NATS_URL` for `url`.
+                    description: Additional keys that duplicate an entry of the Secret, such as `NATS_URL` for `url`.
                     items:
-                      description: A further name for an entry.
+                      description: An additional key of the Secret.
                       properties:
                         from:
-                          description: The entry it repeats.
+                          description: |-
+                            Entry to copy: `user.creds` (with `authMethod: JWT`), `user.jwt` (with any other), `url`, or `ca.crt` (only with
+                            TLS).
                           enum:
                           - user.creds
                           - user.jwt
@@ -269,7 +276,7 @@ spec:
                           - ca.crt
                           type: string
                         key:
-                          description: The further name.
+                          description: Name of the additional key.
                           maxLength: 253
                           minLength: 1
                           pattern: ^[-._a-zA-Z0-9]+$
@@ -279,7 +286,7 @@ spec:
                       - key
                       type: object
                       x-kubernetes-validations:
-                      - message: the Secret has an entry of this name already; choose another key
+                      - message: user.creds, user.jwt, url and ca.crt are reserved; choose another key
                         rule: '!(self.key in [''user.creds'', ''user.jwt'', ''url'', ''ca.crt''])'
                     maxItems: 16
                     type: array
@@ -289,16 +296,16 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Labels beside the operator's own.
+                    description: Secret labels, in addition to those that the operator sets.
                     maxProperties: 64
                     type: object
                     x-kubernetes-validations:
-                    - message: weir.dev/… and app.kubernetes.io/managed-by are written by the operator; choose another key
+                    - message: weir.dev/* and app.kubernetes.io/managed-by are reserved for the operator; choose another key
                       rule: self.all(key, !key.startsWith('weir.dev/') && key != 'app.kubernetes.io/managed-by')
                   name:
                     description: |-
-                      Name of the Secret. Default: the User's. With another name the credentials move to another Secret, and the one before
-                      is removed. A Secret that is not this User's is left alone, and reported as a conflict.
+                      Name of the Secret. Default: the User's name. Changing it moves the credentials to a new Secret and deletes the
+                      old one. An existing Secret that this User does not own is left unchanged and reported as a conflict.
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
@@ -313,16 +320,16 @@ spec:
             - accountRef
             type: object
             x-kubernetes-validations:
-            - message: 'rotateBefore needs expiresAfter: credentials that never expire are never renewed; set expiresAfter or remove rotateBefore'
+            - message: 'rotateBefore requires expiresAfter: credentials that never expire are not renewed; set expiresAfter or remove rotateBefore'
               rule: '!has(self.rotateBefore) || has(self.expiresAfter)'
-            - message: 'publicKey belongs to authMethod: NKey: it names the key that the client keeps itself; set both or neither'
+            - message: 'publicKey and authMethod: NKey must be set together'
               rule: has(self.publicKey) == (self.authMethod == 'NKey')
-            - message: 'the Secret has user.creds with authMethod: JWT and user.jwt with any other; correct from in secretTemplate.extraKeys'
+            - message: 'secretTemplate.extraKeys: from must be user.creds with authMethod: JWT, and user.jwt with any other authMethod'
               rule: '!has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, extra.from != (self.authMethod == ''JWT'' ? ''user.jwt'' : ''user.creds''))'
-            - message: Kubernetes can not change the type of a Secret; change secretTemplate.name too, so that another one is made
+            - message: a Secret's type is immutable; also change secretTemplate.name so that a new Secret is created
               rule: '(has(self.secretTemplate) && has(self.secretTemplate.type) ? self.secretTemplate.type : ''Opaque'') == (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.type) ? oldSelf.secretTemplate.type : ''Opaque'') || (has(self.secretTemplate) && has(self.secretTemplate.name) ? self.secretTemplate.name : '''') != (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.name) ? oldSelf.secretTemplate.name : '''')'
           status:
-            description: What is known about a user.
+            description: Observed state of the user.
             properties:
               accountKey:
                 description: Public key of the account that the credentials belong to.
@@ -331,7 +338,7 @@ spec:
                 description: The Cluster that accepts the credentials, as `namespace/name`.
                 type: string
               conditions:
-                description: '`Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
+                description: 'Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -367,21 +374,21 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               credentials:
-                description: 'Where the credentials are: a file or the name of a Secret.'
+                description: 'Location of the credentials: a Secret name or a file path.'
                 type: string
               diff:
-                description: 'What on the server differs from the resource: found and not yet corrected, or held back.'
+                description: 'Fields that differ between the server and the spec: drift not yet corrected, or changes that are blocked.'
                 items:
-                  description: One field that differs.
+                  description: A field that differs between the server and the spec.
                   properties:
                     desired:
-                      description: What the resource says.
+                      description: Value in the spec.
                       type: string
                     field:
-                      description: The field, by the name it has in the resource, such as `limits.maxAge`.
+                      description: Path of the field in the spec, such as `limits.maxAge`.
                       type: string
                     observed:
-                      description: What the server has.
+                      description: Value on the server.
                       type: string
                   required:
                   - desired
@@ -394,15 +401,15 @@ spec:
                 format: date-time
                 type: string
               lastSyncTime:
-                description: When the server was last brought to hold what the resource says.
+                description: When the server was last brought in sync with the spec.
                 format: date-time
                 type: string
               observedGeneration:
-                description: The generation of the resource that this status is about.
+                description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
               overlapEndsAt:
-                description: When credentials that a rotation replaced are revoked.
+                description: When the credentials replaced by the last rotation are revoked.
                 format: date-time
                 type: string
               publicKey:

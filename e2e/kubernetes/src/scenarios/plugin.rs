@@ -18,7 +18,7 @@ const FOUND: &str = "LEGACY";
 /// The resource that adopts it.
 const NAME: &str = "legacy";
 /// What somebody does to it.
-const CHANGE: &str = "limits.maxAge: the server has 2h, the resource says 1h";
+const CHANGE: &str = "limits.maxAge: the server has 2h, the spec has 1h";
 const HOUR: Duration = Duration::from_secs(3600);
 
 pub async fn asked(world: &mut World) -> anyhow::Result<Outcome> {

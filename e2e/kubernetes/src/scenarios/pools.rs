@@ -16,8 +16,7 @@ const TAG: &str = "tier:archive";
 /// Of a volume in the pool: its log alone takes half of it.
 const SIZE: &str = "300Mi";
 const LARGER: &str = "600Mi";
-const ADVICE: &str =
-    "a pool can only be removed when it has no servers: set its replicas to 0 first";
+const ADVICE: &str = "a pool must be empty before it is removed: set its replicas to 0";
 
 pub async fn with_objects(world: &mut World) -> anyhow::Result<Outcome> {
     let lab = Lab::new(world).await?;

@@ -11,12 +11,12 @@ pub const ANY_ACCOUNT: &str = "*";
 /// of their account signed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!has(self.allowedAccounts) || size(self.allowedAccounts) == 1 || !self.allowedAccounts.exists(account, account == '*')").message(
-    "in allowedAccounts * stands for all accounts: write it alone, or name the accounts"
+    "allowedAccounts: * matches all accounts and cannot be combined with other entries"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Authorization {
-    /// As whom the service logs in, which nobody is asked about: names of Users of the same namespace, or public
-    /// keys (`U…`). The operator itself is always let in.
+    /// Users that bypass the callout, which the callout service connects as: names of Users in the same namespace, or
+    /// public keys (`U…`). The operator always bypasses it.
     #[schemars(
         length(min = 1, max = 16),
         inner(
@@ -25,8 +25,8 @@ pub struct Authorization {
         )
     )]
     pub auth_users: Vec<String>,
-    /// Other accounts that the service may put users into: names of Accounts of the same namespace, public keys
-    /// (`A…`), or `*` for all. Default: none.
+    /// Other accounts that the callout service may assign users to: names of Accounts in the same namespace, public
+    /// keys (`A…`), or `*` for all. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 256),
@@ -36,7 +36,8 @@ pub struct Authorization {
         )
     )]
     pub allowed_accounts: Vec<String>,
-    /// The service's public curve key (`X…`), for which questions are sealed. Default: they are not.
+    /// The callout service's public curve key (`X…`), used to encrypt authorization requests. Default: requests are not
+    /// encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 56, max = 56), regex(pattern = r"^X[A-Z2-7]{55}$"))]
     pub xkey: Option<String>,

@@ -16,65 +16,66 @@ pub enum ExchangeType {
     Service,
 }
 
-/// Subjects that other accounts may use.
+/// A stream or service export.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("self.type == 'Service' || (!has(self.responseType) && !has(self.responseThreshold) && !has(self.latency))").message(
-    "responseType, responseThreshold and latency are about answers; set type: Service or remove them"
+    "responseType, responseThreshold and latency require type: Service; set it or remove them"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Export {
-    /// What the export is called. Default: its subject.
+    /// Name of the export. Default: its subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub name: Option<String>,
-    /// The subjects; wildcards are allowed.
+    /// Subject to export. Wildcards are allowed.
     #[schemars(length(min = 1, max = 1024), regex(pattern = r"^[^\s.]+(\.[^\s.]+)*$"))]
     pub subject: String,
-    /// Whether messages flow out or requests flow in.
+    /// `Stream` exports messages published in this account. `Service` accepts requests from importing accounts.
     #[serde(rename = "type", default)]
     pub type_: ExchangeType,
-    /// Who may import it; they need no entry in `allowedNamespaces`. An empty list allows nobody. Default: Accounts of this
-    /// namespace and of `allowedNamespaces`.
+    /// Accounts that may import this export; they need no entry in `allowedNamespaces`. An empty list allows none.
+    /// Default: Accounts in this namespace and in `allowedNamespaces`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub importers: Option<Vec<Importer>>,
-    /// How many messages answer a request. Default: one.
+    /// Responses per service request: `Singleton` (one), `Stream` (several) or `Chunked` (one, in parts). Default:
+    /// `Singleton`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response_type: Option<ResponseType>,
-    /// How long answers may take. Default: `2m`.
+    /// Maximum time for the service to respond. Default: `2m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response_threshold: Option<Duration>,
-    /// Measures how long answers take.
+    /// Service latency tracking.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latency: Option<Latency>,
-    /// Which token of the subject must be the importing account's key, counted from 1. Default: none.
+    /// Position (from 1) of the subject token that must equal the importing account's public key. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 64))]
     pub account_token_position: Option<u8>,
-    /// Whether traces of messages go on into this account.
+    /// Allow message traces to continue into this account.
     #[serde(default)]
     pub allow_trace: bool,
-    /// What is exported.
+    /// Description of the export.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4096))]
     pub description: Option<String>,
 }
 
-/// Who may import an export.
+/// An account or namespace that may import the export. Set exactly one field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.accountRef) ? !has(self.accountKey) && !has(self.fromNamespace) : has(self.accountKey) != has(self.fromNamespace)").message(
     "set exactly one of accountRef, accountKey and fromNamespace"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Importer {
-    /// One Account, by name.
+    /// An Account, by name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_ref: Option<AccountRef>,
-    /// One Account, by public key.
+    /// An Account, by public key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 56, max = 56), regex(pattern = "^A[A-Z2-7]{55}$"))]
     pub account_key: Option<String>,
-    /// Every Account of this namespace.
+    /// All Accounts in the given namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 63),
@@ -83,7 +84,8 @@ pub struct Importer {
     pub from_namespace: Option<String>,
 }
 
-/// How many messages answer a request.
+/// Responses per service request: `Singleton` (one), `Stream` (several) or `Chunked` (one, in parts).
+/// Default: `Singleton`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ResponseType {
     /// One.
@@ -99,11 +101,11 @@ pub enum ResponseType {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Latency {
-    /// Share of requests that are measured, in percent. Default: those whose headers ask for it.
+    /// Percentage of requests to sample. Default: only requests with tracing headers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100))]
     pub sampling: Option<u8>,
-    /// The subject of the measurements.
+    /// Subject that latency measurements are published to.
     #[schemars(
         length(min = 1, max = 1024),
         regex(pattern = r"^[^\s.*>]+(\.[^\s.*>]+)*$")
@@ -111,69 +113,70 @@ pub struct Latency {
     pub results: String,
 }
 
-/// Subjects of another account that this one uses.
+/// A stream or service import.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.accountRef) != has(self.accountKey)").message(
-    "set exactly one of accountRef, which names an Account, and accountKey, an account's public key"
+    "set exactly one of accountRef (an Account) and accountKey (an account's public key)"
 ))]
 #[x_kube(validation = Rule::new("self.type == 'Service' || !self.share").message(
-    "share tells who asks; set type: Service or remove it"
+    "share requires type: Service; set it or remove share"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Import {
-    /// What the import is called. Default: its subject.
+    /// Name of the import. Default: its subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub name: Option<String>,
-    /// The exporting Account. It must allow this one in the export's `importers` or, without those, by namespace.
+    /// The exporting Account. It must allow this account in the export's `importers` or, if that is unset, by
+    /// namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_ref: Option<AccountRef>,
-    /// Public key of the exporting account. If it is that of an Account, the rules of `accountRef` apply.
+    /// Public key of the exporting account. If an Account has this key, the rules of `accountRef` apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 56, max = 56), regex(pattern = "^A[A-Z2-7]{55}$"))]
     pub account_key: Option<String>,
-    /// The subject, as the other account exports it or narrower.
+    /// Subject to import: the exported subject or a subset of it.
     #[schemars(length(min = 1, max = 1024), regex(pattern = r"^[^\s.]+(\.[^\s.]+)*$"))]
     pub subject: String,
-    /// As the other account exports it.
+    /// `Stream` or `Service`. Must match the export.
     #[serde(rename = "type", default)]
     pub type_: ExchangeType,
-    /// The subject in this account, which may name wildcards as `$1`. Default: the same.
+    /// Subject under which the import appears in this account. May reference wildcards as `$1`. Default: `subject`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024), regex(pattern = r"^[^\s.]+(\.[^\s.]+)*$"))]
     pub local_subject: Option<String>,
-    /// Whether the other account may see who asks.
+    /// Share the requesting client's connection details with the exporting account. Services only.
     #[serde(default)]
     pub share: bool,
-    /// Whether traces of messages go on into the other account.
+    /// Allow message traces to continue into the exporting account.
     #[serde(default)]
     pub allow_trace: bool,
 }
 
-/// Where messages of a subject go instead.
+/// A subject mapping.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Mapping {
-    /// The subject that is published to; wildcards are allowed.
+    /// Source subject. Wildcards are allowed.
     #[schemars(length(min = 1, max = 1024), regex(pattern = r"^[^\s.]+(\.[^\s.]+)*$"))]
     pub subject: String,
-    /// Where its messages go, by weight.
+    /// Weighted destination subjects.
     #[schemars(length(min = 1, max = 64))]
     pub destinations: Vec<Destination>,
 }
 
-/// One of the subjects that messages go to.
+/// A destination of the mapping.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Destination {
-    /// The subject, which may name wildcards as `$1` or `{{wildcard(1)}}`.
+    /// Destination subject. May reference wildcards as `$1` or `{{wildcard(1)}}`.
     #[schemars(length(min = 1, max = 1024))]
     pub subject: String,
-    /// Share of the messages, in percent. Default: all.
+    /// Percentage of messages mapped to this destination. Default: 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100))]
     pub weight: Option<u8>,
-    /// Counts only for clients of this cluster.
+    /// Apply this destination only to clients of the named cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub cluster: Option<String>,

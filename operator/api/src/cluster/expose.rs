@@ -9,44 +9,46 @@ use serde::{Deserialize, Serialize};
 /// How clients outside Kubernetes reach a listener: through a Service of that type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)").message(
-    "loadBalancerClass and loadBalancerSourceRanges are for load balancers: set type: LoadBalancer, or remove them"
+    "loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them"
 ))]
 #[x_kube(validation = Rule::new("self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)").message(
-    "externalTrafficPolicy is for connections from outside: set type to LoadBalancer or NodePort, or remove it"
+    "externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it"
 ))]
 #[x_kube(validation = Rule::new("self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)").message(
-    "loadBalancerClass is fixed for a load balancer that exists: set type: ClusterIP first, then LoadBalancer with the other class"
+    "loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer \
+     with the new class"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Expose {
-    /// The Service's type.
+    /// Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.
     #[serde(rename = "type", default)]
     pub type_: ServiceType,
-    /// Annotations of the Service, which load balancers and DNS controllers read.
+    /// Service annotations, for example for load balancer and DNS controllers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     pub annotations: BTreeMap<String, String>,
-    /// Who provides the load balancer, such as `service.k8s.aws/nlb`. Default: Kubernetes decides.
+    /// The Service's `loadBalancerClass`, such as `service.k8s.aws/nlb`. Immutable while `type` is `LoadBalancer`.
+    /// Default: the Kubernetes cluster's default load balancer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 317),
         regex(pattern = r"^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$")
     )]
     pub load_balancer_class: Option<String>,
-    /// Networks that the load balancer lets in, such as `203.0.113.0/24`. Default: all.
+    /// Client CIDRs that the load balancer accepts, such as `203.0.113.0/24`. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 64),
         inner(length(max = 64), regex(pattern = r"^[0-9a-fA-F.:]+/[0-9]{1,3}$"))
     )]
     pub load_balancer_source_ranges: Vec<String>,
-    /// Whether connections from outside may go through other nodes than the one of their server. With `Local`
-    /// servers, and rules of `networkPolicy`, see clients' own addresses. Default: `Cluster`.
+    /// The Service's `externalTrafficPolicy`. `Local` preserves client source IPs for brokers and `networkPolicy`
+    /// rules. Default: `Cluster`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_traffic_policy: Option<TrafficPolicy>,
-    /// The host, and optionally the port, that servers tell clients as their address, such as `nats.example:4222`:
-    /// where the load balancer is found. Default: each server's name inside Kubernetes; but none with `noAdvertise`, or
-    /// if servers are reached from outside, where nobody could use these names.
+    /// Host and optional port that brokers advertise to clients, usually the load balancer's address, such as
+    /// `nats.example:4222`. Default: each broker's in-cluster DNS name; none if `noAdvertise` is set or brokers are
+    /// exposed externally, where those names do not resolve.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 260),
@@ -69,7 +71,8 @@ pub enum ServiceType {
     LoadBalancer,
 }
 
-/// Which nodes connections from outside may go through.
+/// The Service's `externalTrafficPolicy`. `Local` preserves client source IPs for brokers and `networkPolicy` rules.
+/// Default: `Cluster`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TrafficPolicy {
     /// All.
@@ -174,7 +177,7 @@ mod tests {
         let one = of(", loadBalancerClass: one");
         for other in [of(", loadBalancerClass: two"), of("")] {
             let refused = other.validate_cel_update(&one).expect_err("it is fixed");
-            assert!(refused.to_string().contains("is fixed"), "{refused}");
+            assert!(refused.to_string().contains("is immutable"), "{refused}");
         }
         one.validate_cel_update(&one).expect("nothing changed");
         let closed = cluster("{expose: {}}");

@@ -21,43 +21,43 @@ pub(super) const SAME_VOLUMES: &str = "oldSelf.pools.all(old, self.pools.all(new
      (has(old.storage) ? (has(old.storage.className) ? old.storage.className : '') : (has(oldSelf.storage.className) ? oldSelf.storage.className : '')) && \
      quantity(has(new.storage) ? new.storage.size : self.storage.size).compareTo(quantity(has(old.storage) ? old.storage.size : oldSelf.storage.size)) >= 0)))";
 
-/// Servers of one cluster that differ from the others.
+/// A pool of brokers with its own settings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("self.name != 'default'").message(
-    "the servers that spec.replicas counts are the pool default; choose another name"
+    "the pool name default is reserved for spec.replicas; choose another name"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Pool {
-    /// Becomes part of the servers' names. A pool that is renamed is another one.
+    /// Pool name, used in pod names. Renaming a pool creates a new one.
     #[schemars(
         length(min = 1, max = 15),
         regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$")
     )]
     pub name: String,
-    /// Servers of the pool.
+    /// Number of brokers in the pool.
     #[schemars(range(min = 0, max = 64))]
     pub replicas: u16,
-    /// Tags of its servers, besides those of `serverTags`.
+    /// Server tags of the pool's brokers, in addition to `serverTags`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 32),
         inner(length(min = 1, max = 128), regex(pattern = r#"^[^\s"\\]+$"#))
     )]
     pub tags: Vec<String>,
-    /// Labels of the nodes that may run them. Default: those of the cluster.
+    /// Node selector of the pool. Default: `spec.nodeSelector`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_selector: Option<BTreeMap<String, String>>,
-    /// Taints they may live with. Default: those of the cluster.
+    /// Tolerations of the pool. Default: `spec.tolerations`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub tolerations: Option<Vec<Toleration>>,
-    /// What each asks of its node. Default: the same as in the cluster.
+    /// Compute resources of each broker in the pool. Default: `spec.resources`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
-    /// The volume of each. Default: the same as in the cluster.
+    /// Persistent volume of each broker in the pool. Default: `spec.storage`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0").message(
-        "volumes can not shrink; add a pool with smaller volumes, and scale the old one down"
+        "storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down"
     ))]
     pub storage: Option<Storage>,
 }
@@ -65,19 +65,20 @@ pub struct Pool {
 /// The volume of each server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)").message(
-    "className is fixed for volumes that exist; add a pool with the other class, and scale the old one down"
+    "storage.className is immutable; add a pool with the new class and scale the old one down"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Size of the volume, which memory streams use too. It can grow if the storage class allows it.
+    /// Volume size. Memory streams use the volume too. Can be increased if the StorageClass allows volume expansion,
+    /// but not decreased.
     #[serde(default = "default_volume")]
     #[schemars(schema_with = "quantity::short_text")]
     pub size: Quantity,
-    /// Storage class. Default: the one of the Kubernetes cluster.
+    /// StorageClass name. Immutable. Default: the Kubernetes cluster's default StorageClass.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub class_name: Option<String>,
-    /// What becomes of volumes that no server uses any more.
+    /// PVC retention policy.
     #[serde(default)]
     pub retention: VolumeRetention,
 }
@@ -86,10 +87,10 @@ pub struct Storage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct VolumeRetention {
-    /// When the Cluster is deleted.
+    /// Whether to `Retain` or `Delete` the PVCs, with all their data, when the Cluster is deleted.
     pub when_deleted: Retention,
-    /// When a server is taken away, after its data were moved to others. A volume that stays is emptied
-    /// when a server of that name is added again.
+    /// Whether to `Retain` or `Delete` a broker's PVC after a scale-down has evacuated it. A retained PVC is wiped when
+    /// a broker of the same name is added again.
     pub when_scaled: Retention,
 }
 
@@ -107,11 +108,11 @@ pub enum Retention {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Resources {
-    /// What is set aside, such as `cpu: 500m` and `memory: 1Gi`.
+    /// Resource requests, such as `cpu: 500m` and `memory: 1Gi`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
     pub requests: BTreeMap<String, Amount>,
-    /// What is not exceeded. Servers plan with the limit of memory.
+    /// Resource limits. Brokers derive their memory budgets from the memory limit.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
     pub limits: BTreeMap<String, Amount>,
@@ -125,7 +126,7 @@ pub enum Amount {
     Text(String),
 }
 
-/// When nodes fetch an image.
+/// Image pull policy: `Always`, `IfNotPresent` or `Never`. Default: the Kubernetes default for the image tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum PullPolicy {
     /// At each start.
@@ -140,11 +141,11 @@ pub enum PullPolicy {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PodTemplate {
-    /// Labels, besides those that Weir writes.
+    /// Pod labels, in addition to those that the operator sets.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub labels: BTreeMap<String, String>,
-    /// Annotations.
+    /// Pod annotations.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub annotations: BTreeMap<String, String>,
@@ -152,18 +153,18 @@ pub struct PodTemplate {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
-    /// Seconds that a server has for handing over and writing out before it is killed. Default: 60.
+    /// Seconds a broker has to transfer leadership and flush its data before it is killed. Default: 60.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 3600))]
     pub termination_grace_period_seconds: Option<u16>,
-    /// Nodes that servers must or should run on, where `nodeSelector` does not say enough: all but those of a kind,
-    /// for example.
+    /// Node affinity of broker pods, for rules that `nodeSelector` cannot express.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_affinity: Option<NodeAffinity>,
-    /// Whether two servers never share a node. Default: they do so only if there is no other way.
+    /// Never schedule two brokers on the same node (required pod anti-affinity). Default: anti-affinity is only
+    /// preferred.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub one_per_node: bool,
-    /// Node labels over whose values servers are spread. Default: `topology.kubernetes.io/zone`.
+    /// Topology keys (node labels) to spread brokers across. Default: `topology.kubernetes.io/zone`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4), inner(length(min = 1, max = 317)))]
     pub spread_over: Option<Vec<String>>,
@@ -174,7 +175,7 @@ pub struct PodTemplate {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PodDisruptionBudget {
-    /// Whether there is a budget.
+    /// Create the PodDisruptionBudget.
     pub enabled: bool,
 }
 
@@ -182,13 +183,13 @@ pub struct PodDisruptionBudget {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NetworkPolicy {
-    /// Whether there is a policy.
+    /// Create the NetworkPolicy.
     pub enabled: bool,
-    /// Who may connect as a client. Default: everybody.
+    /// Peers that may connect to the client and WebSocket ports. Default: all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub clients_from: Vec<NetworkPolicyPeer>,
-    /// Who may read monitoring pages and metrics, besides the operator. Default: all pods.
+    /// Peers that may connect to the monitoring and metrics port, in addition to the operator. Default: all pods.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub monitor_from: Vec<NetworkPolicyPeer>,
@@ -279,7 +280,7 @@ mod tests {
         };
         check("20Gi", "10Gi", "").expect("it grows");
         let refused = check("10Gi", "20Gi", "").expect_err("it shrinks");
-        assert!(refused.contains("can not shrink"), "{refused}");
+        assert!(refused.contains("cannot be decreased"), "{refused}");
         // They could not grow.
         check("10Gi", "20Gi", "volumeSize: 10Gi").expect("it is taken back");
         check("5Gi", "20Gi", "volumeSize: 10Gi").expect_err("it shrinks");

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Quantity;
 
-/// Caps the sum of the limits of a namespace's Accounts. An omitted field caps nothing.
+/// A quota on the summed limits of a namespace's Accounts. Omitted fields are unlimited.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NamespaceQuota {
@@ -15,13 +15,13 @@ pub struct NamespaceQuota {
         regex(pattern = r"^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$")
     )]
     pub namespace: String,
-    /// Bytes of file storage, all replicas counted.
+    /// File storage in bytes, counting all replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file_store: Option<Quantity>,
-    /// Bytes of memory storage, all replicas counted.
+    /// Memory storage in bytes, counting all replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_store: Option<Quantity>,
-    /// Number of streams, buckets included.
+    /// Number of streams, including buckets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub streams: Option<u32>,
     /// Number of client connections.

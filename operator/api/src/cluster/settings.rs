@@ -13,15 +13,15 @@ use crate::{Duration, Quantity, quantity};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ServerTags {
-    /// Tags that every server has.
+    /// Tags applied to every broker.
     #[serde(rename = "static", skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 32),
         inner(length(min = 1, max = 128), regex(pattern = r#"^[^\s"\\]+$"#))
     )]
     pub fixed: Vec<String>,
-    /// Tags from labels of the node that a server runs on: `zone: topology.kubernetes.io/zone` gives the
-    /// tag `zone:eu-1` where the label's value is `eu-1`. A changed label reaches the running server.
+    /// Tags derived from the labels of a broker's node: `zone: topology.kubernetes.io/zone` yields the tag `zone:eu-1`
+    /// on a node whose label value is `eu-1`. Label changes are applied without a restart.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
     pub from_node_labels: BTreeMap<String, String>,
@@ -31,35 +31,34 @@ pub struct ServerTags {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct JetStream {
-    /// Bytes of streams in files, those in the archive included. Default: nine tenths of the volume.
+    /// Maximum file storage per broker in bytes, including archived messages. Default: 90% of the volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file_store: Option<Quantity>,
-    /// Bytes of streams in memory; they also count as bytes in files. Default: servers take three quarters of their memory.
+    /// Maximum memory storage per broker in bytes. Memory streams also count as file storage. Default: 75% of the
+    /// broker's memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_store: Option<Quantity>,
     /// The JetStream domain.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[-_A-Za-z0-9]+$"))]
     pub domain: Option<String>,
-    /// Replicas of one stream are put on servers that differ in tags with this beginning, such as
-    /// `zone:`.
+    /// Tag prefix, such as `zone:`. The replicas of a stream are placed on brokers whose tags with this prefix differ.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r#"^[^\s"\\]+$"#))]
     pub unique_tag: Option<String>,
-    /// How often data are made durable. Default: before every acknowledgement. With a time, a crash
-    /// of a node can lose what was acknowledged since the last fsync. Replicas make that less likely,
-    /// but do not rule it out.
+    /// Interval between fsyncs. Default: fsync before every acknowledgement. With an interval, a node crash can lose
+    /// writes acknowledged since the last fsync. Replication makes that less likely but does not rule it out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sync_interval: Option<Duration>,
-    /// Encrypts what servers store, also what they have stored already. Default: nothing is encrypted. It
-    /// can not be taken back.
+    /// Encryption at rest, including data already stored. Cannot be removed once set. Default: no encryption.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
-    /// Keeps old messages in object storage, and the volumes for new ones. Default: all are on the volumes. What is there is
-    /// missed while this says another place, or none: who changes `bucket` or `prefix` has to bring the objects along.
+    /// Tiered storage: moves old messages from the volumes to S3-compatible object storage. Default: all messages stay
+    /// on the volumes. Archived messages are unavailable while this is removed or points elsewhere; copy the objects
+    /// when you change `bucket` or `prefix`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<Archive>,
-    /// Ceilings for streams and consumers.
+    /// Per-broker limits for streams and consumers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<JetStreamCeilings>,
 }
@@ -68,13 +67,13 @@ pub struct JetStream {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Encryption {
-    /// Name of a Secret in the same namespace whose entry `key` is the key, any text that is hard to guess.
-    /// Without it nobody can read the volumes any more: keep a copy elsewhere. To change the key, put the
-    /// present one into `previousKey` and a new one into `key`. Servers are restarted one after the other;
-    /// then `previousKey` may go.
+    /// Name of a Secret in the same namespace whose `key` entry is the encryption key, any hard-to-guess string. Back
+    /// it up: the volumes are unreadable without it. To rotate the key, move it to `previousKey` and put a new one in
+    /// `key`; remove `previousKey` after the resulting rolling restart.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
-    /// How it is encrypted. Another one is for what is stored from then on, and for the rest by and by.
+    /// Cipher: `ChaCha` (ChaCha20-Poly1305) or `AES` (AES-256-GCM). A change applies to new data at once and to
+    /// existing data gradually.
     #[serde(default)]
     pub cipher: Cipher,
 }
@@ -93,17 +92,19 @@ pub enum Cipher {
 /// A bucket of a storage that speaks S3.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!self.bucket.contains('/')").message(
-    "write the name of the bucket alone, without s3://; a folder in it is prefix, and the address of a service that is not Amazon's endpoint"
+    "bucket must be a plain bucket name, without s3://; use prefix for a path in the bucket and endpoint for \
+     a service other than Amazon S3"
 ))]
 #[x_kube(validation = Rule::new("!has(self.endpoint) || self.endpoint.startsWith('https://') || self.endpoint.startsWith('http://')").message(
-    "endpoint is a URL, such as https://minio.example:9000; for Amazon's S3 write region instead"
+    "endpoint must be an http:// or https:// URL, such as https://minio.example:9000; for Amazon S3, set \
+     region instead"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct Archive {
-    /// The bucket's name.
+    /// Name of the S3 bucket.
     #[schemars(length(min = 1, max = 255), regex(pattern = r#"^[^\s"\\]+$"#))]
     pub bucket: String,
-    /// A folder in the bucket, in which nothing else may write. Default: the whole bucket.
+    /// Key prefix in the bucket. Nothing else may write under it. Default: the whole bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 512),
@@ -114,19 +115,20 @@ pub struct Archive {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[-a-zA-Z0-9]+$"))]
     pub region: Option<String>,
-    /// Where the service is, if it is not Amazon's, such as `https://minio.example:9000`.
+    /// URL of an S3-compatible service other than Amazon S3, such as `https://minio.example:9000`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub endpoint: Option<String>,
-    /// Name of a Secret in the same namespace whose entries `accessKeyId` and `secretAccessKey` may read, write, list
-    /// and delete objects. Servers are restarted one after the other when it changes. Default: the role that the nodes have.
+    /// Name of a Secret in the same namespace with `accessKeyId` and `secretAccessKey`. The credentials must be allowed
+    /// to read, write, list and delete objects. Changing them triggers a rolling restart. Default: the nodes' IAM role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
-    /// Age at which messages go there. A stream says otherwise with the metadata `weir.archive.after`. Default: 24h.
+    /// Age at which messages are archived. A stream can override it with the metadata key `weir.archive.after`.
+    /// Default: 24h.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Duration>,
-    /// Bytes of messages that were brought back to be read and stay on a volume. Default: 1Gi.
+    /// Size of each volume's read cache for archived messages. Default: 1Gi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_cache: Option<Quantity>,
 }
@@ -135,19 +137,19 @@ pub struct Archive {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct JetStreamCeilings {
-    /// Largest `ack.maxPending` of a consumer.
+    /// Upper limit for a consumer's `ack.maxPending`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_ack_pending: Option<u32>,
-    /// Largest number of replicas on one server.
+    /// Maximum number of replicas on one broker (`max_ha_assets`).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_replicas_per_server: Option<u32>,
-    /// Largest batch of one request for messages.
+    /// Maximum batch size of a pull request.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_request_batch: Option<u32>,
-    /// Longest `duplicateWindow` of a stream.
+    /// Upper limit for a stream's `duplicateWindow`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub duplicate_window: Option<Duration>,
 }
@@ -156,11 +158,11 @@ pub struct JetStreamCeilings {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Listeners {
-    /// Clients, on port 4222.
+    /// Client listener, on port 4222.
     pub client: ClientListener,
-    /// Other servers of the cluster, on port 6222.
+    /// Route listener for traffic between brokers, on port 6222.
     pub cluster: RouteListener,
-    /// Clients that speak WebSocket, such as browsers, on port 8080. Default: none are accepted.
+    /// WebSocket listener, for clients such as browsers, on port 8080. Default: disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub websocket: Option<WebSocketListener>,
 }
@@ -168,19 +170,18 @@ pub struct Listeners {
 /// The clients' listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!has(self.noAdvertise) || !self.noAdvertise || !has(self.expose) || !has(self.expose.advertise)").message(
-    "expose.advertise says what clients are told, and noAdvertise that they are told nothing: remove one of them"
+    "expose.advertise and noAdvertise are mutually exclusive; remove one of them"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ClientListener {
-    /// Encrypts connections. Default: they are not encrypted.
+    /// TLS for client connections. Default: plaintext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<ClientTls>,
-    /// Whether servers do not tell clients the names of the others. For clients outside Kubernetes,
-    /// which can not use them.
+    /// Do not advertise broker addresses to clients. Use it for clients outside Kubernetes, which cannot resolve them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_advertise: bool,
-    /// Lets clients outside Kubernetes connect: the Service that has the Cluster's name. Default: it is
-    /// reached from inside Kubernetes only.
+    /// Exposes the client Service, which is named after the Cluster, outside Kubernetes. Default: in-cluster access
+    /// only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expose: Option<Expose>,
 }
@@ -189,26 +190,24 @@ pub struct ClientListener {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct WebSocketListener {
-    /// Encrypts connections. Default: they are not encrypted, for an Ingress or a gateway that does
-    /// so itself.
+    /// TLS for WebSocket connections. Default: plaintext, for use behind an Ingress or gateway that terminates TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<ClientTls>,
-    /// Origins of the pages that may connect, such as `https://shop.example`. Default: all, as far as
-    /// `sameOrigin` does not forbid it.
+    /// Allowed origins, such as `https://shop.example`. Default: all, unless `sameOrigin` is set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 64),
         inner(length(max = 256), regex(pattern = r#"^https?://[^\s"\\/]+$"#))
     )]
     pub allowed_origins: Vec<String>,
-    /// Whether pages may connect only to the host that they came from.
+    /// Require the request's origin to match its host.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub same_origin: bool,
-    /// Whether messages are compressed for clients that ask for it.
+    /// Enable WebSocket compression for clients that request it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub compression: bool,
-    /// Gives this listener a Service of its own, called `CLUSTER-websocket`. Default: it is a port of the
-    /// clients' Service, and exposed as that is.
+    /// Creates a separate Service, `CLUSTER-websocket`, for this listener. Default: the port is part of the client
+    /// Service and is exposed with it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expose: Option<Expose>,
 }
@@ -227,23 +226,23 @@ pub struct RouteListener {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Limits {
-    /// Client connections. Default: 65536.
+    /// Maximum number of client connections. Default: 65536.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_connections: Option<u32>,
-    /// Size of one message, at most `maxPending`. Default: 1Mi.
+    /// Maximum message payload size, at most `maxPending`. Default: 1Mi.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "quantity::short_text")]
     pub max_payload: Option<Quantity>,
-    /// Bytes that wait for one slow connection. Default: 64Mi.
+    /// Maximum bytes buffered for one connection before it is a slow consumer. Default: 64Mi.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "quantity::short_text")]
     pub max_pending: Option<Quantity>,
-    /// Subscriptions of one connection. Default: unlimited.
+    /// Maximum number of subscriptions per connection. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_subscriptions: Option<u32>,
-    /// How long a write may wait before a connection counts as slow. Default: 10s.
+    /// How long a write may block before the connection is a slow consumer. Default: 10s.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write_deadline: Option<Duration>,
 }
@@ -304,14 +303,14 @@ mod tests {
                 .map_err(|refused| refused.to_string())
         };
         for (jetstream, why) in [
-            ("{archive: {bucket: old}}", "say in fileStore"),
+            ("{archive: {bucket: old}}", "requires jetstream.fileStore"),
             (
                 "{fileStore: 1Ti, archive: {bucket: 's3://old/shop'}}",
-                "the bucket alone",
+                "plain bucket name",
             ),
             (
                 "{fileStore: 1Ti, archive: {bucket: old, endpoint: 'minio:9000'}}",
-                "is a URL",
+                "https:// URL",
             ),
         ] {
             let refused = check(jetstream).expect_err(jetstream);
@@ -338,6 +337,6 @@ mod tests {
         }
         let refused = plain.validate_cel_update(&encrypted);
         let refused = refused.expect_err("nobody could read it").to_string();
-        assert!(refused.contains("stays encrypted"), "{refused}");
+        assert!(refused.contains("cannot be removed"), "{refused}");
     }
 }

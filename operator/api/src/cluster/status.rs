@@ -25,85 +25,87 @@ pub const CERTIFICATE_EXPIRING: &str = "CertificateExpiring";
 /// Routes and Raft peers require mutual TLS with a pinned certificate.
 pub const ROUTES_AUTHENTICATED: &str = "RoutesAuthenticated";
 
-/// What is known about a cluster.
+/// Observed state of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterStatus {
-    /// The generation of the resource that this status is about.
+    /// The `metadata.generation` that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`, `Resizing`,
-    /// `ConfigApplied`, `ServersApart`, `CertificateExpiring` and `RoutesAuthenticated`.
+    /// Conditions: `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`,
+    /// `Resizing`, `ConfigApplied`, `ServersApart`, `CertificateExpiring` and `RoutesAuthenticated`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// Servers of the default pool that exist.
+    /// Number of existing pods in the default pool.
     pub replicas: i32,
-    /// Servers of all pools that are ready.
+    /// Number of ready brokers across all pools.
     pub ready_replicas: i32,
-    /// Ready servers of those that are wanted, such as `3/3`.
+    /// Ready and desired brokers, such as `3/3`.
     pub servers: String,
-    /// Selects the pods of the default pool.
+    /// Label selector of the default pool's pods, for the scale subresource.
     pub selector: String,
-    /// The image that servers should run.
+    /// Desired broker image.
     pub image: String,
-    /// The server that leads the meta group.
+    /// The broker that is the JetStream meta leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub meta_leader: Option<String>,
-    /// Every server.
+    /// Status of each broker.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub members: Vec<Member>,
-    /// Where to connect.
+    /// Connection URLs and node ports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<Endpoints>,
-    /// Certificates in use.
+    /// TLS certificates in use.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<CertificateStatus>,
-    /// Tells configurations apart.
+    /// Hash of the broker configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config_hash: Option<String>,
-    /// The public key of whoever signs accounts, which servers trust. Its seed is in the Secret `CLUSTER-keys`.
+    /// Public key of the NATS operator that signs account JWTs, which the brokers trust. Its seed is in the Secret
+    /// `CLUSTER-keys`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operator_key: Option<String>,
-    /// The roll or evacuation that goes on.
+    /// The rolling update or evacuation in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update: Option<UpdateStatus>,
-    /// What each volume of the default pool has at least. If they can not grow, `storage.size` can be set back to it.
+    /// Size of the smallest volume in the default pool. If volume expansion fails, `storage.size` can be reverted to
+    /// this value.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "quantity::short_text")]
     pub volume_size: Option<Quantity>,
 }
 
-/// One server.
+/// Status of one broker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Member {
-    /// Name of the server and its pod.
+    /// Name of the broker and its pod.
     pub name: String,
-    /// Its pool.
+    /// Pool that the broker belongs to.
     pub pool: String,
-    /// The node it runs on.
+    /// Node that the pod runs on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// That node's zone: its label `topology.kubernetes.io/zone`.
+    /// The node's `topology.kubernetes.io/zone` label.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// Tags that it should have.
+    /// Desired server tags.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
-    /// Whether it is ready.
+    /// Whether the pod is ready.
     pub healthy: bool,
-    /// Replicas of streams on it.
+    /// Number of stream replicas on the broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub streams: Option<u64>,
-    /// About how much messages take in its files, rounded up. What it really is moves by up to about
-    /// a sixteenth, or 2Mi, before this follows.
+    /// Approximate file storage used by messages, rounded up. Updated when actual usage has changed by about 1/16, or
+    /// 2Mi.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage_used: Option<Quantity>,
-    /// Whether it runs with the wanted image, pod template and configuration.
+    /// Whether the broker runs the desired image, pod template and configuration.
     pub up_to_date: bool,
-    /// Whether its streams are being moved to others.
+    /// Whether the broker's stream replicas are being moved to other brokers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub evacuating: bool,
 }
@@ -112,34 +114,34 @@ pub struct Member {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Endpoints {
-    /// For clients inside Kubernetes.
+    /// URL for clients inside Kubernetes.
     pub client: String,
-    /// For clients outside Kubernetes: the addresses of the load balancer, once it has any.
+    /// URLs for clients outside Kubernetes, once the load balancer has addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub client_external: Vec<String>,
-    /// The port of every node that leads to the clients' listener, if it is exposed.
+    /// Node port of the client listener, if it is exposed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_node_port: Option<i32>,
-    /// For clients that speak WebSocket, if they are accepted.
+    /// WebSocket URL for clients inside Kubernetes, if the listener is enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub websocket: Option<String>,
-    /// For those outside Kubernetes: the addresses of the load balancer, once it has any.
+    /// WebSocket URLs for clients outside Kubernetes, once the load balancer has addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub websocket_external: Vec<String>,
-    /// The port of every node that leads to the listener for WebSocket, if it is exposed.
+    /// Node port of the WebSocket listener, if it is exposed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub websocket_node_port: Option<i32>,
 }
 
-/// A certificate in use.
+/// A TLS certificate in use.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CertificateStatus {
-    /// Who shows it: `client`, `cluster` or `websocket`, as under `spec.listeners`.
+    /// Listener that presents the certificate: `client`, `cluster` or `websocket`, as in `spec.listeners`.
     pub listener: String,
-    /// The Secret that holds it.
+    /// Name of the Secret that holds the certificate.
     pub secret_name: String,
-    /// When it ends.
+    /// Expiry time of the certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_after: Option<Time>,
 }
@@ -148,9 +150,9 @@ pub struct CertificateStatus {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UpdateStatus {
-    /// What is left to do: names of servers to restart or to take away.
+    /// Brokers still to be restarted or removed.
     pub waiting: Vec<String>,
-    /// When the list became shorter last.
+    /// When a broker last left `waiting`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_progress_time: Option<Time>,
 }

@@ -12,26 +12,27 @@ const CERT_MANAGER: &str = "cert-manager.io";
 /// Certificates for clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.secretName) != has(self.issuerRef)").message(
-    "say where the certificate comes from: write either secretName, for a Secret that holds one, or issuerRef, for an issuer of cert-manager"
+    "set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)"
 ))]
 #[x_kube(validation = Rule::new("!has(self.dnsNames) || has(self.issuerRef)").message(
-    "dnsNames are put into certificates that issuerRef signs; remove them, and have the Secret's certificate made for these names"
+    "dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's \
+     certificate"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ClientTls {
-    /// Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, if clients show
-    /// certificates, `ca.crt`. When it changes, servers use the new one without a restart. What they could
-    /// not use is reported, and they keep the one they have.
+    /// Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
+    /// `ca.crt`. Brokers reload it without a restart. An invalid certificate is reported, and brokers keep their
+    /// current one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
-    /// An issuer of cert-manager, in place of a Secret. The operator has a certificate made for the names and
-    /// addresses at which clients find the servers, and renewed. Issuers that everybody trusts do not sign names
-    /// inside Kubernetes: with one of those make the certificate yourself, and name its Secret.
+    /// A cert-manager issuer, instead of `secretName`. The operator creates a Certificate for the brokers' DNS names
+    /// and addresses, which cert-manager renews. Public CAs do not sign in-cluster names: with those, create the
+    /// certificate yourself and set `secretName`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
-    /// More names that clients connect to, such as `nats.example`. What `expose` advertises, and the addresses
-    /// of load balancers, are in the certificate anyway.
+    /// Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef`. `expose.advertise` and
+    /// the load balancer addresses are always included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 32),
@@ -41,8 +42,8 @@ pub struct ClientTls {
         )
     )]
     pub dns_names: Vec<String>,
-    /// Whether clients must show a certificate that `ca.crt` signed. The operator shows `tls.crt`, so that has to
-    /// be issued for clients, too.
+    /// Require client certificates signed by `ca.crt` (mutual TLS). The operator presents `tls.crt`, so that
+    /// certificate must also be valid for client authentication.
     #[serde(default)]
     pub verify: bool,
 }
@@ -50,18 +51,17 @@ pub struct ClientTls {
 /// Certificates between servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.secretName) != has(self.issuerRef)").message(
-    "say where the certificate comes from: write either secretName, for a Secret that holds one, or issuerRef, for an issuer of cert-manager"
+    "set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct RouteTls {
-    /// Name of a Secret in the same namespace with `tls.crt`, `tls.key` and `ca.crt`, for the names
-    /// `*.CLUSTER-servers.NAMESPACE.svc`. Each server presents it and pins its key: other certificates of the same CA are refused. What
-    /// servers could not use is reported, and they keep the one they have.
+    /// Name of a Secret in the same namespace with `tls.crt`, `tls.key` and `ca.crt`, valid for
+    /// `*.CLUSTER-servers.NAMESPACE.svc`. Each broker presents the certificate and pins its key: other certificates
+    /// from the same CA are rejected. An invalid certificate is reported, and brokers keep their current one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
-    /// An issuer of cert-manager, in place of a Secret. It has to say who it is (`ca.crt`), as those of kind CA
-    /// and Vault do.
+    /// A cert-manager issuer, instead of `secretName`. It must provide `ca.crt`, as CA and Vault issuers do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
 }
@@ -69,18 +69,18 @@ pub struct RouteTls {
 /// Who signs certificates: an issuer of cert-manager, or one that works with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'").message(
-    "cert-manager's own issuers are of kind Issuer, for one namespace, or ClusterIssuer, for all; for those of others write their group, too"
+    "kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct IssuerRef {
-    /// Its name.
+    /// Name of the issuer.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// `Issuer`, which is in the same namespace, or `ClusterIssuer`.
+    /// Kind of the issuer: `Issuer` (in the same namespace), `ClusterIssuer`, or the kind of an external issuer.
     #[serde(default = "issuer")]
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[A-Za-z][A-Za-z0-9]*$"))]
     pub kind: String,
-    /// Its API group. Others than cert-manager's have kinds of their own.
+    /// API group of the issuer. Set it for external issuers.
     #[serde(default = "cert_manager")]
     #[schemars(length(min = 1, max = 253))]
     pub group: String,
@@ -111,11 +111,11 @@ mod tests {
     #[test]
     fn a_certificate_comes_from_one_place() {
         for (listeners, why) in [
-            ("{client: {tls: {}}}", "either secretName"),
-            ("{cluster: {tls: {}}}", "either secretName"),
+            ("{client: {tls: {}}}", "exactly one of secretName"),
+            ("{cluster: {tls: {}}}", "exactly one of secretName"),
             (
                 "{websocket: {tls: {secretName: a, issuerRef: {name: b}}}}",
-                "either secretName",
+                "exactly one of secretName",
             ),
             (
                 "{client: {tls: {secretName: a, dnsNames: [nats.example]}}}",

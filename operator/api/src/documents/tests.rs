@@ -260,19 +260,22 @@ fn rules_are_judged_as_api_servers_do() {
     of_stream("discard: {perSubject: true}", "discard.policy: new");
     of_stream(
         "mirror: {name: A}\nsubjects: [a]",
-        "remove subjects and sources",
+        "cannot be combined with subjects or sources",
     );
     of_stream(
         "sources: [{name: A, startSequence: 1, startTime: '2030-01-01T00:00:00Z'}]",
-        "startSequence or startTime, not both",
+        "startSequence and startTime are mutually exclusive",
     );
-    of_stream("persistMode: async\nreplicas: 3", "needs one replica");
-    of_stream("allow: {schedules: true}", "needs allow.rollup");
+    of_stream("persistMode: async\nreplicas: 3", "requires replicas: 1");
+    of_stream("allow: {schedules: true}", "requires allow.rollup");
     of_stream(
         "discard: {perSubject: true, policy: new}",
         "limits.maxMessagesPerSubject",
     );
-    of_stream("denyPurge: true\nallow: {rollup: true}", "remove denyPurge");
+    of_stream(
+        "denyPurge: true\nallow: {rollup: true}",
+        "denyPurge are mutually exclusive",
+    );
     of_stream("subjectDeleteMarkerTTL: 1m", "allow.messageTTL");
     of_stream("metadata: {weir.dev/owner: me}", "choose another key");
     let of_consumer = |spec: &str, message: &str| {
@@ -286,45 +289,43 @@ fn rules_are_judged_as_api_servers_do() {
     };
     of_consumer("streamRef: {name: s}", "exactly one of streamRef");
     of_consumer("type: Push", "push.subject");
-    of_consumer("push: {subject: a}", "type Pull takes no push");
+    of_consumer("push: {subject: a}", "type: Pull does not allow push");
     of_consumer(
         "type: Push\npush: {subject: a, flowControl: true}",
         "push.heartbeat",
     );
     of_consumer("deliver: {startSequence: 5}", "byStartSequence");
     of_consumer("deliver: {policy: byStartTime}", "startTime");
-    of_consumer("ack: {wait: 1s, backoff: [1s]}", "ack.backoff replaces");
+    of_consumer(
+        "ack: {wait: 1s, backoff: [1s]}",
+        "ack.wait are mutually exclusive",
+    );
     of_consumer("ack: {maxDeliver: 1, backoff: [1s, 2s]}", "ack.maxDeliver");
     of_consumer("ack: {policy: none, wait: 1s}", "ack.policy: none");
     of_consumer("ack: {policy: flowControl}", "type: Push");
     of_consumer(
         "type: Push\npush: {subject: a}\nack: {policy: flowControl, maxDeliver: 2}",
-        "remove wait, maxDeliver",
+        "does not allow wait, maxDeliver",
     );
     of_stream(
         "sources: [{name: A, filterSubject: a, consumer: {name: c, deliverSubject: d}}]",
-        "the consumer decides",
+        "consumer cannot be combined",
     );
     let user = document("User", "accountRef: {name: shop}\nrotateBefore: 1h");
-    refused(&user, 4, "spec", "rotateBefore needs expiresAfter");
+    refused(&user, 4, "spec", "rotateBefore requires expiresAfter");
     let user = document(
         "User",
         "accountRef: {name: shop}\npermissions: {publish: {}}",
     );
-    refused(
-        &user,
-        6,
-        "spec.permissions.publish",
-        "leave the whole block out",
-    );
+    refused(&user, 6, "spec.permissions.publish", "omit the whole block");
     let of_user = |spec: &str, message: &str| {
         let yaml = document("User", &format!("accountRef: {{name: shop}}\n{spec}"));
         let problems = parse_documents(&yaml).expect_err(spec);
         assert!(problems[0].message.contains(message), "{problems:?}");
     };
     let key = format!("U{}", "A".repeat(55));
-    of_user("authMethod: NKey", "set both or neither");
-    of_user(&format!("publicKey: {key}"), "set both or neither");
+    of_user("authMethod: NKey", "must be set together");
+    of_user(&format!("publicKey: {key}"), "must be set together");
     of_user("authMethod: Password", "is none of JWT, NKey, Bearer");
     of_user("limits: {timeZone: Europe/Berlin}", "allowedTimes");
     of_user(
@@ -335,19 +336,19 @@ fn rules_are_judged_as_api_servers_do() {
     let extra = |key: &str, from: &str| {
         format!("secretTemplate: {{extraKeys: [{{key: {key}, from: {from}}}]}}")
     };
-    of_user(&extra("url", "url"), "already");
+    of_user(&extra("url", "url"), "are reserved");
     of_user(&extra("a", "user.jwt"), "user.creds with authMethod: JWT");
     let bearer = format!("authMethod: Bearer\n{}", extra("a", "user.creds"));
     of_user(&bearer, "user.creds with authMethod: JWT");
     let tiers = "jetstreamLimits: {fileStore: 1Gi}\njetstreamTiers: {R3: {fileStore: 1Gi}}";
     let tiers = document("Account", tiers);
-    refused(&tiers, 4, "spec", "takes the place of jetstreamLimits");
+    refused(&tiers, 4, "spec", "jetstreamLimits are mutually exclusive");
     let tier = document("Account", "jetstreamTiers: {R7: {fileStore: 1Gi}}");
     refused(&tier, 5, "spec.jetstreamTiers", "R1 to R5");
     let import = document("Account", "imports: [{subject: a}]");
     refused(&import, 5, "spec.imports[0]", "exactly one of accountRef");
     let export = document("Account", "exports: [{subject: a, responseType: Stream}]");
-    refused(&export, 5, "spec.exports[0]", "set type: Service");
+    refused(&export, 5, "spec.exports[0]", "type: Service; set it");
     let account = document("Account", "jetstreamLimits: {streams: 5}");
     refused(&account, 5, "spec.jetstreamLimits", "fileStore: 1Gi");
 }
@@ -369,32 +370,28 @@ fn what_servers_can_not_change_is_refused() {
         "retention: workqueue",
         "move the messages",
     );
-    of_stream("storage: file", "storage: memory", "storage is fixed");
-    of_stream("name: A", "name: B", "can not rename");
-    of_stream("name: A", "", "can not rename");
-    of_stream("denyDelete: true", "", "denyDelete can not be taken back");
+    of_stream("storage: file", "storage: memory", "storage is immutable");
+    of_stream("name: A", "name: B", "cannot be renamed");
+    of_stream("name: A", "", "cannot be renamed");
+    of_stream("denyDelete: true", "", "denyDelete cannot be disabled");
     of_stream(
         "allow: {messageTTL: true}",
         "",
-        "messageTTL can not be taken back",
+        "messageTTL cannot be disabled",
     );
-    of_stream(
-        "sealed: true",
-        "sealed: false",
-        "sealed can not be taken back",
-    );
-    of_stream("", "firstSequence: 9", "firstSequence counts");
-    of_stream("", "mirror: {name: A}", "mirror can only be removed");
-    of_stream("mirror: {name: A}", "mirror: {name: B}", "only be removed");
+    of_stream("sealed: true", "sealed: false", "sealed cannot be disabled");
+    of_stream("", "firstSequence: 9", "firstSequence is immutable");
+    of_stream("", "mirror: {name: A}", "mirror cannot be added or changed");
+    of_stream("mirror: {name: A}", "mirror: {name: B}", "only removed");
     of_stream("mirror: {name: A}", "", "");
-    of_stream("", "persistMode: async", "persistMode is fixed");
-    of_stream("", "allow: {counters: true}", "counters is fixed");
+    of_stream("", "persistMode: async", "persistMode is immutable");
+    of_stream("", "allow: {counters: true}", "counters is immutable");
     of_stream("", "allow: {direct: true}", "");
-    of_stream("", "domain: hub", "domain is fixed");
+    of_stream("", "domain: hub", "domain is immutable");
     change(
         &stream(""),
         &document("Stream", "accountRef: {name: other}"),
-        "accountRef is fixed",
+        "accountRef is immutable",
     );
     let of_consumer =
         |old: &str, new: &str, message| change(&consumer(old), &consumer(new), message);
@@ -402,41 +399,45 @@ fn what_servers_can_not_change_is_refused() {
     of_consumer(
         "ack: {policy: explicit}",
         "ack: {policy: all}",
-        "ack.policy is fixed",
+        "ack.policy is immutable",
     );
-    of_consumer("", "deliver: {policy: new}", "deliver is fixed");
+    of_consumer("", "deliver: {policy: new}", "deliver is immutable");
     of_consumer("", "priority: {policy: overflow, groups: [a]}", "");
     of_consumer("", "pull: {maxBatch: 5}", "");
-    of_consumer("", "pull: {maxWaiting: 5}", "pull.maxWaiting is fixed");
+    of_consumer("", "pull: {maxWaiting: 5}", "pull.maxWaiting is immutable");
     of_consumer("", "pull: {maxWaiting: 512}", "");
-    of_consumer("", "type: Push\npush: {subject: a}", "type is fixed");
-    of_consumer("", "memoryStorage: true", "memoryStorage is fixed");
+    of_consumer("", "type: Push\npush: {subject: a}", "type is immutable");
+    of_consumer("", "memoryStorage: true", "memoryStorage is immutable");
     let bucket = |spec: &str| document("KVBucket", &format!("accountRef: {{name: shop}}\n{spec}"));
     change(&bucket("history: 1"), &bucket("history: 9"), "");
     change(
         &bucket("bucket: a"),
         &bucket("bucket: b"),
-        "bucket is fixed",
+        "bucket is immutable",
     );
     change(&bucket("limitMarkerTTL: 1m"), &bucket(""), "not removed");
     change(&bucket("mirror: {bucket: a}"), &bucket(""), "");
-    change(
-        &bucket(""),
-        &bucket("mirror: {bucket: a}"),
-        "only be removed",
-    );
+    change(&bucket(""), &bucket("mirror: {bucket: a}"), "only removed");
     let store = |spec: &str| {
         document(
             "ObjectStore",
             &format!("accountRef: {{name: shop}}\n{spec}"),
         )
     };
-    change(&store("bucket: a"), &store("bucket: b"), "bucket is fixed");
+    change(
+        &store("bucket: a"),
+        &store("bucket: b"),
+        "bucket is immutable",
+    );
     change(&store("ttl: 1d"), &store("ttl: 2d"), "");
     let user = |spec: &str| document("User", &format!("accountRef: {{name: shop}}\n{spec}"));
     let typed = user("secretTemplate: {type: a/b}");
-    change(&user(""), &typed, "type of a Secret");
-    change(&typed, &user("authMethod: Bearer"), "type of a Secret");
+    change(&user(""), &typed, "Secret's type is immutable");
+    change(
+        &typed,
+        &user("authMethod: Bearer"),
+        "Secret's type is immutable",
+    );
     let renamed = user("secretTemplate: {type: a/b, name: other}");
     change(&user(""), &renamed, "");
     change(

@@ -7,41 +7,43 @@ use serde::{Deserialize, Serialize};
 
 use super::SubjectTransform;
 
-/// A stream to copy from.
+/// A source stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!has(self.startSequence) || !has(self.startTime)").message(
-    "set startSequence or startTime, not both"
+    "startSequence and startTime are mutually exclusive; remove one of them"
 ))]
 #[x_kube(validation = Rule::new("!has(self.filterSubject) || !has(self.subjectTransforms)").message(
-    "subjectTransforms filter by their source; remove filterSubject"
+    "filterSubject and subjectTransforms are mutually exclusive: transforms filter by their source; remove \
+     filterSubject"
 ))]
 #[x_kube(validation = Rule::new("!has(self.consumer) || !(has(self.filterSubject) || has(self.startSequence) || has(self.startTime))").message(
-    "the consumer decides what is copied; remove filterSubject, startSequence and startTime, or consumer"
+    "consumer cannot be combined with filterSubject, startSequence or startTime; remove them or remove consumer"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct StreamSource {
-    /// The stream's name on its server.
+    /// Name of the origin stream on its server.
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>/\\]+$"))]
     pub name: String,
-    /// The first message to copy. Default: the oldest.
+    /// Sequence to start replicating at. Default: the oldest message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub start_sequence: Option<u64>,
-    /// Copies messages that were kept at this time or later.
+    /// Replicate messages stored at or after this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
-    /// Subjects to copy. Default: all.
+    /// Replicate only messages on this subject. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024), regex(pattern = r"^[^\s.]+(\.[^\s.]+)*$"))]
     pub filter_subject: Option<String>,
-    /// Copies only subjects that one of these names as its source, and rewrites them.
+    /// Replicate only subjects that match the `source` of one of these transforms, and transform them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub subject_transforms: Vec<SubjectTransform>,
-    /// For a stream of another account or domain.
+    /// How to reach a stream in another account or JetStream domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<External>,
-    /// A consumer of that stream to read through. Default: servers make one for themselves.
+    /// An existing push consumer of the origin stream, with `ack.policy: flowControl`, to replicate through. Default:
+    /// the server creates its own consumer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<SourceConsumer>,
 }
@@ -50,10 +52,10 @@ pub struct StreamSource {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SourceConsumer {
-    /// The consumer's name on its server.
+    /// Name of the consumer on its server.
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>/\\]+$"))]
     pub name: String,
-    /// Where it delivers to: its `push.subject`, as it is called here.
+    /// The consumer's `push.subject`, as it appears in this account.
     #[schemars(
         length(min = 1, max = 1024),
         regex(pattern = r"^[^\s.*>]+(\.[^\s.*>]+)*$")
@@ -61,15 +63,15 @@ pub struct SourceConsumer {
     pub deliver_subject: String,
 }
 
-/// How far a stream has been copied.
+/// Replication status of a mirror or source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SourceStatus {
-    /// The stream's name on its server.
+    /// Name of the origin stream on its server.
     pub name: String,
-    /// Messages that are still to be copied.
+    /// Number of messages not yet replicated.
     pub lag: u64,
-    /// Why nothing is copied.
+    /// The error that prevents replication, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
@@ -78,10 +80,10 @@ pub struct SourceStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct External {
-    /// Prefix of its JetStream API, such as `$JS.hub.API`.
+    /// JetStream API prefix of the other account or domain, such as `$JS.hub.API`.
     #[schemars(length(min = 1, max = 1024))]
     pub api_prefix: String,
-    /// Prefix of the subjects it delivers to.
+    /// Prefix of the delivery subjects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub deliver_prefix: Option<String>,

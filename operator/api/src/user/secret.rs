@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecretTemplate {
-    /// Name of the Secret. Default: the User's. With another name the credentials move to another Secret, and the one before
-    /// is removed. A Secret that is not this User's is left alone, and reported as a conflict.
+    /// Name of the Secret. Default: the User's name. Changing it moves the credentials to a new Secret and deletes the
+    /// old one. An existing Secret that this User does not own is left unchanged and reported as a conflict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 253),
@@ -23,37 +23,38 @@ pub struct SecretTemplate {
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub type_: Option<String>,
-    /// Labels beside the operator's own.
+    /// Secret labels, in addition to those that the operator sets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     #[x_kube(validation = Rule::new("self.all(key, !key.startsWith('weir.dev/') && key != 'app.kubernetes.io/managed-by')").message(
-        "weir.dev/… and app.kubernetes.io/managed-by are written by the operator; choose another key"
+        "weir.dev/* and app.kubernetes.io/managed-by are reserved for the operator; choose another key"
     ))]
     pub labels: BTreeMap<String, String>,
-    /// Annotations beside the operator's own.
+    /// Secret annotations, in addition to those that the operator sets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     #[x_kube(validation = Rule::new("self.all(key, !key.startsWith('weir.dev/'))").message(
-        "weir.dev/… is written by the operator; choose another key"
+        "weir.dev/* is reserved for the operator; choose another key"
     ))]
     pub annotations: BTreeMap<String, String>,
-    /// Entries that are there under a further name, such as `NATS_URL` for `url`.
+    /// Additional keys that duplicate an entry of the Secret, such as `NATS_URL` for `url`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["key"]))]
     pub extra_keys: Vec<ExtraKey>,
 }
 
-/// A further name for an entry.
+/// An additional key of the Secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!(self.key in ['user.creds', 'user.jwt', 'url', 'ca.crt'])").message(
-    "the Secret has an entry of this name already; choose another key"
+    "user.creds, user.jwt, url and ca.crt are reserved; choose another key"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ExtraKey {
-    /// The further name.
+    /// Name of the additional key.
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[-._a-zA-Z0-9]+$"))]
     pub key: String,
-    /// The entry it repeats.
+    /// Entry to copy: `user.creds` (with `authMethod: JWT`), `user.jwt` (with any other), `url`, or `ca.crt` (only with
+    /// TLS).
     pub from: SecretEntry,
 }
 
