@@ -83,15 +83,15 @@ pub enum Error {
     Dereference(#[from] dereference::Error),
     #[error("issuing the route certificate")]
     RouteCertificate(#[from] rcgen::Error),
-    #[error("applying")]
+    #[error("applying owned objects")]
     Apply(#[from] apply::Error),
-    #[error("acting")]
+    #[error(transparent)]
     Act(#[from] act::Error),
-    #[error("protection from deletion")]
+    #[error("updating deletion protection")]
     Guard(#[source] kube::Error),
-    #[error("status")]
+    #[error("updating status")]
     Status(#[source] kube::Error),
-    #[error("telling why it is not understood")]
+    #[error("reporting an invalid resource")]
     Misread(#[source] kube::Error),
 }
 
@@ -417,7 +417,7 @@ impl Pass<'_> {
         }
         Ok(Decision::Wait {
             server: server.name.clone(),
-            why: "the disruption budget allows no other server to stop now".to_owned(),
+            why: "the PodDisruptionBudget does not allow an eviction now".to_owned(),
         })
     }
 }

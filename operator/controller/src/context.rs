@@ -7,6 +7,7 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client, Resource};
 use reconcile::Environment;
 
+use crate::explain::chain;
 use crate::metrics::Metrics;
 use crate::options::Options;
 
@@ -120,7 +121,7 @@ impl Context {
             secondary: None,
         };
         if let Err(error) = self.recorder.publish(&event, about).await {
-            tracing::warn!(%error, reason, note, "event not written");
+            tracing::warn!(error = chain(&error), reason, note, "cannot record Event");
         }
     }
 }

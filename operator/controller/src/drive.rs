@@ -77,7 +77,7 @@ pub async fn drive<K, E, F>(
                 }
                 Err(error) => {
                     context.metrics.watch_failed(&kind);
-                    tracing::warn!(kind, error = %chain(&error), "watch failed and is tried again");
+                    tracing::warn!(kind, error = %chain(&error), "watch failed; retrying");
                 }
             }
             std::future::ready(())

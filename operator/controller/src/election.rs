@@ -69,7 +69,9 @@ impl Election {
             match self.attempt().await {
                 Ok(true) => return,
                 Ok(false) => {}
-                Err(error) => tracing::warn!(%error, lease = self.name, "lease not taken"),
+                Err(error) => {
+                    tracing::warn!(%error, lease = self.name, "cannot acquire leader election Lease")
+                }
             }
             sleep(LOOK_EVERY).await;
         }
@@ -88,7 +90,7 @@ impl Election {
                 // Somebody else has it.
                 Ok(Ok(false)) | Err(_) => return,
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, lease = self.name, "lease not renewed");
+                    tracing::warn!(%error, lease = self.name, "cannot renew leader election Lease");
                 }
             }
         }
@@ -97,7 +99,7 @@ impl Election {
     /// Lets another replica begin at once.
     pub async fn release(self) {
         if let Err(error) = self.give_back().await {
-            tracing::warn!(%error, lease = self.name, "lease not released; it runs out by itself");
+            tracing::warn!(%error, lease = self.name, "cannot release leader election Lease; it will expire");
         }
     }
 
@@ -110,7 +112,7 @@ impl Election {
                 Ok(true)
             }
             Ok(outcome) => outcome,
-            Err(_) => Err(kube::Error::Service("no answer in time".into())),
+            Err(_) => Err(kube::Error::Service("request timed out".into())),
         }
     }
 

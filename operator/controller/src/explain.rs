@@ -7,7 +7,9 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
     let mut texts: Vec<String> = Vec::new();
     let mut next = Some(error);
     while let Some(error) = next {
-        if let Some(kube::Error::Api(status)) = error.downcast_ref::<kube::Error>() {
+        // The text of `kube::Error::Api` includes its `Debug` output. A boxed source has a type of its own.
+        let boxed = error.downcast_ref::<Box<kube::Error>>().map(AsRef::as_ref);
+        if let Some(kube::Error::Api(status)) = boxed.or(error.downcast_ref()) {
             texts.push(status.message.clone());
             break;
         }
@@ -29,6 +31,8 @@ mod tests {
     enum Outer {
         #[error("applying")]
         Apply(#[source] kube::Error),
+        #[error("StatefulSet main")]
+        Boxed(#[source] Box<kube::Error>),
         #[error(transparent)]
         Same(#[from] std::io::Error),
     }
@@ -40,5 +44,12 @@ mod tests {
         assert_eq!(chain(&refused), "applying: port 1 is taken");
         let same = Outer::Same(std::io::Error::other("disk full"));
         assert_eq!(chain(&same), "disk full");
+    }
+
+    #[test]
+    fn boxed_api_errors_have_no_debug_text() {
+        let status = kube::core::Status::failure("invalid label", "Invalid").with_code(422);
+        let refused = Outer::Boxed(Box::new(kube::Error::Api(status.boxed())));
+        assert_eq!(chain(&refused), "StatefulSet main: invalid label");
     }
 }

@@ -26,7 +26,7 @@ const ATTEMPTS: u32 = 10;
 pub async fn run(options: FreeOptions) -> anyhow::Result<()> {
     let client = Client::try_default()
         .await
-        .context("no Kubernetes cluster is configured; set KUBECONFIG or run in a pod")?;
+        .context("cannot load Kubernetes client configuration; set KUBECONFIG or run in a pod")?;
     let operator = &options.operator;
     let context = Context::new(client.clone(), Metrics::new()?, operator);
     if options.before_deletion {
@@ -47,7 +47,7 @@ pub async fn run(options: FreeOptions) -> anyhow::Result<()> {
     };
     tokio::select! {
         outcome = freeing => outcome,
-        () = election.lose() => bail!("the operator works again; stop it first"),
+        () = election.lose() => bail!("lost the leader election Lease to a running operator; stop the operator first"),
     }
 }
 
@@ -62,7 +62,8 @@ async fn refuse_protected(context: &Context) -> anyhow::Result<()> {
     }
     if !protected.is_empty() {
         bail!(
-            "the definitions of all kinds would go, and with them Clusters that are protected: {}; set deletionProtection: false there, or upgrade the chart with crds.keep: true first",
+            "uninstalling would delete the CRDs and these protected Clusters: {}; set deletionProtection: \
+             false on them, or upgrade the release with crds.keep: true first",
             protected.join(", ")
         );
     }

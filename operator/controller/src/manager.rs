@@ -25,11 +25,11 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 pub async fn run(options: Options) -> anyhow::Result<()> {
     let client = Client::try_default()
         .await
-        .context("no Kubernetes cluster is configured; set KUBECONFIG or run in a pod")?;
+        .context("cannot load Kubernetes client configuration; set KUBECONFIG or run in a pod")?;
     let version = client
         .apiserver_version()
         .await
-        .context("Kubernetes API server")?;
+        .context("cannot reach the Kubernetes API server")?;
     tracing::info!(version = version.git_version, "connected to Kubernetes");
     let context = Arc::new(Context::new(client.clone(), Metrics::new()?, &options));
     let (stopper, stop) = stop::channel();
@@ -37,7 +37,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     let pages = Pages::new(Arc::clone(&context));
     let listener = TcpListener::bind(options.metrics_address)
         .await
-        .with_context(|| format!("listening on {}", options.metrics_address))?;
+        .with_context(|| format!("cannot listen on {}", options.metrics_address))?;
     tokio::spawn(pages.clone().serve(listener, stop.clone()));
     // A replica that waits for its turn is in order too.
     pages.set_ready(true);
@@ -48,13 +48,13 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     let namespace = options.lease_namespace(&client);
     let mut election = Election::new(client, &namespace, &options.lease_name, options.identity());
     tokio::select! {
-        () = election.win() => tracing::info!("leading"),
+        () = election.win() => tracing::info!("elected leader"),
         () = stop.clone().wait() => return Ok(()),
     }
     let ended = tokio::select! {
         ended = work(&context, &stop) => ended,
         // Another replica may work already: nothing may be finished first.
-        () = election.lose() => bail!("leadership was lost"),
+        () = election.lose() => bail!("leader election lost"),
     };
     election.release().await;
     ended
@@ -67,12 +67,12 @@ async fn work(context: &Arc<Context>, stop: &Stop) -> anyhow::Result<()> {
     let stopping = stop.clone();
     let too_late = async {
         stopping.wait().await;
-        tracing::info!("stopping");
+        tracing::info!("shutting down");
         tokio::time::sleep(STOP_TIMEOUT).await;
     };
     tokio::select! {
         _ = all => Ok(()),
-        () = too_late => bail!("reconciliations did not end within {STOP_TIMEOUT:?}"),
+        () = too_late => bail!("reconciliations did not finish within {STOP_TIMEOUT:?} of shutdown"),
     }
 }
 

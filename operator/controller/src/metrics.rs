@@ -25,19 +25,19 @@ impl Metrics {
         let registry = Registry::new();
         let leader = IntGauge::new(
             "weir_operator_leader",
-            "1 if this replica is the one that works",
+            "1 if this operator replica is the leader",
         )?;
         let reconciliations = IntCounterVec::new(
             Opts::new(
                 "weir_operator_reconciliations_total",
-                "Reconciliations that ended, by kind and result",
+                "Completed reconciliations, by kind and result",
             ),
             &["kind", "result"],
         )?;
         let durations = HistogramVec::new(
             HistogramOpts::new(
                 "weir_operator_reconciliation_duration_seconds",
-                "How long reconciliations took",
+                "Duration of reconciliations in seconds, by kind",
             )
             .buckets(DURATIONS.to_vec()),
             &["kind"],
@@ -45,7 +45,7 @@ impl Metrics {
         let watch_errors = IntCounterVec::new(
             Opts::new(
                 "weir_operator_watch_errors_total",
-                "Watches of the Kubernetes API that broke and were tried again",
+                "Kubernetes API watches that failed and were retried, by kind",
             ),
             &["kind"],
         )?;

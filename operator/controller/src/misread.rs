@@ -41,7 +41,8 @@ where
         let is_held = object.finalizers().iter().any(|name| name == finalizer);
         if is_held && finalizer == topology::FINALIZER {
             let about = object.object_ref(&resource);
-            let note = "it is not understood, so that nothing is cleaned up after it: what it stands for stays on the servers";
+            let note = "the resource cannot be parsed, so its finalizer is removed without cleanup; what it manages \
+             remains on the servers";
             context
                 .event(&about, EventType::Warning, REASON, note)
                 .await;
@@ -62,7 +63,7 @@ async fn explain(
     object: &DynamicObject,
     error: &str,
 ) -> kube::Result<()> {
-    let message = format!("it is not understood: {error}; correct it, or delete it");
+    let message = format!("the resource cannot be parsed: {error}; correct or delete it");
     let before = &object.data["status"]["conditions"];
     let before: Vec<Condition> = serde_json::from_value(before.clone()).unwrap_or_default();
     let claims = vec![

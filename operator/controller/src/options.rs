@@ -14,59 +14,59 @@ pub struct Cli {
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Work until told to stop.
+    /// Run the operator.
     Run(Box<Options>),
-    /// Let go of all resources before the operator is uninstalled, so that they can be deleted without it.
+    /// Remove Weir's finalizers before uninstalling the operator, so that resources can be deleted without it.
     Free(Box<FreeOptions>),
-    /// Print the definitions of all kinds, for `kubectl apply --server-side -f -`.
+    /// Print the CRDs, for `kubectl apply --server-side -f -`.
     Crds,
 }
 
 #[derive(Args, Clone, Debug)]
 pub struct FreeOptions {
-    /// Those of the operator that is uninstalled.
+    /// Options of the operator being uninstalled.
     #[command(flatten)]
     pub operator: Options,
-    /// All resources are deleted next. This fails if a Cluster is protected from that.
+    /// Fail if any Cluster has deletionProtection enabled. Use it when the CRDs are deleted next.
     #[arg(long)]
     pub before_deletion: bool,
 }
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
-    /// Namespaces whose resources are looked after, separated by commas. Default: all.
+    /// Comma-separated namespaces to watch. Default: all.
     #[arg(long, value_name = "NAMESPACES", value_delimiter = ',')]
     pub watch_namespace: Vec<String>,
-    /// Where /metrics, /healthz and /readyz are served.
+    /// Listen address for /metrics, /healthz and /readyz.
     #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:8080")]
     pub metrics_address: SocketAddr,
-    /// Work only while holding a Lease, so that several replicas can run.
+    /// Enable leader election through a Lease, so that several replicas can run.
     #[arg(long)]
     pub leader_election: bool,
-    /// The Lease's name.
+    /// Name of the leader election Lease.
     #[arg(long, value_name = "NAME", default_value = "weir-operator")]
     pub lease_name: String,
-    /// The Lease's namespace. Default: the variable POD_NAMESPACE, else the client's namespace.
+    /// Namespace of the leader election Lease. Default: $POD_NAMESPACE, else the Kubernetes client's namespace.
     #[arg(long, value_name = "NAMESPACE")]
     pub lease_namespace: Option<String>,
-    /// Who this replica is; different for each. Default: the variable POD_NAME, else HOSTNAME.
+    /// Unique identity of this replica in leader election. Default: $POD_NAME, else $HOSTNAME.
     #[arg(long, value_name = "NAME")]
     pub identity: Option<String>,
-    /// What this installation is called in the marks that it leaves on servers, so that several of them
-    /// share servers without fighting. Default: the id of the namespace kube-system.
+    /// Installation ID in the ownership metadata on the servers, so that several installations can share servers
+    /// without conflicts. Default: the UID of the kube-system namespace.
     #[arg(long, value_name = "NAME")]
     pub installation: Option<String>,
-    /// The brokers' image where a Cluster names none.
+    /// Default broker image for Clusters that do not set spec.image.
     #[arg(
         long,
         value_name = "IMAGE",
         default_value = concat!("ghcr.io/weir-dev/weir:", env!("CARGO_PKG_VERSION"))
     )]
     pub broker_image: String,
-    /// Resources of one kind that are worked on at the same time.
+    /// Maximum concurrent reconciliations per kind.
     #[arg(long, value_name = "NUMBER", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
     pub concurrency: u16,
-    /// What is logged, such as `debug` or `info,kube=debug`.
+    /// Log filter, such as `debug` or `info,kube=debug`.
     #[arg(long, value_name = "FILTER", default_value = "info")]
     pub log_level: String,
 }

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::names;
 use crate::context::MANAGER;
+use crate::explain::chain;
 
 use ownership::{
     ACCOUNT_KEY, LEDGER_KEY, OPERATOR_KEY, SIGNING_KEYS, SYSTEM_KEY, TOKEN_KEY, entries,
@@ -110,7 +111,7 @@ impl Secrets {
             let found = self.api(&place).get_opt(&place.secret).await;
             found
                 .map(|found| (place, found))
-                .map_err(|error| error.to_string())
+                .map_err(|error| chain(&error))
         };
         let usual = get(self.place_of(entry)).await?;
         if !matches!(
@@ -144,7 +145,8 @@ impl Secrets {
         let Some(ByteString(bytes)) = data else {
             return Ok(None);
         };
-        let text = String::from_utf8(bytes).map_err(|_| "it is not a text".to_owned())?;
+        let text =
+            String::from_utf8(bytes).map_err(|_| "the value is not valid UTF-8".to_owned())?;
         let secret = Secret::new(text.trim_end());
         if is_seed {
             let mut seeds = self.seeds.lock();
@@ -175,14 +177,15 @@ impl Secrets {
             }
             Some(_) => {
                 return Err(KeyStoreError::Taken(format!(
-                    "Secret {} belongs to something else, so {} is not stored in it; rename this resource or, if the Secret is a User's, set secretTemplate.name there",
+                    "Secret {} is owned by something else, so {} cannot be stored in it; rename this resource \
+                     or, if a User owns the Secret, change that User's secretTemplate.name",
                     place.secret, place.key
                 )));
             }
         };
         written
             .map(drop)
-            .map_err(|error| fail(entry, error.to_string()))
+            .map_err(|error| fail(entry, chain(&error)))
     }
 
     async fn delete(&self, entry: &Entry) -> Result<(), String> {
@@ -229,7 +232,7 @@ async fn remove_entries(
         api.patch(&name, &params(), &patch).await.map(drop)
     };
     match outcome {
-        Err(error) if !is_missing(&error) => Err(error.to_string()),
+        Err(error) if !is_missing(&error) => Err(chain(&error)),
         _ => Ok(()),
     }
 }

@@ -197,7 +197,7 @@ fn watch_clusters(
                     }
                     Ok(_) => {}
                     Err(error) => {
-                        tracing::warn!(%error, "watch of clusters failed and is tried again")
+                        tracing::warn!(%error, "watch of Clusters failed; retrying")
                     }
                 }
                 std::future::ready(())
@@ -241,7 +241,7 @@ impl Run<'_> {
                         }
                         Ok(_) => {}
                         Err(error) => {
-                            tracing::warn!(kind = %K::KIND, %error, "watch failed and is tried again");
+                            tracing::warn!(kind = %K::KIND, %error, "watch failed; retrying");
                         }
                     }
                     std::future::ready(())

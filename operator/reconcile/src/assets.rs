@@ -177,7 +177,7 @@ fn confirm(
     let left: Vec<FieldDiff> = left.iter().map(|found| found.shown()).collect();
     let fields: Vec<&str> = left.iter().map(|found| found.field.as_str()).collect();
     let message = format!(
-        "the server accepted the change but keeps its own {}; make the resource say the same",
+        "the server accepted the update but did not apply {}; set the spec to the server's values",
         fields.join(", ")
     );
     (Verdict::stalled("NotKept", &message), left)

@@ -36,19 +36,25 @@ pub struct Bootstrap {
 pub enum RootsError {
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
-    #[error("secret {entry} is damaged: {reason}; restore it, for nothing else can sign")]
+    #[error(
+        "secret {entry} is corrupt: {reason}; restore it from a backup, because no other key can replace it"
+    )]
     Damaged {
         entry: Entry,
         reason: identity::nkey::Error,
     },
-    #[error("secret {entry} does not exist; create it, or remove keySecretRef to have one made")]
+    #[error(
+        "secret {entry} does not exist; create it, or omit keySecretRef to have a key generated"
+    )]
     NotGiven { entry: Entry },
     /// Another key in its place would be another account, without anything in it.
     #[error(
-        "secret {place} does not hold the key of {public_key} any more: restore it; or, to start anew without its streams, delete the Account with deletionPolicy: Delete and create it again"
+        "secret {place} no longer holds the key of account {public_key}: restore it from a backup; or, to \
+         start over without the account's streams, delete the Account with deletionPolicy: Delete and \
+         recreate it"
     )]
     Lost { place: String, public_key: String },
-    #[error("signing: {0}")]
+    #[error("cannot sign JWT: {0}")]
     Signing(#[from] jwt::Error),
 }
 

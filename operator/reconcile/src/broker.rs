@@ -63,7 +63,7 @@ pub enum RequestError {
     #[error("broker not reachable: {0}")]
     NotReachable(String),
     /// A server was reached, and nobody answered. There may be no leader yet.
-    #[error("nobody answered {subject}; the cluster may have no leader yet")]
+    #[error("no response to {subject}; the cluster may have no leader yet")]
     NoAnswer { subject: String },
     /// The answer was an error.
     #[error("{description} ({error_code})")]
@@ -74,7 +74,7 @@ pub enum RequestError {
         error_code: u64,
         description: String,
     },
-    #[error("answer to {subject} is not understood: {reason}")]
+    #[error("invalid response to {subject}: {reason}")]
     NotUnderstood { subject: String, reason: String },
 }
 

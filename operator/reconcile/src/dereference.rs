@@ -82,14 +82,18 @@ impl AccountPlace {
 pub(crate) enum DereferenceError {
     #[error("{0} does not exist; create it or correct the reference")]
     NotFound(ResourceId),
-    #[error("{0} is being deleted; point to another one or delete this resource too")]
+    #[error("{0} is being deleted; change the reference or delete this resource too")]
     Deleted(ResourceId),
-    #[error("{account} does not allow namespace {namespace}; add it to allowedNamespaces there")]
+    #[error(
+        "{account} does not allow namespace {namespace}; add it to the Account's allowedNamespaces"
+    )]
     NotAllowed {
         account: ResourceId,
         namespace: String,
     },
-    #[error("{stream} belongs elsewhere; use the same accountRef or connection in both")]
+    #[error(
+        "{stream} has a different accountRef, connection or domain; use the same values in both resources"
+    )]
     OtherPlace { stream: ResourceId },
     #[error("neither accountRef nor connection is set; set one of them")]
     Nowhere,

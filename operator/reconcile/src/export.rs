@@ -176,7 +176,7 @@ fn worded_consumer(
 }
 
 fn unreadable() -> Vec<String> {
-    vec!["everything: the resource is not valid".to_owned()]
+    vec!["all fields: the exported resource is invalid".to_owned()]
 }
 
 impl Export {

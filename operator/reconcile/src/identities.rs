@@ -73,7 +73,7 @@ pub(crate) enum Error {
     Keys(#[from] RootsError),
     #[error(transparent)]
     Request(#[from] RequestError),
-    #[error("a broker still holds the account's previous claims; see its log")]
+    #[error("a broker still has the account's previous JWT; check the broker logs")]
     Unconfirmed,
 }
 

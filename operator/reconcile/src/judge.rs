@@ -155,7 +155,7 @@ impl Judge<'_> {
             }
             (Ok(Validated::Asset(asset)), ..) => self.asset(resource, asset).await,
             (Ok(Validated::Account(_) | Validated::User(_)), ..) => {
-                let message = "these servers do not take accounts from here";
+                let message = "Accounts and Users cannot be managed on external servers";
                 Judged::plain(kind, Verdict::stalled("NotServed", &message))
             }
         }
@@ -206,11 +206,11 @@ impl Judge<'_> {
             }
             (Site::Servers { broker, caller }, Place::Connection) => (broker, caller),
             (Site::Cluster(_), Place::Connection) => {
-                let message = "connection is served on Kubernetes only; use accountRef here";
+                let message = "connection is supported only on Kubernetes; use accountRef instead";
                 return Judged::plain(kind, Verdict::stalled("NotServed", &message));
             }
             (Site::Servers { .. }, Place::Account(account)) => {
-                let message = format!("{} is not on these servers", account.id);
+                let message = format!("{} is not hosted on these external servers", account.id);
                 return Judged::plain(kind, Verdict::stalled("NotServed", &message));
             }
         };

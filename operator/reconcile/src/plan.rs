@@ -141,13 +141,13 @@ fn adopt(wanted: &ValidatedAsset, differences: &[Difference]) -> Result<(), Bloc
         AdoptionPolicy::Always => Ok(()),
         AdoptionPolicy::IfIdentical if differences.is_empty() => Ok(()),
         AdoptionPolicy::IfIdentical => Err(Blocked::Conflict(
-            "it exists, nobody manages it and it is configured differently; \
-             make the resource say the same, or set adoptionPolicy: Always to change it"
+            "already exists on the server, unmanaged and with a different configuration; change the spec to \
+             match, or set adoptionPolicy: Always to adopt and update it"
                 .to_owned(),
         )),
         AdoptionPolicy::Never => Err(Blocked::Conflict(
-            "it exists and nobody manages it; set adoptionPolicy: IfIdentical or Always to take \
-             it over, or choose another name"
+            "already exists on the server and is unmanaged; set adoptionPolicy: IfIdentical or Always to \
+             adopt it, or choose another name"
                 .to_owned(),
         )),
     }
@@ -155,8 +155,8 @@ fn adopt(wanted: &ValidatedAsset, differences: &[Difference]) -> Result<(), Bloc
 
 fn others(wanted: &ValidatedAsset, owner: &Mark) -> String {
     format!(
-        "it belongs to {owner}, not to {}; choose another name, or delete the other resource \
-         with deletionPolicy: Retain and remove {} from the metadata on the server",
+        "already owned by {owner}, not by {}; choose another name, or delete the other resource with \
+         deletionPolicy: Retain and remove {} from the metadata on the server",
         wanted.id,
         crate::owner::OWNER_KEY,
     )
@@ -174,8 +174,8 @@ fn illegal(differences: &[Difference]) -> Option<String> {
                 desired,
             } = found.shown();
             format!(
-                "{field} is {observed} on the server and can not become {desired}; \
-             change it back, or give the resource another name so that a new one is made"
+                "{field} cannot be changed from {observed} to {desired} on the server; revert it, or use \
+                 another name to create a new one"
             )
         })
 }

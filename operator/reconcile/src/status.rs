@@ -72,11 +72,11 @@ impl Verdict {
             Blocked::Illegal(message) => Verdict::stalled("ChangeNotPossible", &message),
             Blocked::LosesData(message) => Verdict::stalled("ApprovalNeeded", &message),
             Blocked::Policy(policy) => Verdict::Reported(format!(
-                "differs from the server; managementPolicy {policy:?} leaves it so"
+                "the server differs from the spec; managementPolicy {policy:?} does not correct drift"
             )),
             Blocked::Missing => Verdict::stalled(
                 "NotFound",
-                &"it does not exist, and managementPolicy Observe creates nothing",
+                &"not found on the server, and managementPolicy Observe does not create it",
             ),
         }
     }
@@ -187,22 +187,16 @@ fn conditions(verdict: &Verdict) -> Vec<Say> {
 
 fn reason(verdict: &Verdict) -> (&'static str, String) {
     let (reason, message) = match verdict {
-        Verdict::Synced => ("Synced", "the server holds what the resource says"),
+        Verdict::Synced => ("Synced", "the server matches the spec"),
         Verdict::Changed(action) | Verdict::Gone(Some(action)) => match action {
-            Action::Created => ("Created", "it was created"),
-            Action::Updated => (
-                "Updated",
-                "the server was changed to what the resource says",
-            ),
-            Action::Corrected => (
-                "Corrected",
-                "somebody had changed the server; it was corrected",
-            ),
-            Action::Adopted => ("Adopted", "it existed already and was taken over"),
-            Action::Renewed => ("Renewed", "credentials were renewed before they expired"),
-            Action::Deleted => ("Deleted", "it was deleted from the server"),
+            Action::Created => ("Created", "created on the server"),
+            Action::Updated => ("Updated", "updated on the server to match the spec"),
+            Action::Corrected => ("Corrected", "drift detected on the server and corrected"),
+            Action::Adopted => ("Adopted", "already existed on the server and was adopted"),
+            Action::Renewed => ("Renewed", "credentials were renewed"),
+            Action::Deleted => ("Deleted", "deleted from the server"),
         },
-        Verdict::Gone(None) => ("Retained", "nothing is deleted from the server"),
+        Verdict::Gone(None) => ("Retained", "nothing was deleted from the server"),
         Verdict::Reported(message) => ("ManagementPolicy", message.as_str()),
         Verdict::Conflict(message) => ("Conflict", message.as_str()),
         Verdict::Asleep(message) => ("Hibernated", message.as_str()),

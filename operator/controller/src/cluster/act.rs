@@ -71,9 +71,9 @@ impl<'a> Acts<'a> {
             Ok(Eviction::Accepted) => {}
             Ok(Eviction::Gone) => return Ok(true),
             Ok(Eviction::NotNow) => return Ok(false),
-            Err(source) => return Err(failed("restarting pod", &server.name, source)),
+            Err(source) => return Err(failed("evicting pod", &server.name, source)),
         }
-        let note = format!("server {} is restarted", server.name);
+        let note = format!("restarting broker {}", server.name);
         self.event(EventType::Normal, "RestartingServer", &note)
             .await;
         Ok(true)
@@ -136,12 +136,15 @@ impl<'a> Acts<'a> {
             Err(error @ RequestError::Refused { .. }) => {
                 let refused = json!({ names::CONFIG_REFUSED_ANNOTATION: hash });
                 self.annotate(&server.name, &refused).await?;
-                let note = format!("server {} needs a restart: {error}", server.name);
+                let note = format!(
+                    "broker {} cannot reload its configuration and needs a restart: {error}",
+                    server.name
+                );
                 self.event(EventType::Normal, "ReloadRefused", &note).await;
                 Ok(false)
             }
             Err(error) => {
-                tracing::debug!(server = server.name, %error, "reload");
+                tracing::debug!(server = server.name, %error, "configuration reload failed");
                 Ok(true)
             }
         }
@@ -170,7 +173,7 @@ impl<'a> Acts<'a> {
                         why: error.to_string(),
                     };
                 }
-                Err(error) => tracing::warn!(server, %error, "evacuation"),
+                Err(error) => tracing::warn!(server, %error, "evacuation request failed"),
                 Ok(()) => {}
             }
         }
@@ -182,7 +185,7 @@ impl<'a> Acts<'a> {
         for name in names {
             match self.claims().delete(name, &DeleteParams::default()).await {
                 Err(kube::Error::Api(status)) if status.is_not_found() => {}
-                outcome => drop(outcome.map_err(|source| failed("deleting claim", name, source))?),
+                outcome => drop(outcome.map_err(|source| failed("deleting PVC", name, source))?),
             }
         }
         Ok(())
@@ -202,7 +205,10 @@ impl<'a> Acts<'a> {
                 .await
             {
                 Err(kube::Error::Api(status)) if status.is_not_found() => {}
-                outcome => drop(outcome.map_err(|source| failed("owning claim", name, source))?),
+                outcome => drop(
+                    outcome
+                        .map_err(|source| failed("setting ownerReferences of PVC", name, source))?,
+                ),
             }
         }
         Ok(())
@@ -214,7 +220,8 @@ impl<'a> Acts<'a> {
         for class in classes {
             if !self.lets_grow(class).await {
                 return Ok(Some(format!(
-                    "storage class {class} does not let volumes grow: set the size back, or add a pool with larger volumes and scale the old one down"
+                    "StorageClass {class} does not allow volume expansion: revert storage.size, or add a pool \
+                     with larger volumes and scale the old one down"
                 )));
             }
         }
@@ -232,12 +239,12 @@ impl<'a> Acts<'a> {
             {
                 Err(kube::Error::Api(status)) if status.is_forbidden() || status.is_invalid() => {
                     reason = Some(format!(
-                        "volume claim {claim} can not grow: {}",
+                        "PVC {claim} cannot be expanded: {}",
                         status.message
                     ));
                 }
                 outcome => {
-                    drop(outcome.map_err(|source| failed("growing claim", claim, source))?);
+                    drop(outcome.map_err(|source| failed("expanding PVC", claim, source))?);
                 }
             }
         }
@@ -255,7 +262,7 @@ impl<'a> Acts<'a> {
 
     async fn ask_and_tell(&self, subject: &str, body: &Value, server: &str) {
         if let Err(error) = self.ask(subject, body).await {
-            tracing::warn!(server, subject, %error, "brokers refused");
+            tracing::warn!(server, subject, %error, "broker request failed");
         }
     }
 

@@ -42,7 +42,8 @@ pub enum Error {
         source: Box<kube::Error>,
     },
     #[error(
-        "{kind} {name} exists and belongs to something else; rename this Cluster or its pool, or remove that object"
+        "{kind} {name} already exists and is not owned by this Cluster; rename the Cluster or its pool, or \
+         delete that object"
     )]
     Taken { kind: String, name: String },
 }
@@ -203,7 +204,7 @@ impl<'a> Target<'a> {
         let held = held.map_err(failed)?;
         self.repaired.extend(damage.map(|damage| {
             let kind = K::kind(&());
-            format!("{kind} {name} was {damage} by somebody, and is as it should be again")
+            format!("{kind} {name} was {damage} outside the operator and has been restored")
         }));
         Ok(held)
     }

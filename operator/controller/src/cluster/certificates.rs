@@ -153,7 +153,7 @@ fn usable<'a>(
     let secret = secret.ok_or_else(|| match wanted.is_issued {
         true => Invalid::NotIssued {
             name: name(),
-            why: "its Secret is not there yet".to_owned(),
+            why: "its Secret does not exist yet".to_owned(),
             is_given_up: false,
         },
         false => Invalid::NoSecret {
@@ -346,25 +346,25 @@ impl TlsSecret {
     pub fn check(&self, verifies: bool) -> Result<(), String> {
         let chain: Result<Vec<_>, _> =
             CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect();
-        let chain = chain.map_err(|error| format!("tls.crt is no certificate in PEM: {error}"))?;
+        let chain = chain.map_err(|error| format!("tls.crt is not a PEM certificate: {error}"))?;
         let Some(leaf) = chain.first().cloned() else {
-            return Err("tls.crt is no certificate in PEM".to_owned());
+            return Err("tls.crt is not a PEM certificate".to_owned());
         };
         let key = PrivateKeyDer::from_pem_slice(self.key.expose().as_bytes())
-            .map_err(|error| format!("tls.key is no private key in PEM: {error}"))?;
+            .map_err(|error| format!("tls.key is not a PEM private key: {error}"))?;
         let key = aws_lc_rs::default_provider()
             .key_provider
             .load_private_key(key)
-            .map_err(|error| format!("tls.key can not be used: {error}"))?;
+            .map_err(|error| format!("tls.key is invalid: {error}"))?;
         CertifiedKey::new(chain, key)
             .keys_match()
-            .map_err(|error| format!("tls.crt does not go with tls.key: {error}"))?;
+            .map_err(|error| format!("tls.crt does not match tls.key: {error}"))?;
         if !verifies {
             return Ok(());
         }
         if !is_for_clients(&leaf) {
-            let why = "tls.crt is for servers alone, and is also shown as a client's; have it issued for client \
-                       authentication too";
+            let why = "tls.crt is also used as a client certificate but lacks the client authentication (clientAuth) \
+             extended key usage";
             return Err(why.to_owned());
         }
         let mut roots = RootCertStore::empty();
@@ -372,10 +372,10 @@ impl TlsSecret {
             certificate
                 .map_err(|error| error.to_string())
                 .and_then(|one| roots.add(one).map_err(|error| error.to_string()))
-                .map_err(|error| format!("ca.crt can not be used: {error}"))?;
+                .map_err(|error| format!("ca.crt is invalid: {error}"))?;
         }
         match roots.is_empty() {
-            true => Err("ca.crt is no certificate in PEM".to_owned()),
+            true => Err("ca.crt is not a PEM certificate".to_owned()),
             false => Ok(()),
         }
     }

@@ -57,7 +57,8 @@ pub enum Error {
     #[error(transparent)]
     Roots(#[from] RootsError),
     #[error(
-        "Secret {0} does not hold the keys any more that servers and their volumes belong to: restore it; or, to start anew without the messages, delete this Cluster and its volume claims, and create it again"
+        "Secret {0} no longer holds the keys that the brokers and their volumes depend on: restore it from a \
+         backup; or, to start over and lose all messages, delete this Cluster and its PVCs and recreate it"
     )]
     KeysLost(String),
 }
@@ -83,7 +84,7 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
     let node_labels = match labels(client, &nodes).await {
         // Without such tags they only tell people the zone, which nothing else should wait for.
         Err(error) if !has_tags_of_nodes => {
-            tracing::debug!(%error, "labels of nodes are not known");
+            tracing::debug!(%error, "cannot read node labels");
             BTreeMap::new()
         }
         outcome => outcome?,
@@ -223,9 +224,11 @@ async fn issuance(
     };
     let why = match refusal {
         // Where nobody serves the kind there is no reason in the answer, only a code.
-        Some((404, _)) => "it is not there; install it".to_owned(),
+        Some((404, _)) => "it is not installed; install it".to_owned(),
         Some((403, message)) => {
-            format!("the operator may not use it ({message}); allow it, as the chart does")
+            format!(
+                "RBAC denies the operator access to Certificates ({message}); grant it, as the Helm chart does"
+            )
         }
         _ => return Ok(Issuance::Served(by_name(found?))),
     };

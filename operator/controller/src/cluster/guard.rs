@@ -27,8 +27,8 @@ pub async fn guard(cluster: &Cluster, context: &Context) -> kube::Result<bool> {
     let status = cluster.status.as_ref();
     let is_seen = status.and_then(|status| status.observed_generation) == cluster.meta().generation;
     if stays && cluster.metadata.deletion_timestamp.is_some() && !is_seen {
-        let note =
-            "the deletion waits, and servers go on; set deletionProtection: false to let it happen";
+        let note = "deletion is blocked by deletionProtection and the brokers keep running; set deletionProtection: \
+             false to proceed";
         let about = cluster.object_ref(&());
         context
             .event(&about, EventType::Warning, "DeletionProtected", note)

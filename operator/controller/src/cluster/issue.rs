@@ -89,7 +89,7 @@ impl Issuance {
         let told = failed.or(ready).map(|found| found.message.clone());
         Some(Invalid::NotIssued {
             name: name.to_owned(),
-            why: told.unwrap_or_else(|| "cert-manager has not looked at it yet".to_owned()),
+            why: told.unwrap_or_else(|| "cert-manager has not processed it yet".to_owned()),
             is_given_up: failed.is_some(),
         })
     }

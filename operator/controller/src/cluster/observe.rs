@@ -146,7 +146,9 @@ pub async fn observe(pods: &BTreeMap<String, Pod>) -> Observed {
                 };
                 observed.servers.insert(server.clone(), answers);
             }
-            Err(error) => tracing::debug!(server, %error, "server does not answer"),
+            Err(error) => {
+                tracing::debug!(server, %error, "broker monitoring endpoint not responding")
+            }
         }
     }
     for address in &answering {
@@ -201,7 +203,7 @@ async fn reliance(server: &str, asked: &[IpAddr]) -> Option<Result<Reliance, Str
         match pages::read(*address, PORT, &path, UNAVAILABLE).await {
             Ok(reliance) => return Some(Ok(reliance)),
             Err(pages::Error::Status(NOT_FOUND)) => return Some(Err(Stranger)),
-            Err(error) => tracing::debug!(server, %error, "reliance is not known"),
+            Err(error) => tracing::debug!(server, %error, "safe-to-stop check (/safez) failed"),
         }
     }
     None

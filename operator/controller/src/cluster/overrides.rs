@@ -62,7 +62,7 @@ type Decided = (&'static str, &'static str, fn(&Options) -> String);
 const DECIDED: &[Decided] = &[
     (
         "server_name",
-        "servers are called like their pods; remove it",
+        "brokers are named after their pods; remove it",
         |options| format!("{:?}", options.server_name),
     ),
     ("server_tags", "use serverTags", |options| {
@@ -70,12 +70,12 @@ const DECIDED: &[Decided] = &[
     }),
     (
         "server_metadata",
-        "the operator keeps its notes there; remove it",
+        "it is reserved for the operator; remove it",
         |options| format!("{:?}", options.server_metadata),
     ),
     (
         "listen",
-        "clients are served on port 4222; remove it, or use listeners.client.expose",
+        "the client port is always 4222; remove it, or use listeners.client.expose",
         |options| format!("{} {:?}", options.host, options.port),
     ),
     (
@@ -85,7 +85,7 @@ const DECIDED: &[Decided] = &[
     ),
     (
         "http",
-        "the operator and probes read monitoring pages on port 8222; remove it",
+        "the operator and the probes need the monitoring port 8222; remove it",
         |options| format!("{:?}", options.monitoring),
     ),
     ("debug and trace", "use logLevel", |options| {
@@ -93,7 +93,7 @@ const DECIDED: &[Decided] = &[
     }),
     (
         "log_file, pid_file and ports_file_dir",
-        "servers write to nothing but their volume, and log to their standard error; remove them",
+        "brokers write only to their volume and log to stderr; remove them",
         |options| {
             let files = [&options.pid_file, &options.ports_file_dir];
             format!("{:?} {files:?}", options.logging.file)
@@ -101,7 +101,7 @@ const DECIDED: &[Decided] = &[
     ),
     (
         "operator, resolver, accounts and authorization",
-        "accounts and users are resources of the kinds Account and User; remove them",
+        "use Account and User resources instead; remove them",
         |options| {
             // Only how long logging in may take is nobody else's.
             let authorization = Authorization {
@@ -135,7 +135,7 @@ const DECIDED: &[Decided] = &[
     }),
     (
         "proxy_protocol",
-        "the operator, and clients inside Kubernetes, connect without a proxy; remove it",
+        "the operator and in-cluster clients connect without a proxy; remove it",
         |options| options.proxy_protocol.to_string(),
     ),
     (
@@ -145,7 +145,7 @@ const DECIDED: &[Decided] = &[
     ),
     (
         "tls.handshake_first: true",
-        "the operator waits for the server's greeting; write how long the server waits, such as 300ms",
+        "the operator expects INFO before the TLS handshake; set a fallback delay instead, such as 300ms",
         |options| {
             let tls = options.tls.as_ref();
             let is_first = tls.is_some_and(|tls| tls.handshake_first == HandshakeFirst::Always);
@@ -154,7 +154,7 @@ const DECIDED: &[Decided] = &[
     ),
     (
         "jetstream.store_dir",
-        "streams are kept on the servers' volumes; remove it, or use storage",
+        "streams are stored on the brokers' volumes; remove it, or use storage",
         |options| {
             let jetstream = &options.jetstream;
             format!("{} {:?}", jetstream.enabled, jetstream.store_dir)
@@ -200,7 +200,7 @@ const DECIDED: &[Decided] = &[
     }),
     (
         "jetstream.limits",
-        "use jetstream.limits for ceilings that have a field there",
+        "use jetstream.limits for the limits that have a field there",
         |options| {
             let limits = &options.jetstream.limits;
             let numbers = (
@@ -213,7 +213,8 @@ const DECIDED: &[Decided] = &[
     ),
     (
         "cluster",
-        "the operator joins the servers; use listeners.cluster.tls, listeners.client.noAdvertise, or remove it",
+        "the operator configures the routes; use listeners.cluster.tls or listeners.client.noAdvertise, or \
+         remove it",
         |options| {
             let cluster = &options.cluster;
             let place = (&cluster.name, &cluster.host, cluster.port);
@@ -272,7 +273,7 @@ pub fn checked(cluster: ValidCluster) -> Result<ValidCluster, Invalid> {
         .find(|(_, _, value)| value(&without) != value(&with));
     match changed {
         Some((name, instead, _)) => Err(Invalid::Config(format!(
-            "{name} can not be set here: {instead}"
+            "{name} cannot be overridden: {instead}"
         ))),
         None => Ok(cluster),
     }

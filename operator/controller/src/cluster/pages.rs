@@ -16,13 +16,13 @@ const MAX_ANSWER_BYTES: u64 = 4 * 1024 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("no answer: {0}")]
+    #[error("request failed: {0}")]
     Io(#[from] std::io::Error),
-    #[error("no answer within {TIMEOUT:?}")]
+    #[error("request timed out after {TIMEOUT:?}")]
     Late,
-    #[error("status {0}")]
+    #[error("HTTP status {0}")]
     Status(u16),
-    #[error("the answer is not understood: {0}")]
+    #[error("invalid response: {0}")]
     NotUnderstood(String),
 }
 
@@ -61,7 +61,7 @@ async fn fetch(address: SocketAddr, path: &str) -> std::io::Result<Vec<u8>> {
 
 /// Status and body of an answer.
 fn split(answer: &[u8]) -> Result<(u16, &[u8]), Error> {
-    let not_http = || Error::NotUnderstood("it is not HTTP".to_owned());
+    let not_http = || Error::NotUnderstood("not HTTP".to_owned());
     let end = answer
         .windows(4)
         .position(|window| window == b"\r\n\r\n")

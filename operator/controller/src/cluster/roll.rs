@@ -51,7 +51,7 @@ pub fn decide(servers: &[Server], config: &BTreeSet<String>, rules: Rules) -> De
         .iter()
         .find(|server| matches!(server.pod, PodState::Stopping | PodState::Missing));
     if let Some(server) = stopping {
-        return wait(server, "it is being replaced");
+        return wait(server, "its pod is being recreated");
     }
     if let Some(server) = waiting.iter().find(|server| server.pod == PodState::Down) {
         return Decision::Restart {
@@ -91,7 +91,7 @@ pub fn postponed(server: &Server, next: &Next, is_time: bool) -> Option<Decision
     if let Next::Evacuate { server } | Next::Remove { server } | Next::Wait { server, .. } = next {
         return Some(Decision::Wait {
             server: server.clone(),
-            why: "it leaves the cluster first".to_owned(),
+            why: "its scale-down must finish first".to_owned(),
         });
     }
     let server = server.name.clone();
@@ -101,7 +101,7 @@ pub fn postponed(server: &Server, next: &Next, is_time: bool) -> Option<Decision
 /// A server that misses something, or does not say.
 fn catching_up(servers: &[Server]) -> Option<Decision> {
     servers.iter().find_map(|server| match &server.reliance {
-        None => Some(wait(server, "it does not say whether it has caught up")),
+        None => Some(wait(server, "its replication status is unknown")),
         Some(reliance) if !reliance.current => Some(wait(server, "it is catching up")),
         Some(_) => None,
     })
@@ -116,7 +116,7 @@ fn next(waiting: &[&Server], anyway: bool) -> Decision {
         Some(reliance) if reliance.safe => {}
         _ if anyway => {}
         Some(reliance) => return wait(server, &blockers(reliance)),
-        None => return wait(server, "nobody says whether it can be stopped"),
+        None => return wait(server, "its safe-to-stop check (/safez) returned no result"),
     }
     Decision::Restart {
         server: server.name.clone(),
@@ -137,9 +137,9 @@ pub fn blockers(reliance: &super::observe::Reliance) -> String {
         _ => " and others",
     };
     match names.is_empty() {
-        true => "it can not be stopped now".to_owned(),
+        true => "it is not safe to stop now".to_owned(),
         false => format!(
-            "streams {}{more} have no quorum without it",
+            "streams {}{more} would lose quorum without it",
             names.join(", ")
         ),
     }

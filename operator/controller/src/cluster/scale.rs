@@ -88,7 +88,7 @@ pub fn plan(cluster: &ValidCluster, found: &Found, observed: &Observed) -> Plan 
         None => Next::Nothing,
         Some(_) if let Some(server) = stopping(cluster, &sizes, found, observed) => Next::Wait {
             server,
-            why: "it is being stopped".to_owned(),
+            why: "its pod is terminating".to_owned(),
         },
         Some((pool, size)) => {
             let last = size.saturating_sub(1);
@@ -99,7 +99,7 @@ pub fn plan(cluster: &ValidCluster, found: &Found, observed: &Observed) -> Plan 
             }
             step.unwrap_or(Next::Wait {
                 server,
-                why: "it is stopped".to_owned(),
+                why: "its pod is being deleted".to_owned(),
             })
         }
     };
@@ -123,7 +123,7 @@ fn leave(cluster: &ValidCluster, server: &str, total: u16, observed: &Observed) 
     let server = server.to_owned();
     if total < 2 {
         let why =
-            "it is the last one; to stop it and keep its data, set hibernated: true".to_owned();
+            "it is the last broker; to stop it and keep its data, set hibernated: true".to_owned();
         return Some(Next::Refused { server, why });
     }
     // It never joined, or was removed: nothing is on it that the others know of. Brokers that can not say
@@ -133,26 +133,26 @@ fn leave(cluster: &ValidCluster, server: &str, total: u16, observed: &Observed) 
         return None;
     }
     let Some(reliance) = observed.reliance.get(&server) else {
-        let why = "no server says what it holds".to_owned();
+        let why = "no broker reports which replicas it holds".to_owned();
         return Some(Next::Wait { server, why });
     };
     if cluster.spec.scale_down.policy == ScaleDownPolicy::Refuse && reliance.replicas > 0 {
         let why =
-            "it holds replicas of streams; move them, or set scaleDown.policy: Evacuate".to_owned();
+            "it holds stream replicas; move them, or set scaleDown.policy: Evacuate".to_owned();
         return Some(Next::Refused { server, why });
     }
     if !reliance.evacuating {
         return Some(Next::Evacuate { server });
     }
     if reliance.replicas > 0 || reliance.leaders > 0 {
-        let why = "its streams move to other servers".to_owned();
+        let why = "its stream replicas are moving to other brokers".to_owned();
         return Some(Next::Wait { server, why });
     }
     // Of two servers neither is ever dispensable, until one is removed.
     if reliance.safe || total == 2 {
         return Some(Next::Remove { server });
     }
-    let why = "the others have no quorum without it".to_owned();
+    let why = "the remaining brokers would lose quorum without it".to_owned();
     Some(Next::Wait { server, why })
 }
 

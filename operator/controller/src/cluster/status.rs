@@ -155,7 +155,7 @@ pub fn waiting(
             api::status::STALLED,
             false,
             "Working",
-            "nothing waits for a person",
+            "no manual action required",
         ),
     ];
     // What was true of an older generation, or never said, can not be relied on.
@@ -169,7 +169,10 @@ pub fn waiting(
 /// The status of a cluster that is left alone.
 pub fn paused(cluster: &Cluster, now: Timestamp) -> ClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
-    let (reason, message) = ("Paused", "nothing is changed until paused is taken back");
+    let (reason, message) = (
+        "Paused",
+        "reconciliation is paused; set paused: false to resume",
+    );
     let mut claims = vec![
         Claim::new(api::status::RECONCILING, false, reason, message),
         Claim::new(api::status::STALLED, false, reason, message),

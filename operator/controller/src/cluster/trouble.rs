@@ -12,11 +12,11 @@ const LAST_ATTEMPT: &str = "ErrImagePull: ";
 /// What keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
-    #[error("no node takes its pod: {0}")]
+    #[error("pod is unschedulable: {0}")]
     NotPlaced(String),
-    #[error("its image can not be fetched: {0}")]
+    #[error("image pull failed: {0}")]
     NoImage(String),
-    #[error("its broker ends again and again; the log of its pod says why")]
+    #[error("pod is in CrashLoopBackOff; see `kubectl logs --previous`")]
     Crashes,
 }
 
@@ -45,7 +45,7 @@ impl Trouble {
 
 /// The same words while it is tried and while the next attempt is waited for.
 fn reason(message: Option<&str>) -> String {
-    let message = message.unwrap_or("Kubernetes does not say why");
+    let message = message.unwrap_or("no reason reported by Kubernetes");
     let reason = match message.split_once(LAST_ATTEMPT) {
         Some((_, reason)) => reason,
         None => message,

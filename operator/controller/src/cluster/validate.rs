@@ -72,21 +72,21 @@ pub enum Invalid {
         entries: &'static str,
         field: &'static str,
     },
-    #[error("Secret {name} has no {key}, which {field} needs; add it")]
+    #[error("Secret {name} has no entry {key}, which {field} requires; add it")]
     NoEntry {
         name: String,
         key: &'static str,
         field: &'static str,
     },
-    #[error("Secret {name}, which {field} names: {why}; renew it")]
+    #[error("Secret {name}, referenced by {field}: {why}; reissue the certificate")]
     NoCertificate {
         name: String,
         field: &'static str,
         why: String,
     },
-    #[error("{field}.issuerRef needs cert-manager: {why}; or name a Secret in {field}.secretName")]
+    #[error("{field}.issuerRef requires cert-manager: {why}; or set {field}.secretName instead")]
     NoCertManager { field: &'static str, why: String },
-    #[error("cert-manager has not made Certificate {name}: {why}")]
+    #[error("cert-manager has not issued Certificate {name}: {why}")]
     NotIssued {
         name: String,
         why: String,
@@ -94,25 +94,28 @@ pub enum Invalid {
         is_given_up: bool,
     },
     #[error(
-        "the issuer that {field} names does not say who it is (ca.crt), by which certificates are checked; name one of kind CA or Vault, or a Secret"
+        "the issuer in {field} does not provide ca.crt, which is needed to verify certificates; use a CA or \
+         Vault issuer, or secretName"
     )]
     NoAuthority { field: &'static str },
-    #[error("servers would not start with what the Cluster says: {0}")]
+    #[error("the spec produces an invalid broker configuration: {0}")]
     Settings(String),
     #[error("configOverrides: {0}")]
     Config(String),
-    #[error("{field} {value:?} is not an amount; write one such as 500m, 2 or 1Gi")]
+    #[error("{field} {value:?} is not a valid quantity; use a value such as 500m, 2 or 1Gi")]
     NoAmount { field: String, value: String },
-    #[error("the cluster would have {0} servers; {MAX_SERVERS} are the most")]
+    #[error("the cluster would have {0} brokers; the maximum is {MAX_SERVERS}")]
     TooMany(u16),
     #[error(
-        "update.maintenanceWindows: {0} is no window; write a start such as 22:30 and a duration of at most 24h"
+        "update.maintenanceWindows: {0} is not a valid window; use a start such as 22:30 and a duration of at \
+         most 24h"
     )]
     NoWindow(String),
-    #[error("two pools are called {0}; give each a name of its own")]
+    #[error("duplicate pool name {0}; pool names must be unique")]
     SamePool(String),
     #[error(
-        "StatefulSet {0} still has servers, and no pool is theirs; add the pool again with replicas: 0, and remove it when they are gone"
+        "StatefulSet {0} still has brokers, but its pool was removed from the spec; add the pool back with \
+         replicas: 0 and remove it once its pods are gone"
     )]
     PoolInUse(String),
 }
@@ -195,7 +198,7 @@ fn storage_keys(spec: &ClusterSpec, found: &Found) -> Result<Option<StorageKeys>
     match &found.storage_keys {
         None => Err(Invalid::NoSecret {
             name,
-            entries: "the key as key",
+            entries: "the encryption key in the entry key",
             field,
         }),
         Some(keys) if keys.key.expose().is_empty() => Err(Invalid::NoEntry {

@@ -22,6 +22,7 @@ use super::ownership::{entries, is_key_entry};
 use super::{MANAGED_BY, Secrets, fail, remove_entries};
 use crate::cluster::apply::{APPLIED_ANNOTATION, hash, is_missing_something};
 use crate::context::MANAGER;
+use crate::explain::chain;
 
 const CREDS_KEY: &str = "user.creds";
 const TOKEN_KEY: &str = "user.jwt";
@@ -148,7 +149,7 @@ impl UserSecret<'_> {
             && !self.plan.owns(current)
         {
             return Err(KeyStoreError::Taken(format!(
-                "Secret {} exists and is not this User's; choose another name in secretTemplate",
+                "Secret {} already exists and is not owned by this User; set another secretTemplate.name",
                 self.plan.name
             )));
         }
@@ -182,7 +183,7 @@ impl UserSecret<'_> {
             }
             if current.type_ != wanted.type_ {
                 return Err(format!(
-                    "Kubernetes can not change the type of Secret {}; set another secretTemplate.name too",
+                    "the type of Secret {} is immutable; also change secretTemplate.name",
                     self.plan.name
                 ));
             }
@@ -194,7 +195,7 @@ impl UserSecret<'_> {
         }
         let patch = Patch::Apply(&wanted);
         let applied = self.api.patch(&self.plan.name, &params, &patch).await;
-        let applied = applied.map_err(|error| error.to_string())?;
+        let applied = applied.map_err(|error| chain(&error))?;
         self.found.lock().current = Some(applied);
         Ok(())
     }

@@ -68,14 +68,21 @@ async fn enforce(topology: &Topology, cluster: ClusterView) -> bool {
     match site.reconciler.enforce(&tenancy).await {
         Ok(failures) if failures.is_empty() => return true,
         Ok(failures) => {
-            let note = format!("not enforced yet, retrying: {}", failures.join("; "));
+            let note = format!(
+                "account restrictions not enforced yet, retrying: {}",
+                failures.join("; ")
+            );
             tracing::warn!(cluster = cluster.id(), "{note}");
             let (context, about) = (&topology.context, &cluster.reference);
             context
                 .event(about, EventType::Warning, "EnforcementPending", &note)
                 .await;
         }
-        Err(error) => tracing::debug!(cluster = cluster.id(), error, "accounts not checked"),
+        Err(error) => tracing::debug!(
+            cluster = cluster.id(),
+            error,
+            "cannot check account restrictions"
+        ),
     }
     cluster.is_hibernated
 }

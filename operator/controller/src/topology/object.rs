@@ -36,7 +36,7 @@ const RESYNC_MIN: Duration = Duration::from_secs(5);
 pub enum Error {
     #[error("{0}")]
     NotYet(String),
-    #[error("Kubernetes API server: {0}")]
+    #[error("Kubernetes API request failed")]
     Kubernetes(#[from] kube::Error),
 }
 
@@ -134,7 +134,8 @@ impl<K: Topological> Reconciliation<'_, K> {
             return Ok(Action::requeue(RESYNC));
         };
         Err(Error::NotYet(format!(
-            "{error}; the deletion waits for it, unless deletionPolicy becomes Retain or the finalizer {FINALIZER} is removed"
+            "{error}; deletion is blocked until this is resolved, deletionPolicy is set to Retain, or the \
+             finalizer {FINALIZER} is removed"
         )))
     }
 
@@ -210,7 +211,8 @@ impl<K: Topological> Reconciliation<'_, K> {
         if is_deleted && self.resource.kind() == Kind::Account {
             let leaving = topology.world.leaving(&self.resource.id());
             if leaving > 0 {
-                let message = format!("{leaving} resources of the account are being deleted first");
+                let message =
+                    format!("waiting for {leaving} resources of the account to be deleted first");
                 return Err(retrying("StillUsed", message));
             }
         }
@@ -224,13 +226,13 @@ impl<K: Topological> Reconciliation<'_, K> {
         };
         if cluster.is_hibernated && needs_brokers {
             let message = format!(
-                "Cluster {}/{} hibernates; this goes on when its servers run again",
+                "Cluster {}/{} is hibernated; reconciliation resumes when its brokers run again",
                 cluster.namespace, cluster.name
             );
             return Err(Obstacle::Asleep { message });
         }
         if self.resource.kind() > Kind::User && !is_deleted && !is_known(&account) {
-            let message = "the account is not known to the brokers yet".to_owned();
+            let message = "the account has not been created on the brokers yet".to_owned();
             return Err(retrying("AccountNotReady", message));
         }
         let site = topology.sites.cluster(&cluster, owner).await;
@@ -244,7 +246,7 @@ impl<K: Topological> Reconciliation<'_, K> {
         let id = points.map(|points| reconcile::account_id(&namespace, points));
         let message = match id {
             Some(id) if self.topology.world.has(&id) => {
-                format!("{id} is not understood; correct it")
+                format!("{id} cannot be parsed; correct it")
             }
             _ if self.resource.is_deleted() => return Obstacle::Gone,
             Some(id) => format!("{id} does not exist; create it or correct the reference"),

@@ -17,6 +17,7 @@ use reconcile::{
 use super::clusters::ClusterView;
 use crate::cluster::certificates::{Certificates, Listener, TlsSecret};
 use crate::cluster::names;
+use crate::explain::chain;
 use crate::secrets::{Secrets, Surroundings};
 
 /// How old a list of streams may be when resources are compared with it.
@@ -250,7 +251,7 @@ impl Sites {
         let name = names::certificates_secret(&cluster.name);
         let api: Api<Secret> = Api::namespaced(self.client.clone(), &cluster.namespace);
         let found = api.get_opt(&name).await;
-        let found = found.map_err(|error| not_yet("SecretNotReadable", &error))?;
+        let found = found.map_err(|error| not_yet("SecretNotReadable", &chain(&error)))?;
         let mut kept = found.as_ref().map(Certificates::kept).unwrap_or_default();
         kept.remove(&Listener::Client).ok_or_else(|| {
             let message = format!(
@@ -290,7 +291,7 @@ impl Sites {
     async fn secret(&self, namespace: &str, name: &str) -> Result<Secret, Obstacle> {
         let api: Api<Secret> = Api::namespaced(self.client.clone(), namespace);
         let found = api.get_opt(name).await;
-        let found = found.map_err(|error| not_yet("SecretNotReadable", &error))?;
+        let found = found.map_err(|error| not_yet("SecretNotReadable", &chain(&error)))?;
         let message = format!("Secret {name} does not exist; create it or correct the reference");
         found.ok_or_else(|| not_yet("SecretNotFound", &message))
     }
@@ -298,12 +299,16 @@ impl Sites {
 
 /// Who starts the brokers makes their keys, once.
 fn no_keys(cluster: &ClusterView) -> Obstacle {
-    let message = format!("Cluster {}/{} has no keys", cluster.namespace, cluster.name);
+    let message = format!(
+        "the keys Secret of Cluster {}/{} is missing or incomplete",
+        cluster.namespace, cluster.name
+    );
     not_yet("ClusterNotReady", &message)
 }
 
 fn no_entry(secret: &str, key: &str) -> Obstacle {
-    let message = format!("Secret {secret} has no text {key}; add it or correct the reference");
+    let message =
+        format!("Secret {secret} has no UTF-8 entry {key}; add it or correct the reference");
     not_yet("SecretIncomplete", &message)
 }
 

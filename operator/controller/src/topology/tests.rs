@@ -171,7 +171,9 @@ async fn a_deletion_waits_for_its_servers_and_has_a_way_out() {
         .await
         .expect_err("nobody listens");
     assert!(
-        error.to_string().contains("deletionPolicy becomes Retain"),
+        error
+            .to_string()
+            .contains("deletionPolicy is set to Retain"),
         "{error}"
     );
     kubernetes.writes();
@@ -225,10 +227,7 @@ async fn a_deletion_waits_where_nobody_knows_which_brokers_it_is_about() {
     let account = document("Account", "shop", "displayName: Shop");
     let mut misread = account.clone();
     misread["spec"]["displayName"] = 5.into();
-    for (account, why) in [
-        (account, "several Clusters"),
-        (misread, "is not understood"),
-    ] {
+    for (account, why) in [(account, "several Clusters"), (misread, "cannot be parsed")] {
         let world = World {
             accounts: stored::<Account>(&[account]),
             clusters: clusters(&[("a", json!({})), ("b", json!({}))]),

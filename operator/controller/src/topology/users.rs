@@ -31,7 +31,8 @@ pub async fn reconcile(
         false => secret.tidy().await,
     };
     if secret.is_shared() && !resource.is_deleted() {
-        let note = "its Secret also holds the keys of an Account or a Cluster; set secretTemplate.name to move the credentials, and keep that Secret";
+        let note = "the User's Secret also holds the keys of an Account or a Cluster; set secretTemplate.name to move \
+         the credentials, and do not delete that Secret";
         warn(topology, user, "SecretShared", note).await;
     }
     let world = &topology.world;
@@ -68,7 +69,7 @@ pub async fn revoke_despite(
     clusters.retain(|cluster| !cluster.is_deleted);
     let is_revoked = user.spec.deletion_policy == DeletionPolicy::Delete;
     if clusters.is_empty() && *obstacle == Obstacle::Gone && is_revoked {
-        let note = "the Cluster is gone; the credentials are revoked if it is created again with its Secrets";
+        let note = "the Cluster no longer exists; the credentials will be revoked if it is recreated with its Secrets";
         warn(topology, user, "RevocationDeferred", note).await;
     }
     for cluster in &clusters {

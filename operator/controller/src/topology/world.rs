@@ -36,16 +36,17 @@ pub enum NoCluster {
     #[error("Cluster {namespace}/{name} does not exist; create it or correct clusterRef")]
     NotFound { namespace: String, name: String },
     #[error(
-        "Cluster {namespace}/{name} does not allow accounts of namespace {of}; add it to allowedNamespaces there"
+        "Cluster {namespace}/{name} does not allow accounts of namespace {of}; add it to the Cluster's \
+         allowedNamespaces"
     )]
     NotAllowed {
         namespace: String,
         name: String,
         of: String,
     },
-    #[error("namespace {namespace} has no Cluster; create one, or name one in clusterRef")]
+    #[error("namespace {namespace} has no Cluster; create one or set clusterRef")]
     None { namespace: String },
-    #[error("namespace {namespace} has several Clusters; name one in clusterRef")]
+    #[error("namespace {namespace} has several Clusters; set clusterRef to choose one")]
     Several { namespace: String },
 }
 

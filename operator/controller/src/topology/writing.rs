@@ -107,7 +107,12 @@ pub fn event(
     if outcome.action.is_some() {
         let changes = outcome.diff().iter().take(5);
         let changes: Vec<String> = changes
-            .map(|diff| format!("{}: {} became {}", diff.field, diff.observed, diff.desired))
+            .map(|diff| {
+                format!(
+                    "{} changed from {} to {}",
+                    diff.field, diff.observed, diff.desired
+                )
+            })
             .collect();
         let note = match changes.as_slice() {
             [] => message,
@@ -126,7 +131,7 @@ pub fn event(
 pub fn moved(old: &Value, new: &Value) -> Option<(EventType, &'static str, String)> {
     let (before, now) = (&old["moving"], &new["moving"]);
     if now.is_null() {
-        let note = "it is where it belongs".to_owned();
+        let note = "replicas finished moving to the target servers".to_owned();
         return (!before.is_null()).then_some((EventType::Normal, "Moved", note));
     }
     // Each step of one move is in the status.
@@ -139,7 +144,7 @@ pub fn moved(old: &Value, new: &Value) -> Option<(EventType, &'static str, Strin
     Some(match servers.as_slice() {
         [] => (EventType::Warning, "MoveBlocked", reason.to_owned()),
         some => {
-            let note = format!("it moves to the servers {}", some.join(", "));
+            let note = format!("moving replicas to servers {}", some.join(", "));
             (EventType::Normal, "Moving", note)
         }
     })

@@ -83,7 +83,7 @@ impl Servers {
         match client.connection_state() {
             State::Connected => Ok(client),
             State::Pending | State::Disconnected => {
-                let message = "the connection is lost and is made again";
+                let message = "connection lost; reconnecting";
                 Err(RequestError::NotReachable(message.to_owned()))
             }
         }
@@ -209,7 +209,7 @@ fn client_config(tls: &Tls) -> Result<ClientConfig, String> {
         roots.add(certificate).map_err(|error| error.to_string())?;
     }
     if roots.is_empty() {
-        return Err("ca.crt holds no certificate".to_owned());
+        return Err("ca.crt contains no certificate".to_owned());
     }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = KnownServers::new(roots, certificates(&tls.shown)?, &provider)?;

@@ -73,7 +73,7 @@ async fn try_reconcile(
         None => None,
     };
     let Some(key) = key_for(registry, wanted).await? else {
-        let message = "it does not exist, and managementPolicy Observe creates nothing";
+        let message = "not found on the server, and managementPolicy Observe does not create it";
         let verdict = Verdict::stalled("NotFound", &message);
         return Ok(Reconciled::not_begun(verdict));
     };
@@ -82,7 +82,7 @@ async fn try_reconcile(
     let imports = match imports(registry, wanted).await? {
         Imports::Known(imports) => imports,
         Imports::Awaiting(exporter) => {
-            let message = format!("{exporter}, which it imports from, has no key yet");
+            let message = format!("cannot import from {exporter}: it has no key yet");
             let verdict = Verdict::retrying("ExporterNotReady", &message);
             return Ok(Reconciled::not_begun(verdict));
         }
@@ -237,7 +237,7 @@ async fn publish(
 fn judged_by_authorization(verdict: Verdict, without_key: Option<ResourceId>) -> Verdict {
     match (without_key, verdict) {
         (Some(id), Verdict::Synced | Verdict::Changed(_)) => {
-            let message = format!("{id}, which authorization names, has no key yet");
+            let message = format!("{id}, referenced in authorization, has no key yet");
             Verdict::retrying("AuthorizationNotReady", &message)
         }
         (_, verdict) => verdict,

@@ -46,7 +46,8 @@ pub(super) async fn decide(
             Some(exporter) => by_rules((&id, &exporter), applicant, import),
             None if applicant.existing.iter().any(is_same) => Decision::Allowed,
             None => Decision::Refused(format!(
-                "{id} no longer manages the account that exports {}, so it accepts no new imports; create it again",
+                "{id} no longer manages the account that exports {}, so new imports are rejected; recreate \
+                 that Account",
                 import.subject
             )),
         },
@@ -96,13 +97,14 @@ fn by_rules(
         .collect();
     if !lists.iter().all(|list| list.iter().any(is_applicant)) {
         return Decision::Refused(format!(
-            "{id} does not export {} to {}; add it to the export's importers there",
+            "{id} does not export {} to {}; add this Account to the export's importers",
             import.subject, applicant.id
         ));
     }
     if lists.is_empty() && !exporter.allows(namespace) {
         return Decision::Refused(format!(
-            "{id} does not allow namespace {namespace}; add it to the export's importers or to allowedNamespaces there"
+            "{id} does not allow namespace {namespace}; add it to the export's importers or to that Account's \
+             allowedNamespaces"
         ));
     }
     // Under another policy the brokers may have exports that the resource does not list.

@@ -93,12 +93,15 @@ impl Grant {
 
 impl Ledger {
     pub(super) fn decode(text: &str) -> Result<Ledger, String> {
-        let corrupt = |error| format!("the ledger is corrupt ({error}); restore it");
+        let corrupt = |error| {
+            format!("the credentials ledger is corrupt ({error}); restore it from a backup")
+        };
         let value: serde_json::Value = serde_json::from_str(text).map_err(corrupt)?;
         match &value["version"] {
             version if *version == FORMAT_VERSION => serde_json::from_value(value).map_err(corrupt),
             version => Err(format!(
-                "the ledger has format version {version}, and this release reads {FORMAT_VERSION}; upgrade Weir"
+                "the credentials ledger has format version {version}, but this release supports \
+                 {FORMAT_VERSION}; upgrade Weir"
             )),
         }
     }

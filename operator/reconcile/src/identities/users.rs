@@ -64,8 +64,9 @@ async fn try_reconcile(
     };
     let mut open = registry.open_ledger(&key).await?;
     if can_issue && !open.ledger.knows(id) && open.ledger.is_full() {
-        let message =
-            format!("the ledger of {account} is full; delete Users or use another Account");
+        let message = format!(
+            "the credentials ledger of {account} is full; delete Users or use another Account"
+        );
         return Ok(plain(Verdict::stalled("TooManyUsers", &message)));
     }
     let kept = kept(registry, id, user).await;
@@ -79,7 +80,7 @@ async fn try_reconcile(
             provided.unwrap_or_else(|error| plain(error.verdict()))
         }
         _ => {
-            let message = format!("{account} does not admit this User on this cluster");
+            let message = format!("{account} does not allow this User on this cluster");
             plain(Verdict::stalled("ReferenceNotUsable", &message))
         }
     };
@@ -213,7 +214,7 @@ fn account_of(token: &UserClaims) -> &str {
 }
 
 fn not_ready(account: &ResourceId) -> Verdict {
-    let message = format!("{account} has no key yet that servers know");
+    let message = format!("{account} is not ready: the brokers do not have its signing key yet");
     Verdict::retrying("AccountNotReady", &message)
 }
 

@@ -390,7 +390,7 @@ fn consumers_are_where_their_stream_is() {
     let id = far.iter().next().expect("one").id();
     let error = report.get(&id).and_then(|found| found.error.clone());
     let error = error.unwrap_or_default();
-    assert!(error.contains("belongs elsewhere"), "{error}");
+    assert!(error.contains("has a different accountRef"), "{error}");
 }
 
 #[test]

@@ -39,8 +39,8 @@ pub(super) fn explain(loss: &Difference, change: &str) -> String {
         desired,
     } = loss.shown();
     format!(
-        "{field} from {observed} to {desired} removes messages; to allow this change, and no other, \
-         set the annotation {APPROVE_ANNOTATION}: {change}"
+        "changing {field} from {observed} to {desired} deletes messages; to approve only this change, set the \
+         annotation {APPROVE_ANNOTATION}: {change}"
     )
 }
 

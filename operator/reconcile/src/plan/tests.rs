@@ -158,7 +158,7 @@ fn what_others_manage_is_never_touched() {
         let observed = applied(&wanted, owned.clone());
         blocked(
             &decide(&wanted, &observed),
-            "belongs to Stream/default/s@elsewhere",
+            "owned by Stream/default/s@elsewhere",
         );
         let deletion = plan_deletion(&wanted, Some(&observed), &mark_of(&wanted));
         assert_eq!(deletion, Plan::Nothing);
@@ -221,7 +221,7 @@ fn changes_that_servers_refuse_are_not_tried() {
     illegal(
         &plain,
         json!({"storage": "memory"}),
-        "storage is memory on the server and can not become file",
+        "storage cannot be changed from memory to file",
     );
     illegal(&plain, json!({"retention": "workqueue"}), "retention");
     illegal(

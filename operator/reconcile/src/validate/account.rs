@@ -91,7 +91,7 @@ fn signing(keys: &SigningKeys) -> Result<Signing, Invalid> {
         return Err(invalid("signingKeys.rotation.every", message));
     }
     if overlap > every {
-        let message = format!("must be at most every, {every}, or keys pile up");
+        let message = format!("must not exceed signingKeys.rotation.every ({every})");
         return Err(invalid("signingKeys.rotation.overlap", message));
     }
     Ok(Signing {
@@ -126,7 +126,7 @@ fn imports(
         Some(key) => Ok(Exporter::Key(key.clone())),
         None => {
             let exporter = exporters.next().map(Exporter::Account);
-            exporter.ok_or_else(|| invalid("imports", "needs accountRef or accountKey"))
+            exporter.ok_or_else(|| invalid("imports", "requires accountRef or accountKey"))
         }
     };
     let imports = imports.iter();

@@ -18,7 +18,7 @@ pub(super) fn validate(bucket: &KVBucket, to: References) -> Result<ValidatedAss
     let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
     if !name.chars().all(is_valid) {
         let message =
-            format!("{name:?} is no name for a bucket; set one of letters, digits, _ and -");
+            format!("{name:?} is not a valid bucket name; use only letters, digits, _ and -");
         return Err(invalid("bucket", message));
     }
     Ok(ValidatedAsset {

@@ -18,7 +18,7 @@ pub(super) fn validate(consumer: &Consumer, to: References) -> Result<ValidatedA
     let resource = Resource::Consumer(Box::new(consumer.clone()));
     let stream = to
         .stream
-        .ok_or_else(|| invalid("streamRef", "is missing"))?;
+        .ok_or_else(|| invalid("streamRef", "is required"))?;
     Ok(ValidatedAsset {
         id: resource.id(),
         place: to.place,
@@ -40,7 +40,7 @@ fn config(consumer: &Consumer) -> Result<Config, Invalid> {
     let mut config = Config::default();
     let name = consumer.consumer_name();
     if name.contains('.') {
-        let message = format!("{name:?} is no name for a consumer; set one without points");
+        let message = format!("{name:?} is not a valid consumer name; set a name without dots");
         return Err(invalid("name", message));
     }
     config.set("name", name.clone());
@@ -125,7 +125,7 @@ fn set_ack(config: &mut Config, consumer: &Consumer) -> Result<(), Invalid> {
         (_, None) => ack.wait.unwrap_or(DEFAULT_ACK_WAIT),
     };
     if is_waited_for && wait.is_zero() {
-        return Err(invalid("ack.wait", "must be longer than 0"));
+        return Err(invalid("ack.wait", "must be greater than 0"));
     }
     let backoff: Vec<u64> = backoff.into_iter().map(Duration::as_nanos).collect();
     config.set("ack_policy", policy);
@@ -144,7 +144,7 @@ fn set_delivery(config: &mut Config, consumer: &Consumer) -> Result<(), Invalid>
     let (subject, max_waiting) = match (&spec.type_, &spec.push) {
         (ConsumerType::Pull, _) => (None, pull.max_waiting.unwrap_or(DEFAULT_MAX_WAITING)),
         (ConsumerType::Push, Some(push)) => (Some(push.subject.clone()), 0),
-        (ConsumerType::Push, None) => return Err(invalid("push", "is missing")),
+        (ConsumerType::Push, None) => return Err(invalid("push", "is required")),
     };
     let mut push = spec.push.clone().unwrap_or_default();
     if spec.ack.policy == AckPolicy::FlowControl {

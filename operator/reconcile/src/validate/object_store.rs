@@ -14,7 +14,7 @@ pub(super) fn validate(store: &ObjectStore, to: References) -> Result<ValidatedA
     let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
     if !name.chars().all(is_valid) {
         let message =
-            format!("{name:?} is no name for a store; set one of letters, digits, _ and -");
+            format!("{name:?} is not a valid object store name; use only letters, digits, _ and -");
         return Err(invalid("bucket", message));
     }
     Ok(ValidatedAsset {

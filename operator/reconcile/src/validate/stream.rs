@@ -83,7 +83,7 @@ fn set_limits(config: &mut Config, stream: &Stream) -> Result<(), Invalid> {
         .duplicate_window
         .unwrap_or_else(|| default_duplicate_window(max_age));
     if max_age.is_some_and(|age| window > age) {
-        let message = "is longer than limits.maxAge; shorten it or keep messages longer";
+        let message = "must not exceed limits.maxAge; shorten it or raise maxAge";
         return Err(invalid("duplicateWindow", message));
     }
     let discard = spec.discard.clone().unwrap_or_default();

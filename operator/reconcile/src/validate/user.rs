@@ -44,7 +44,7 @@ pub(crate) struct Life {
 pub(super) fn validate(user: &User, to: References) -> Result<ValidatedUser, Invalid> {
     let spec = &user.spec;
     let Place::Account(account) = to.place else {
-        return Err(invalid("accountRef", "is missing"));
+        return Err(invalid("accountRef", "is required"));
     };
     let proof = proof(spec)?;
     let claims = jwt::User {
@@ -87,7 +87,7 @@ fn proof(spec: &UserSpec) -> Result<Proof, Invalid> {
             Ok(Proof::OwnKey(key.clone()))
         }
         (AuthMethod::NKey, _) => {
-            let message = "is no public key of a user; copy all of it, from the U at its start";
+            let message = "is not a valid user public key; copy the whole key, which starts with U";
             Err(invalid("publicKey", message))
         }
     }
@@ -130,7 +130,7 @@ fn life(
     }
     let before = rotate_before.map_or(life.as_secs() / RENEW_AT_A, Duration::as_secs);
     if before >= life.as_secs() {
-        let message = "must be shorter than expiresAfter, or credentials are renewed without end";
+        let message = "must be shorter than expiresAfter";
         return Err(invalid("rotateBefore", message));
     }
     Ok(Some(Life {

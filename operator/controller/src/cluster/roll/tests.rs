@@ -67,7 +67,7 @@ fn a_server_that_is_down_waits_for_nothing() {
     let mut server = server(1);
     let leaving = Next::Wait {
         server: "shop-2".to_owned(),
-        why: "its streams move to other servers".to_owned(),
+        why: "its stream replicas are moving to other brokers".to_owned(),
     };
     let waits = postponed(&server, &leaving, true);
     assert!(matches!(waits, Some(Decision::Wait { server, .. }) if server == "shop-2"));
@@ -124,7 +124,7 @@ fn a_broken_version_is_replaced_where_it_is_down_already() {
     servers[2].outdated = false;
     servers[2].trouble = Some(Trouble::NoImage("not found".to_owned()));
     let why = waits_for(&servers, 2);
-    assert!(why.contains("image can not be fetched: not found"), "{why}");
+    assert!(why.contains("image pull failed: not found"), "{why}");
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub const SERVERS_NOT_READY: &str = "ServersNotReady";
 pub const NOT_CATCHING_UP: &str = "NotCatchingUp";
 /// How long a server may take to catch up before people are told.
 const CATCHING_UP_MAX: SignedDuration = SignedDuration::from_hours(1);
-const HIBERNATED: &str = "all servers are stopped until hibernated is taken back";
+const HIBERNATED: &str = "the cluster is hibernated; set hibernated: false to start the brokers";
 
 pub fn claims(
     situation: &Situation<'_>,
@@ -46,7 +46,7 @@ pub fn claims(
     let goes_on = ready.holds != Some(true) && stalled.holds != Some(true) && !sleeps;
     let reconciling = match goes_on {
         true => Claim::new(RECONCILING, true, ready.reason, ready.message.clone()),
-        false => Claim::new(RECONCILING, false, "Done", "nothing is being changed"),
+        false => Claim::new(RECONCILING, false, "Done", "no changes in progress"),
     };
     vec![
         ready,
@@ -79,7 +79,7 @@ fn ready(
         .iter()
         .filter(|server| server.pod != PodState::Ready);
     if let Some(server) = away.next() {
-        let message = format!("server {} is not ready{}", server.name, server.because());
+        let message = format!("broker {} is not ready{}", server.name, server.because());
         return Claim::new(READY, false, SERVERS_NOT_READY, message);
     }
     if let Some(full) = full_volume(situation.servers, READY, false) {
@@ -106,7 +106,7 @@ fn ready(
         let routes = situation.route_tls.condition();
         return Claim::new(READY, false, routes.reason, routes.message);
     }
-    Claim::new(READY, true, "Ready", "all servers are ready and up to date")
+    Claim::new(READY, true, "Ready", "all brokers are ready and up to date")
 }
 
 /// Clients, and other servers, refuse servers whose certificate has ended.
@@ -117,7 +117,8 @@ fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
         Some((listener.name(), &tls.name, end))
     });
     let (listener, secret, end) = ended?;
-    let message = format!("the {listener} certificate in Secret {secret} ended at {end}; renew it");
+    let message =
+        format!("the {listener} certificate in Secret {secret} expired at {end}; renew it");
     Some(Claim::new(READY, false, "CertificateExpired", message))
 }
 
@@ -129,10 +130,11 @@ fn expiring(situation: &Situation<'_>, now: Timestamp) -> Claim {
         (end.duration_since(now) <= tls.notice()).then(|| (listener.name(), &tls.name, end))
     });
     let Some((listener, secret, end)) = due else {
-        let message = "no certificate ends soon";
+        let message = "no certificate expires soon";
         return Claim::new(CERTIFICATE_EXPIRING, false, "NoneSoon", message);
     };
-    let message = format!("the {listener} certificate in Secret {secret} ends at {end}; renew it");
+    let message =
+        format!("the {listener} certificate in Secret {secret} expires at {end}; renew it");
     Claim::new(CERTIFICATE_EXPIRING, true, "CertificateExpiring", message)
 }
 
@@ -141,7 +143,8 @@ fn full_volume(servers: &[Server], type_: &'static str, holds: bool) -> Option<C
     let is_full = |server: &&Server| server.reliance.as_ref().is_some_and(|found| found.full);
     let server = servers.iter().find(is_full)?;
     let message = format!(
-        "the volume of server {} is full and it confirms nothing: raise storage.size, or remove messages; it goes on by itself",
+        "the volume of broker {} is full, so it cannot acknowledge writes: raise storage.size or delete \
+         messages; writes resume automatically",
         server.name
     );
     Some(Claim::new(type_, holds, "VolumeFull", message))
@@ -150,7 +153,7 @@ fn full_volume(servers: &[Server], type_: &'static str, holds: bool) -> Option<C
 /// What people named can not be used.
 fn kept_certificate(situation: &Situation<'_>, type_: &'static str, holds: bool) -> Option<Claim> {
     let problem = situation.valid.certificates.problem.as_ref()?;
-    let message = format!("{problem}; servers keep the certificate that they have");
+    let message = format!("{problem}; brokers keep their current certificate");
     Some(Claim::new(type_, holds, problem.reason(), message))
 }
 
@@ -160,16 +163,17 @@ fn quorum(situation: &Situation<'_>) -> Claim {
             type_: QUORUM_HEALTHY,
             holds: None,
             reason: "NoAnswer",
-            message: "no server answers".to_owned(),
+            message: "no broker responds on its monitoring port".to_owned(),
         };
     }
     match &situation.observed.meta_leader {
         Some(leader) => {
-            let message = format!("server {leader} leads the cluster");
+            let message = format!("broker {leader} is the meta leader");
             Claim::new(QUORUM_HEALTHY, true, "Leader", message)
         }
         None => {
-            let message = "the cluster has no leader: most of its servers must reach each other";
+            let message =
+                "no meta leader: quorum requires a majority of the brokers to reach each other";
             Claim::new(QUORUM_HEALTHY, false, "NoLeader", message)
         }
     }
@@ -185,7 +189,7 @@ fn available(situation: &Situation<'_>, quorum: &Claim) -> Claim {
         .iter()
         .filter(|server| server.pod == PodState::Ready);
     let ready = ready.count();
-    let message = format!("{ready} of {} servers are ready", servers.len());
+    let message = format!("{ready} of {} brokers are ready", servers.len());
     if ready * 2 <= servers.len() {
         return Claim::new(AVAILABLE, false, "TooFewServers", message);
     }
@@ -204,13 +208,14 @@ fn apart(situation: &Situation<'_>) -> Claim {
         };
         if let Some(other) = nodes.insert(node, &server.name) {
             let message = format!(
-                "servers {other} and {} share node {node}, whose loss would be the loss of both: add nodes; with podTemplate.onePerNode servers wait for one of their own",
+                "brokers {other} and {} share node {node}, so one node failure stops both: add nodes; set \
+                 podTemplate.onePerNode to require a separate node for each broker",
                 server.name
             );
             return Claim::new(SERVERS_APART, false, "NodeShared", message);
         }
     }
-    let message = "every server has a node of its own";
+    let message = "each broker runs on a separate node";
     Claim::new(SERVERS_APART, true, "Apart", message)
 }
 
@@ -221,12 +226,13 @@ fn catching_up(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
     let (reason, message) = match now.duration_since(*since) <= CATCHING_UP_MAX {
         true => (
             "CatchingUp",
-            format!("server {server} is catching up; drains of nodes wait for it"),
+            format!("broker {server} is catching up; node drains are blocked until it is current"),
         ),
         false => (
             NOT_CATCHING_UP,
             format!(
-                "server {server} has not caught up since {since}, and drains of nodes wait for it: its log and /healthz say what keeps it; to go on all the same, delete the pods on the node"
+                "broker {server} has been catching up since {since} and blocks node drains: check its log and \
+                 /healthz; to proceed anyway, delete the pods on the node being drained"
             ),
         ),
     };
@@ -236,7 +242,10 @@ fn catching_up(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
 fn safe(situation: &Situation<'_>) -> Claim {
     for server in situation.servers {
         let Some(reliance) = &server.reliance else {
-            let message = format!("nobody says whether server {} can be stopped", server.name);
+            let message = format!(
+                "the safe-to-stop check (/safez) returned no result for broker {}",
+                server.name
+            );
             return Claim {
                 type_: SAFE_TO_RESTART,
                 holds: None,
@@ -245,18 +254,19 @@ fn safe(situation: &Situation<'_>) -> Claim {
             };
         };
         if !reliance.safe {
-            let message = format!("server {}: {}", server.name, roll::blockers(reliance));
+            let message = format!("broker {}: {}", server.name, roll::blockers(reliance));
             return Claim::new(SAFE_TO_RESTART, false, "InUse", message);
         }
     }
-    let message = "any one server can be stopped";
+    let message = "any one broker can be stopped safely";
     Claim::new(SAFE_TO_RESTART, true, "Safe", message)
 }
 
 fn upgrading(situation: &Situation<'_>) -> Claim {
     let waiting = situation.waiting.join(", ");
     if situation.valid.spec.update.strategy == UpdateStrategy::Manual && !waiting.is_empty() {
-        let message = format!("waiting for a person to delete the pods {waiting}");
+        let message =
+            format!("update.strategy is Manual; delete these pods to update them: {waiting}");
         return Claim::new(UPGRADING, true, "WaitingForPerson", message);
     }
     match situation.roll {
@@ -265,21 +275,22 @@ fn upgrading(situation: &Situation<'_>) -> Claim {
             type_: UPGRADING,
             holds: None,
             reason: "ChangeNotSeen",
-            message: "Kubernetes has still to look at a change of the pods".to_owned(),
+            message: "waiting for the StatefulSet controller to observe the latest change"
+                .to_owned(),
         },
-        Decision::Done => Claim::new(UPGRADING, false, "UpToDate", "every server is up to date"),
+        Decision::Done => Claim::new(UPGRADING, false, "UpToDate", "all brokers are up to date"),
         Decision::Restart { server } => {
-            let message = format!("server {server} is restarted; to be restarted: {waiting}");
+            let message = format!("restarting broker {server}; pending restart: {waiting}");
             Claim::new(UPGRADING, true, "Restarting", message)
         }
         Decision::Later { server } => {
             let message = format!(
-                "server {server} is restarted in the next maintenance window; to be restarted: {waiting}"
+                "broker {server} restarts in the next maintenance window; pending restart: {waiting}"
             );
             Claim::new(UPGRADING, true, "WaitingForWindow", message)
         }
         Decision::Wait { server, why } => {
-            let message = format!("waiting for server {server}: {why}; to be restarted: {waiting}");
+            let message = format!("waiting for broker {server}: {why}; pending restart: {waiting}");
             Claim::new(UPGRADING, true, "Restarting", message)
         }
     }
@@ -296,7 +307,7 @@ fn no_image(situation: &Situation<'_>) -> Option<Claim> {
         |server: &&Server| matches!(server.trouble, Some(Trouble::NoImage(_))) && !server.outdated;
     let server = situation.servers.iter().find(waits)?;
     let message = format!(
-        "server {} does not start{}; correct image or imagePullSecrets; until then no other server is touched",
+        "broker {} cannot start{}; correct image or imagePullSecrets; no other broker is restarted until then",
         server.name,
         server.because()
     );
@@ -306,22 +317,31 @@ fn no_image(situation: &Situation<'_>) -> Option<Claim> {
 fn resizing(situation: &Situation<'_>) -> Claim {
     match &situation.plan.next {
         Next::Growing => {
-            return Claim::new(RESIZING, true, "AddingServers", "servers are being added");
+            return Claim::new(
+                RESIZING,
+                true,
+                "AddingServers",
+                "scaling up: adding brokers",
+            );
         }
         Next::Evacuate { server } => {
-            let message = format!("server {server} is to leave: its streams move to other servers");
+            let message = format!(
+                "scaling down broker {server}: its stream replicas are moving to other brokers"
+            );
             return Claim::new(RESIZING, true, "Evacuating", message);
         }
         Next::Remove { server } => {
-            let message = format!("server {server} is to leave: nothing is on it any more");
+            let message = format!(
+                "scaling down broker {server}: evacuation is complete, removing it from the cluster"
+            );
             return Claim::new(RESIZING, true, "Removing", message);
         }
         Next::Wait { server, why } => {
-            let message = format!("server {server} is to leave: {why}");
+            let message = format!("scaling down broker {server}: {why}");
             return Claim::new(RESIZING, true, "Evacuating", message);
         }
         Next::Refused { server, why } => {
-            let message = format!("server {server} can not leave: {why}");
+            let message = format!("cannot scale down broker {server}: {why}");
             return Claim::new(RESIZING, false, "ScaleDownRefused", message);
         }
         Next::Nothing => {}
@@ -334,10 +354,10 @@ fn resizing(situation: &Situation<'_>) -> Claim {
             RESIZING,
             false,
             "Settled",
-            "servers and volumes are as wanted",
+            "broker count and volume sizes match the spec",
         ),
         false => {
-            let message = format!("volumes grow: {}", situation.growing.join(", "));
+            let message = format!("expanding PVCs: {}", situation.growing.join(", "));
             Claim::new(RESIZING, true, "GrowingVolumes", message)
         }
     }
@@ -351,7 +371,10 @@ fn config(situation: &Situation<'_>) -> Claim {
         )
     });
     if let Some(server) = stale {
-        let message = format!("server {} has still to read its configuration", server.name);
+        let message = format!(
+            "broker {} has not loaded the current configuration yet",
+            server.name
+        );
         return Claim::new(CONFIG_APPLIED, false, "Reloading", message);
     }
     let unknown = situation
@@ -364,12 +387,12 @@ fn config(situation: &Situation<'_>) -> Claim {
             holds: None,
             reason: "NoAnswer",
             message: format!(
-                "server {} does not say which configuration it has",
+                "broker {} has not reported its configuration hash",
                 server.name
             ),
         },
         None => {
-            let message = "every server has read its configuration";
+            let message = "all brokers have loaded the current configuration";
             Claim::new(CONFIG_APPLIED, true, "Applied", message)
         }
     }
@@ -410,7 +433,7 @@ fn stalled(
     if let Some(late) = late(situation, update, now) {
         return late;
     }
-    Claim::new(STALLED, false, "Working", "nothing waits for a person")
+    Claim::new(STALLED, false, "Working", "no manual action required")
 }
 
 /// What takes longer than it may.
@@ -418,12 +441,14 @@ fn late(situation: &Situation<'_>, update: Option<&UpdateStatus>, now: Timestamp
     let spec = &situation.valid.spec;
     let (deadline, reason, what) = match (&situation.plan.next, situation.roll) {
         (Next::Wait { server, why }, _) => {
-            let what = format!("server {server} does not get empty: {why}");
+            let what = format!("evacuation of broker {server} exceeded scaleDown.timeout: {why}");
             (spec.scale_down.timeout, "EvacuationStalled", what)
         }
         // A person who restarts servers himself takes the time that he needs.
         (_, Decision::Wait { server, why }) if spec.update.strategy == UpdateStrategy::Rolling => {
-            let what = format!("the roll waits for server {server}: {why}");
+            let what = format!(
+                "rolling update exceeded update.progressDeadline waiting for broker {server}: {why}"
+            );
             (spec.update.progress_deadline, "RollStalled", what)
         }
         _ => return None,

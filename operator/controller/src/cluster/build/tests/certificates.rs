@@ -35,15 +35,17 @@ fn servers_keep_the_certificate_they_have_when_what_is_named_can_not_be_used() {
     let mounted = before.objects.certificates.clone().expect("there are some");
     type Damage<'a> = (&'a str, &'a dyn Fn(&mut TlsSecret));
     let damages: [Damage<'_>; 5] = [
-        ("tls.crt is no certificate", &|tls| {
+        ("tls.crt is not a PEM certificate", &|tls| {
             tls.certificate = "?".to_owned()
         }),
-        ("tls.key is no private key", &|tls| {
+        ("tls.key is not a PEM private key", &|tls| {
             tls.key = reconcile::Secret::new("?")
         }),
-        ("does not go with", &|tls| tls.key = certificate("").key),
+        ("does not match", &|tls| tls.key = certificate("").key),
         ("ca.crt", &|tls| tls.authority = "?".to_owned()),
-        ("is for servers alone", &|tls| *tls = for_servers_alone()),
+        ("lacks the client authentication", &|tls| {
+            *tls = for_servers_alone()
+        }),
     ];
     for (why, damage) in damages {
         let named = found.tls.get("shop-client").expect("it is there").clone();
@@ -170,7 +172,9 @@ fn servers_wait_for_certificates_that_are_being_made() {
         !failed.heals() && failed.to_string().contains("not allowed"),
         "{failed}"
     );
-    let absent = awaited(Issuance::Missing("it is not there; install it".to_owned()));
+    let absent = awaited(Issuance::Missing(
+        "it is not installed; install it".to_owned(),
+    ));
     assert!(
         !absent.heals() && absent.to_string().contains("install it"),
         "{absent}"

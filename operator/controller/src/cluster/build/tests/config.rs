@@ -95,19 +95,19 @@ fn what_brokers_could_not_use_or_the_operator_needs_is_refused() {
         ("{lame_duck_duration: 5s}", "minimum is 30 seconds"),
         (
             "{ping_interval: 1m, server_name: a}",
-            "called like their pods",
+            "named after their pods",
         ),
         ("{server_tags: [a]}", "use serverTags"),
         ("{server_metadata: {a: b}}", "server_metadata"),
-        ("{port: 4223}", "port 4222"),
-        ("{Listen: \"0.0.0.0:1\"}", "port 4222"),
+        ("{port: 4223}", "always 4222"),
+        ("{Listen: \"0.0.0.0:1\"}", "always 4222"),
         ("{monitor_port: 1}", "port 8222"),
         ("{http_base_path: /nats}", "port 8222"),
         ("{trace: true}", "use logLevel"),
-        ("{log_file: /data/log}", "standard error"),
-        ("{resolver: MEMORY}", "kinds Account and User"),
-        ("{no_sys_acc: true}", "kinds Account and User"),
-        ("{authorization: {token: a}}", "kinds Account and User"),
+        ("{log_file: /data/log}", "stderr"),
+        ("{resolver: MEMORY}", "Account and User resources"),
+        ("{no_sys_acc: true}", "Account and User resources"),
+        ("{authorization: {token: a}}", "Account and User resources"),
         ("{accounts: {a: {}}}", "operators do not allow"),
         ("{max_conn: 5}", "use limits.maxConnections"),
         ("{write_deadline: 1m}", "use limits.writeDeadline"),
@@ -125,11 +125,17 @@ fn what_brokers_could_not_use_or_the_operator_needs_is_refused() {
             "{jetstream: {limits: {max_ha_assets: 1}}}",
             "use jetstream.limits",
         ),
-        ("{cluster: {name: other}}", "the operator joins"),
-        ("{cluster: {tls: {insecure: true}}}", "the operator joins"),
+        (
+            "{cluster: {name: other}}",
+            "the operator configures the routes",
+        ),
+        (
+            "{cluster: {tls: {insecure: true}}}",
+            "the operator configures the routes",
+        ),
         (
             "{cluster: {routes: [\"nats://a:1\"]}}",
-            "the operator joins",
+            "the operator configures the routes",
         ),
         ("{ws: {port: 1, no_tls: true}}", "listeners.websocket"),
         ("{leafnodes: {port: 7422}}", "not supported"),
@@ -141,7 +147,7 @@ fn what_brokers_could_not_use_or_the_operator_needs_is_refused() {
     }
     for (added, why) in [
         ("{tls: {cert_file: /tmp/other.crt}}", "/tmp/other.crt"),
-        ("{tls: {handshake_first: true}}", "greeting"),
+        ("{tls: {handshake_first: true}}", "expects INFO"),
         ("{websocket: {tls: {verify: true}}}", "listeners.websocket"),
     ] {
         let refused = check("everything", added).expect_err(added);
