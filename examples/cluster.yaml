@@ -1,4 +1,4 @@
-# Three brokers, each on its own volume, on different nodes and in different zones where there are several.
+# Three brokers, each with its own volume, spread across nodes and zones where possible.
 #   kubectl apply -f examples/cluster.yaml -f examples/orders.yaml
 apiVersion: weir.dev/v1alpha1
 kind: Cluster
@@ -8,7 +8,7 @@ spec:
   replicas: 3
   storage:
     size: 2Gi
-  # A broker in zone eu-1 has the tag zone:eu-1, by which streams can ask for a place.
+  # A broker in zone eu-1 gets the server tag zone:eu-1, which streams can use for placement.
   serverTags:
     fromNodeLabels:
       zone: topology.kubernetes.io/zone

@@ -1,13 +1,13 @@
-# Brokers that clients outside Kubernetes reach, through a load balancer and encrypted.
+# A cluster exposed to clients outside Kubernetes through a load balancer, with TLS.
 #
-# Before you apply it, write your own names in place of example.com, and the name of an issuer of cert-manager in
-# place of `internal`. It has to sign names inside Kubernetes, too, so one of kind CA or Vault. Without cert-manager
-# write `secretName` in place of `issuerRef`, as examples/secure.yaml does.
+# Before applying, replace example.com with your domain and `internal` with your cert-manager issuer. The issuer must
+# also sign in-cluster DNS names, so use a CA or Vault issuer. Without cert-manager, use `secretName` instead of
+# `issuerRef`, as in examples/secure.yaml.
 #
 #   kubectl apply -f examples/exposed.yaml
 #   kubectl get cluster.weir.dev exposed -o jsonpath={.status.endpoints}       # the load balancer's address
 #
-# From anywhere:
+# Connect from outside Kubernetes:
 #
 #   kubectl get secret visitor -o jsonpath='{.data.user\.creds}' | base64 -d > visitor.creds
 #   kubectl get secret visitor -o jsonpath='{.data.ca\.crt}' | base64 -d > ca.crt
@@ -27,17 +27,17 @@ spec:
           name: internal
           kind: ClusterIssuer
       expose:
-        # NodePort opens a port of every node instead, for networks without load balancers.
+        # Use NodePort where no load balancer is available.
         type: LoadBalancer
-        # What brokers tell clients as their address. Without it clients are told none, and come back through the load balancer.
+        # The address that brokers advertise. Without it they advertise none, and clients reconnect through the load balancer.
         advertise: nats.example.com
-        # For whoever gives the load balancer its name, here external-dns.
+        # Service annotations, here for external-dns to create the DNS record.
         annotations:
           external-dns.alpha.kubernetes.io/hostname: nats.example.com
-        # Who may connect. Leave it out to let in everybody who has credentials.
+        # Allowed client CIDRs. Omit to accept any address; credentials are still required.
         loadBalancerSourceRanges:
         - 203.0.113.0/24
-    # For pages in a browser, at wss://nats.example.com:8080.
+    # For browsers, at wss://nats.example.com:8080.
     websocket:
       tls:
         issuerRef:
@@ -53,10 +53,10 @@ kind: Account
 metadata:
   name: public
 spec:
-  # Needed only where the namespace has several Clusters.
+  # Required only if the namespace has several Clusters.
   clusterRef:
     name: exposed
-  # One careless client should not take the brokers away from all others.
+  # Limits keep one misbehaving client from exhausting the brokers.
   limits:
     connections: 1000
     maxPayload: 64Ki

@@ -1,12 +1,12 @@
-# Streams on NATS servers that the operator does not run: those of another team, of a provider, or the ones that you
-# have had for years. Instead of an Account, each resource names the servers (`connection`).
+# Streams on external NATS servers that the operator does not manage, such as another team's, a provider's or an
+# existing installation. Each resource sets `connection` instead of `accountRef`.
 #
-# Credentials with which streams can be made, as `nats` and `nsc` write them, go into a Secret:
+# Store a credentials file (as written by `nats` or `nsc`) that is allowed to create streams in a Secret:
 #
 #   kubectl create secret generic old-servers --from-file=user.creds=me.creds
 #   kubectl apply -f examples/external-servers.yaml
 #
-# For what the servers have already, `kubectl weir export` writes such a file.
+# `kubectl weir export` generates such manifests from existing streams; see docs/migration.md.
 apiVersion: weir.dev/v1alpha1
 kind: Stream
 metadata:
@@ -18,7 +18,7 @@ spec:
     credsSecretRef:
       name: old-servers
       key: user.creds
-    # Where an authority of your own signed the servers' certificates: a Secret with ca.crt.
+    # If a private CA signed the servers' certificates, name a Secret with its ca.crt.
     # tls:
     #   secretName: old-servers-tls
   name: INVOICES
@@ -26,8 +26,8 @@ spec:
   replicas: 3
   limits:
     maxAge: 30d
-  # What if there is such a stream already? This takes it over if it is just as described here, and is the default.
-  # `Always` would change it, `Never` reports a conflict.
+  # The default: adopt an existing stream of this name if its configuration matches the spec.
+  # `Always` adopts and updates it; `Never` reports a conflict.
   adoptionPolicy: IfIdentical
 ---
 apiVersion: weir.dev/v1alpha1
@@ -46,7 +46,7 @@ spec:
   ack:
     wait: 1m
 ---
-# Looks and does not touch: `kubectl weir diff` tells where the bucket is not what is written here.
+# Observe changes nothing on the server; `kubectl weir diff` shows drift from this spec.
 apiVersion: weir.dev/v1alpha1
 kind: KVBucket
 metadata:

@@ -1,9 +1,9 @@
-# A place for files of any size, kept by the brokers themselves: each file is cut into messages, on several brokers.
+# An object store: the brokers store files of any size as chunks in a replicated stream.
 #
 # On this machine:   cargo run --release -- up examples/object-store.yaml
 # On Kubernetes:     kubectl apply -f examples/cluster.yaml -f examples/object-store.yaml
 #
-# With the credentials of `photographer`, every client of NATS can use it:
+# Any NATS client can use it with the credentials of `photographer`:
 #
 #   nats object put photos holiday.jpg
 #   nats object ls photos
@@ -13,7 +13,7 @@ kind: Account
 metadata:
   name: gallery
 spec:
-  # All replicas count: three copies of 1Gi are 3Gi.
+  # The limit counts all replicas: three replicas of 1Gi use 3Gi.
   jetstreamLimits:
     fileStore: 3Gi
 ---
@@ -34,11 +34,11 @@ spec:
     name: gallery
   description: Pictures of the last year
   replicas: 3
-  # When it is full new files are refused; none is dropped to make room.
+  # When the store is full, new objects are rejected; existing ones are not discarded.
   maxBytes: 1Gi
-  # Files go when they are this old. Leave it out to keep them.
+  # Objects expire at this age. Omit to keep them indefinitely.
   ttl: 365d
-  # Worth it for texts; pictures are compressed already.
+  # s2 helps with text; pictures are already compressed.
   compression: none
-  # Deleting this resource leaves the files where they are. `Delete` would take them along.
+  # Deleting this resource keeps the objects on the brokers. `Delete` would delete them.
   deletionPolicy: Retain

@@ -1,4 +1,4 @@
-# A shop's order flow: one tenant, two users, a replicated stream with a worker, and a bucket of settings.
+# A shop's order flow: one account, two users, a replicated stream with a consumer, and a key-value bucket.
 # Start it on this machine:  cargo run --release -- up examples/orders.yaml
 apiVersion: weir.dev/v1alpha1
 kind: Account
@@ -19,7 +19,7 @@ spec:
   accountRef:
     name: shop
 ---
-# May publish orders and receive answers, and nothing else.
+# May only publish orders and receive replies.
 apiVersion: weir.dev/v1alpha1
 kind: User
 metadata:

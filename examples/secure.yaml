@@ -1,6 +1,6 @@
-# Brokers that encrypt every connection, and two tenants of which one sees just what the other one shows.
+# A cluster with TLS on every connection, and two accounts, one of which imports a subject from the other.
 #
-# The Secret with the certificate comes first. Yours may come from wherever it likes; this makes one to try it with:
+# Create the TLS Secret first. Any CA will do; these commands create a test CA and certificate:
 #
 #   openssl req -x509 -newkey rsa:2048 -nodes -days 3650 -subj "/CN=authority" -keyout ca.key -out ca.crt
 #   openssl req -x509 -newkey rsa:2048 -nodes -days 365 -subj "/CN=secure" -keyout tls.key -out tls.crt \
@@ -9,8 +9,8 @@
 #   kubectl create secret generic secure-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
 #   kubectl apply -f examples/secure.yaml
 #
-# Clients connect to the first of these names, brokers to each other by the second: CLUSTER.NAMESPACE.svc and
-# *.CLUSTER-servers.NAMESPACE.svc. Put a new certificate into the Secret, and brokers use it without a restart.
+# Clients use the first name (CLUSTER.NAMESPACE.svc), routes between brokers the second (*.CLUSTER-servers.NAMESPACE.svc).
+# To rotate the certificate, update the Secret: brokers reload it without a restart.
 apiVersion: weir.dev/v1alpha1
 kind: Cluster
 metadata:
@@ -23,24 +23,24 @@ spec:
     client:
       tls:
         secretName: secure-tls
-    # Between brokers. Optional: without it they use a certificate from a CA that the operator manages.
+    # TLS for routes. Optional: by default the certificate comes from a CA that the operator manages (docs/cluster-tls.md).
     cluster:
       tls:
         secretName: secure-tls
-  # Who is let through to the brokers at all. The operator always is.
+  # Pods that may reach the client port. The operator is always allowed.
   networkPolicy:
     clientsFrom:
     - podSelector:
         matchLabels:
           messaging: "yes"
 ---
-# A tenant. What its users publish stays with them, but for what is exported.
+# An account's subjects are isolated from other accounts, except those it exports.
 apiVersion: weir.dev/v1alpha1
 kind: Account
 metadata:
   name: payments
 spec:
-  # Needed only where the namespace has several Clusters.
+  # Required only if the namespace has several Clusters.
   clusterRef:
     name: secure
   jetstreamLimits:
@@ -51,9 +51,9 @@ spec:
     - accountRef:
         name: audit
 ---
-# Its credentials are in the Secret `cashier`: user.creds, url, and ca.crt, by which clients know the brokers. New ones
-# are there ten days before the old ones end. Deleting the User locks out whoever still has them. Deleting the
-# Secret rotates them: the old ones are revoked two minutes later (rotationOverlap).
+# The Secret `cashier` holds user.creds, url, and the ca.crt that verifies the brokers. Credentials are renewed ten
+# days before they expire. Deleting the User revokes them. Deleting the Secret rotates them: the old ones are
+# revoked two minutes later (rotationOverlap). See docs/credentials.md.
 apiVersion: weir.dev/v1alpha1
 kind: User
 metadata:
@@ -68,7 +68,7 @@ spec:
     subscribe:
       allow: ["_INBOX.>"]
 ---
-# Another tenant. It hears of settled payments, under a subject of its own, and of nothing else.
+# A second account. It imports only settled payments, under a local subject.
 apiVersion: weir.dev/v1alpha1
 kind: Account
 metadata:
@@ -82,7 +82,7 @@ spec:
     subject: payments.settled
     localSubject: audit.payments
 ---
-# May listen, and say nothing.
+# May subscribe but not publish.
 apiVersion: weir.dev/v1alpha1
 kind: User
 metadata:

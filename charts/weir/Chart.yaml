@@ -1,6 +1,6 @@
 apiVersion: v2
 name: weir
-description: The Weir operator, which runs clusters of the Weir broker and what they hold.
+description: Kubernetes operator for Weir, a NATS-compatible broker. Manages clusters, accounts, users, streams, consumers and buckets.
 type: application
 version: 0.1.0
 appVersion: 0.1.0

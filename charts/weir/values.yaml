@@ -1,97 +1,120 @@
-# Replicas of the operator. One works, the others wait until its Lease runs out.
+# Number of operator replicas. One is the leader; the others are standbys that take over when its Lease expires.
 replicas: 2
 
 image:
-  # Holds both programs; brokers run it too.
+  # Image repository. The image contains both the operator and the broker.
   repository: weir
-  # The chart's appVersion unless set.
+  # Image tag. Default: the chart's appVersion.
   tag: ""
+  # Pull policy of the operator's image.
   pullPolicy: IfNotPresent
+# Image pull Secrets of the operator, as a list of `{name: ...}`. Brokers use their Cluster's `imagePullSecrets`.
 imagePullSecrets: []
 
-# The image of brokers where a Cluster names none. The operator's unless set.
+# Broker image for Clusters that do not set `image`. Default: the operator's image.
 brokerImage: ""
 
-# Namespaces whose resources are looked after. The operator then gets rights in these only. Empty: all namespaces.
+# Namespaces to watch. The operator's namespaced RBAC permissions are limited to these. Empty: all namespaces.
 watchNamespaces: []
 
-# What this installation is called in the marks that it leaves on streams, buckets and consumers: it changes only what is its own. Default: the id
-# of the namespace kube-system. Name the former one where resources and volumes are restored in another Kubernetes cluster.
+# Installation ID in the ownership metadata of streams, buckets and consumers; the operator changes only those it owns.
+# Default: the UID of the kube-system namespace. When you restore resources and volumes into another Kubernetes cluster,
+# set it to the original ID.
 installation: ""
 
-# Resources of one kind that are worked on at the same time.
+# Maximum concurrent reconciliations per kind.
 concurrency: 8
-# Such as `debug`, or `info,kube=debug`.
+# Log filter of the operator, such as `debug` or `info,kube=debug`.
 logLevel: info
-# Further arguments of `weir-operator run`.
+# Additional arguments for `weir-operator run`.
 extraArgs: []
 
 crds:
-  # Install and upgrade the definitions of all kinds with the chart.
+  # Install and upgrade the CRDs with the chart.
   enabled: true
-  # Keep them, and with them all resources and data, when the chart is uninstalled.
+  # Keep the CRDs, and with them all resources and data, when the chart is uninstalled.
   keep: true
 
 deletionProtection:
-  # Have the API server refuse the deletion of a Cluster that says deletionProtection: true, and of its volumes and keys, by two
-  # ValidatingAdmissionPolicies. Without them the deletion of the Cluster begins, and waits until it says otherwise; volumes and keys go.
+  # Install two ValidatingAdmissionPolicies that reject the deletion of a Cluster with `deletionProtection: true`, its PVCs
+  # and its keys Secret. Without them, a deleted Cluster stays Terminating until the field is false, and its PVCs and keys
+  # can be deleted.
   admissionPolicy: true
 
 uninstall:
-  # Let go of all resources first, by a Job with the operator's image. Without it Users, and what has deletionPolicy: Delete, can only be deleted
-  # when the operator is installed again.
+  # Remove Weir's finalizers in a pre-delete hook Job that runs the operator's image. Without it, Users and resources with
+  # `deletionPolicy: Delete` cannot be deleted until the operator is reinstalled.
   freeResources: true
 
 serviceAccount:
+  # Create the operator's ServiceAccount.
   create: true
-  # The release's name unless set.
+  # Name of the ServiceAccount. Default: the name of the operator's Deployment, or `default` if `create` is false.
   name: ""
+  # Annotations of the ServiceAccount.
   annotations: {}
 
 rbac:
+  # Create the operator's RBAC roles and bindings.
   create: true
-  # Add the rights on Weir's kinds to Kubernetes' roles view, edit and admin.
+  # Aggregate access to Weir's resources into the built-in view, edit and admin ClusterRoles.
   aggregate: true
 
+# Annotations of the operator's pods.
 podAnnotations: {}
+# Additional labels of the operator's pods.
 podLabels: {}
+# PriorityClass of the operator's pods.
 priorityClassName: ""
+# Node selector of the operator's pods.
 nodeSelector: {}
+# Tolerations of the operator's pods.
 tolerations: []
+# Affinity of the operator's pods.
 affinity: {}
-# Spread over nodes unless set.
+# Topology spread constraints of the operator's pods. Default: spread across nodes.
 topologySpreadConstraints: []
+# Compute resources of the operator's container.
 resources:
   requests: {cpu: 50m, memory: 64Mi}
   limits: {memory: 256Mi}
 
 podDisruptionBudget:
+  # Create a PodDisruptionBudget for the operator.
   enabled: true
+  # Number or percentage of operator pods that may be unavailable.
   maxUnavailable: 1
 
 networkPolicy:
-  # Let nothing in but the metrics page and the kubelet's probes.
+  # Create a NetworkPolicy that denies all ingress to the operator except metrics scrapes and kubelet probes.
   enabled: true
-  # Who may read the metrics page, as `from` of a NetworkPolicy. Empty: everybody.
+  # Peers that may scrape the operator's metrics, in the format of a NetworkPolicy's `from`. Empty: all.
   metricsFrom: []
 
 monitoring:
-  # These need the Prometheus operator's kinds.
   serviceMonitor:
-    # Of the operator.
+    # Create a ServiceMonitor for the operator. Requires the Prometheus Operator's CRDs.
     enabled: false
+    # Scrape interval.
     interval: 30s
+    # Additional labels of the ServiceMonitor.
     labels: {}
   podMonitor:
-    # Of all brokers, in the namespaces that are watched.
+    # Create a PodMonitor for all brokers in the watched namespaces. Requires the Prometheus Operator's CRDs.
     enabled: false
+    # Scrape interval.
     interval: 30s
+    # Additional labels of the PodMonitor.
     labels: {}
   prometheusRule:
+    # Create a PrometheusRule with Weir's alerts. Requires the Prometheus Operator's CRDs.
     enabled: false
+    # Additional labels of the PrometheusRule.
     labels: {}
-  # A ConfigMap with the dashboard, as Grafana's sidecar looks for it.
   dashboard:
+    # Create a ConfigMap with the Grafana dashboard, for Grafana's dashboard sidecar.
     enabled: false
+    # Labels of the ConfigMap, by which the sidecar discovers it.
     labels: {grafana_dashboard: "1"}
+    # Annotations of the ConfigMap.
     annotations: {}

@@ -1,4 +1,4 @@
-# Merge into Argo CD's ConfigMap argocd-cm: health of all of Weir's kinds, from their conditions.
+# Merge into Argo CD's argocd-cm ConfigMap. Derives the health of all Weir resources from their conditions.
 apiVersion: v1
 kind: ConfigMap
 metadata:

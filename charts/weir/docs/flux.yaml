@@ -1,5 +1,5 @@
-# The operator by Flux: its chart from a Git repository, then a cluster and what it holds from a folder of another one. Flux waits for
-# Weir's resources by their conditions Ready, Reconciling and Stalled.
+# Installs the operator's chart from one Git repository, then applies a Cluster and its resources from a directory of another.
+# Flux waits for Weir resources by their Ready, Reconciling and Stalled conditions.
 apiVersion: source.toolkit.fluxcd.io/v1
 kind: GitRepository
 metadata:
@@ -54,11 +54,11 @@ metadata:
 spec:
   interval: 10m
   path: ./weir
-  # With the default deletionPolicy, Retain, a resource that is pruned leaves its messages on the brokers.
+  # With the default deletionPolicy, Retain, pruning a resource keeps its messages on the brokers.
   prune: true
   wait: true
   timeout: 10m
-  # Needed only for a Cluster that sleeps, as its resource says: it, and what it holds, is not ready, and there is nothing to wait for.
+  # Needed only for a hibernated Cluster: it and its resources are not Ready, but Flux should not wait for them.
   healthCheckExprs:
     - apiVersion: weir.dev/v1alpha1
       kind: Cluster

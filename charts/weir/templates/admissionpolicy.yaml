@@ -17,7 +17,7 @@ spec:
   validations:
     - expression: "!has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection"
       reason: Forbidden
-      message: "this Cluster is protected: set deletionProtection: false first; then its deletion stops all its servers"
+      message: "this Cluster is protected from deletion: set deletionProtection: false first; deleting it stops all its brokers"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -28,8 +28,8 @@ spec:
   policyName: {{ $name }}
   validationActions: [Deny]
 ---
-# Volumes and keys of protected Clusters have this label from the operator, which may still remove what a Cluster no longer needs.
-# Namespaces have it from people.
+# The operator sets this label on the PVCs and keys Secret of a protected Cluster, and is itself exempt.
+# On namespaces, users set it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -51,7 +51,7 @@ spec:
   validations:
     - expression: "false"
       reason: Forbidden
-      message: "this belongs to a Cluster that is protected: set deletionProtection: false there first; a namespace is protected by its label weir.dev/protected"
+      message: "this object is protected from deletion: for a PVC or Secret, set deletionProtection: false on its Cluster first; for a namespace, remove its weir.dev/protected label"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -29,7 +29,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      # What runs is finished first.
+      # Lets running reconciliations finish.
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator

@@ -8,7 +8,7 @@ metadata:
 spec:
   podSelector:
     matchLabels: {{- include "weir.selector" . | nindent 6 }}
-  # What the operator itself calls is open: the API server and brokers, whose ports users choose.
+  # Egress is unrestricted: the ports of the API server and of external NATS servers vary.
   policyTypes: [Ingress]
   ingress:
     - ports:

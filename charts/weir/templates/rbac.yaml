@@ -1,16 +1,16 @@
 {{- define "weir.rules" }}
-# Weir's own kinds: never made or deleted by the operator, only marked (finalizers, annotations) and given a status.
+# Weir's custom resources. The operator never creates or deletes them; it patches finalizers, annotations and status.
 - apiGroups: [weir.dev]
   resources: [clusters, accounts, users, streams, consumers, kvbuckets, objectstores]
   verbs: [get, list, watch, patch]
 - apiGroups: [weir.dev]
   resources: [clusters/status, accounts/status, users/status, streams/status, consumers/status, kvbuckets/status, objectstores/status]
   verbs: [get, patch]
-# Where the API server checks who may name an owner.
+# Required for owner references under the OwnerReferencesPermissionEnforcement admission plugin.
 - apiGroups: [weir.dev]
   resources: [clusters/finalizers, accounts/finalizers, users/finalizers]
   verbs: [update]
-# What makes up a cluster of brokers.
+# Objects that a Cluster owns.
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, update, patch, delete]
@@ -23,15 +23,15 @@
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [get, list, watch, create, update, patch, delete]
-# Certificates of listeners that name an issuer, which cert-manager makes; nothing is asked where it is not installed.
+# cert-manager Certificates, for listeners that set issuerRef. Unused if cert-manager is not installed.
 - apiGroups: [cert-manager.io]
   resources: [certificates]
   verbs: [get, list, create, patch, delete]
-# Configurations, keys and credentials.
+# Broker configuration, keys and credentials.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, list, watch, create, update, patch, delete]
-# Pods are restarted one at a time, as their disruption budget allows; volumes grow.
+# Rolling updates evict pods, which respects the PodDisruptionBudget. PVCs are patched for volume expansion.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, patch]
@@ -75,8 +75,8 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-lea
 subjects:
   {{- $subjects | nindent 2 }}
 ---
-# Things of the whole cluster that are only looked at: labels of nodes become tags of brokers and tell their zone; a storage class says whether volumes grow;
-# the identity of namespace kube-system marks what belongs to this Kubernetes cluster.
+# Read-only access to cluster-scoped resources: node labels provide server tags and zones, StorageClasses show whether volume
+# expansion is allowed, and the UID of the kube-system namespace is the default installation ID.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -141,7 +141,7 @@ subjects:
 {{- end }}
 {{- if .Values.rbac.aggregate }}
 ---
-# People who may see or edit things in a namespace may see or edit Weir's too.
+# Aggregates access to Weir's resources into the built-in view, edit and admin ClusterRoles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -163,7 +163,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
-  # Without statuses: the operator takes from them which account on the brokers is meant.
+  # No status subresources: the operator trusts the status to identify the account on the brokers.
   - apiGroups: [weir.dev]
     resources: [clusters, clusters/scale, accounts, users, streams, consumers, kvbuckets, objectstores]
     verbs: [create, update, patch, delete, deletecollection]

@@ -1,4 +1,4 @@
-# The metrics page.
+# The operator's metrics endpoint.
 apiVersion: v1
 kind: Service
 metadata:
