@@ -19,10 +19,12 @@ mod system;
 mod table;
 mod up;
 
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
+use clap_complete::Shell;
 
 /// Brokers allocate like `weir-server` does, since they are started from this program.
 #[global_allocator]
@@ -48,6 +50,11 @@ enum Command {
     Creds(system::Options),
     /// Word the streams, consumers and buckets of any NATS servers as resources, to adopt them.
     Export(export::Options),
+    /// Print a shell completion script.
+    Completions {
+        /// The shell to complete for.
+        shell: Shell,
+    },
 }
 
 #[derive(Parser, Clone)]
@@ -111,7 +118,15 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Diff(place) => diff::run(&place).await,
         Command::Creds(options) => system::run(&options).await,
         Command::Export(options) => export::run(&options).await,
+        Command::Completions { shell } => completions(shell),
     }
+}
+
+fn completions(shell: Shell) -> anyhow::Result<()> {
+    // Buffered, because the generator panics if a write fails.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "weir", &mut script);
+    Ok(std::io::stdout().write_all(&script)?)
 }
 
 fn fail(error: &anyhow::Error) -> ExitCode {
