@@ -4,16 +4,23 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Descriptors that are not client connections: logs, segments, routes, listeners.
 const RESERVE: u64 = 512;
+/// The soft limit to ask for under an unlimited hard limit. macOS may refuse more than its `OPEN_MAX`.
+const UNLIMITED_SOFT_MAX: Option<u64> = if cfg!(target_os = "macos") {
+    Some(10_240)
+} else {
+    None
+};
 
 /// Raises the limit as far as the system allows, and says what it is. Warns if it is lower than what
 /// the configured number of connections takes.
 pub fn raise_limit(max_connections: u64) {
     let mut limit = getrlimit(Resource::Nofile);
     let most = Rlimit {
-        current: limit.maximum,
+        current: limit.maximum.or(UNLIMITED_SOFT_MAX),
         ..limit
     };
-    if limit.current != limit.maximum && setrlimit(Resource::Nofile, most).is_ok() {
+    let is_higher = most.current.unwrap_or(u64::MAX) > limit.current.unwrap_or(u64::MAX);
+    if is_higher && setrlimit(Resource::Nofile, most).is_ok() {
         limit = most;
     }
     let Some(descriptors) = limit.current else {

@@ -6,8 +6,7 @@ use std::sync::LazyLock;
 /// The limit in bytes, as it was when first asked for.
 pub fn limit_bytes() -> u64 {
     static LIMIT: LazyLock<u64> = LazyLock::new(|| {
-        let info = rustix::system::sysinfo();
-        let machine = info.totalram as u64 * u64::from(info.mem_unit);
+        let machine = machine_bytes();
         let cgroup = cgroup_limit(|path| std::fs::read_to_string(path).ok());
         let setting = std::env::var("GOMEMLIMIT")
             .ok()
@@ -18,6 +17,25 @@ bytes });
         cgroup.into_iter().chain(configured).fold(machine, u64::min)
     });
     *LIMIT
+}
+
+#[cfg(target_os = "linux")]
+fn machine_bytes() -> u64 {
+    let info = rustix::system::sysinfo();
+    info.totalram as u64 * u64::from(info.mem_unit)
+}
+
+/// `sysinfo` is Linux-only, and calling `sysctl` directly needs `unsafe`.
+#[cfg(not(target_os = "linux"))]
+fn machine_bytes() -> u64 {
+    /// Assumed where the system does not report its memory.
+    const FALLBACK_BYTES: u64 = 4 << 30;
+    let mut sysctl = std::process::Command::new("/usr/sbin/sysctl");
+    let output = sysctl.args(["-n", "hw.memsize"]).output().ok();
+    output
+        .and_then(|output| String::from_utf8(output.stdout).ok())
+        .and_then(|text| text.trim().parse().ok())
+        .unwrap_or(FALLBACK_BYTES)
 }
 
 /// A size as the Go runtime reads it: digits, then optionally `B`, `KiB`, `MiB`, `GiB` or `TiB`.

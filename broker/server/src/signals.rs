@@ -91,7 +91,9 @@ fn targets(target: Option<&str>) -> anyhow::Result<Vec<i32>> {
 /// The servers of this machine; one, unless a prefix of their ids is given.
 fn running(prefix: Option<&str>) -> anyhow::Result<Vec<i32>> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir("/proc")? {
+    let processes = std::fs::read_dir("/proc")
+        .context("cannot list processes without /proc; pass a process id or a pid file")?;
+    for entry in processes {
         let name = entry?.file_name();
         let Some(pid) = name.to_str().and_then(|name| name.parse::<i32>().ok()) else {
             continue;

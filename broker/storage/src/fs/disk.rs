@@ -151,6 +151,10 @@ impl File for DiskFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
+        // On macOS, rustix emulates `fallocate` with `ftruncate`, which would cut a longer file.
+        if cfg!(not(target_os = "linux")) {
+            return self.fill_with_zeros(len);
+        }
         match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
             Ok(()) => Ok(()),
             // Some file systems cannot reserve: zeros reserve just as well, only slower.
