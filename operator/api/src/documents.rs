@@ -1,22 +1,32 @@
-//! Reading files of resources.
+//! Reads manifests as `kubectl apply -f` does, and validates them as the API server does.
+//!
+//! Bytes become documents (`text`), documents become trees (`yaml`, `scalar`), and each object is
+//! classified (`kinds`) and then validated (`schema`, and the CEL rules of its kind).
 
-mod locate;
+mod kinds;
+mod scalar;
 mod schema;
 mod suggest;
 #[cfg(test)]
 mod tests;
+mod text;
+mod yaml;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::LazyLock;
 
+use kube::CustomResourceExt as _;
 use serde_json::Value;
 
-use crate::{API_VERSION, Kind, Resource, ResourceId, crds};
-use suggest::did_you_mean;
+use crate::{API_VERSION, Cluster, Kind, Resource, crds};
+use kinds::Class;
+use yaml::Node;
 
-/// More problems than this are not worth reading; the first ones cause many of the others.
+/// Problems, and notes, that are reported for one file.
 const PROBLEMS_MAX: usize = 50;
-const DOCUMENTS_MAX: usize = 10_000;
+/// Objects in one file, including the items of lists.
+const OBJECTS_MAX: usize = 10_000;
 
 /// A place in a file. Both count from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +42,7 @@ pub struct Located<T> {
     pub position: Position,
 }
 
-/// Something in a file that is wrong.
+/// An error or a note about a place in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub position: Position,
@@ -40,8 +50,17 @@ pub struct Problem {
     pub resource: String,
     /// The field, such as `spec.limits.maxAge`; empty if the problem is not about one.
     pub field: String,
-    /// What is wrong, and what to do instead where that is known.
+    /// The cause, and the remedy where one is known.
     pub message: String,
+}
+
+/// The content of a valid file.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Manifest {
+    pub resources: Vec<Located<Resource>>,
+    pub clusters: Vec<Located<Cluster>>,
+    /// What was skipped, and what kubectl accepts but is probably a mistake.
+    pub notes: Vec<Problem>,
 }
 
 /// What is wrong with one field, before it is known where in the file that is.
@@ -50,219 +69,237 @@ struct Complaint {
     message: String,
 }
 
-/// The text of one document of a file.
-struct Document<'a> {
-    text: &'a str,
-    /// Lines of the file before the text.
-    lines_before: usize,
-}
-
-/// Reads every resource of a file and checks them as a Kubernetes API server would.
+/// Reads and validates a YAML or JSON file.
 ///
 /// # Errors
-/// Everything that is wrong with the file, in its order.
-pub fn parse_documents(yaml: &str) -> Result<Vec<Located<Resource>>, Vec<Problem>> {
-    let mut resources: Vec<Located<Resource>> = Vec::new();
-    let mut problems = Vec::new();
-    let mut lines: HashMap<ResourceId, usize> = HashMap::new();
-    for (index, document) in split(yaml).enumerate() {
-        if index == DOCUMENTS_MAX || problems.len() >= PROBLEMS_MAX {
-            problems.push(document.problem("", "", "the rest of the file was not read"));
+/// Everything that is wrong with the file, by document.
+pub fn parse_manifest(bytes: &[u8]) -> Result<Manifest, Vec<Problem>> {
+    let mut reader = Reader::default();
+    let text = text::decode(bytes, &mut reader.manifest.notes).map_err(|problem| vec![problem])?;
+    let mut parser = yaml::Parser::default();
+    for document in text::documents(&text) {
+        match parser.parse(&document) {
+            Ok(roots) => {
+                let roots = roots.iter().filter(|root| !root.is_null());
+                roots.for_each(|root| reader.object(root, None));
+            }
+            Err(problem) => reader.problems.push(problem),
+        }
+        if reader.has_given_up() {
             break;
         }
-        match read(&document) {
-            Ok(None) => {}
-            Ok(Some(resource)) => {
-                let position = document.start();
-                if let Some(line) = lines.insert(resource.id(), position.line) {
-                    let message = format!(
-                        "line {line} already has this resource; rename one of them or remove it"
-                    );
-                    problems.push(document.problem(&title(&resource), "metadata.name", &message));
-                }
-                resources.push(Located {
-                    value: resource,
-                    position,
-                });
-            }
-            Err(found) => problems.extend(found),
-        }
     }
-    if problems.is_empty() {
-        Ok(resources)
-    } else {
-        Err(problems)
-    }
+    reader.manifest.notes.extend(parser.notes);
+    reader.finish()
 }
 
-/// Checks one document that was read already, as [`parse_documents`] does.
+/// The [`Manifest::resources`] of a text.
+///
+/// # Errors
+/// Those of [`parse_manifest`].
+pub fn parse_documents(yaml: &str) -> Result<Vec<Located<Resource>>, Vec<Problem>> {
+    parse_manifest(yaml.as_bytes()).map(|manifest| manifest.resources)
+}
+
+/// Validates one parsed resource, as [`parse_manifest`] does.
 ///
 /// # Errors
 /// Each field that is wrong, and why.
 pub fn parse_document(document: Value) -> Result<Resource, Vec<String>> {
+    let class = kinds::classify(document["apiVersion"].as_str(), document["kind"].as_str());
+    let validated = match class {
+        Ok(Class::Resource(kind)) => resource(kind, document),
+        Ok(_) => Err(vec![Complaint::new("kind", "is not a resource kind")]),
+        Err(complaint) => Err(vec![complaint]),
+    };
     let said = |complaint: Complaint| format!("{}: {}", complaint.field, complaint.message);
-    judge(document).map_err(|complaints| complaints.into_iter().map(said).collect())
+    validated.map_err(|complaints| complaints.into_iter().map(said).collect())
 }
 
-/// Reads one document; `None` if it is empty.
-fn read(document: &Document<'_>) -> Result<Option<Resource>, Vec<Problem>> {
-    let value = document.value().map_err(|problem| vec![problem])?;
-    if value.is_null() {
-        return Ok(None);
-    }
-    let title = title_of(&value);
-    judge(value).map(Some).map_err(|complaints| {
-        let place =
-            |complaint: Complaint| document.problem(&title, &complaint.field, &complaint.message);
-        complaints
-            .into_iter()
-            .take(PROBLEMS_MAX)
-            .map(place)
-            .collect()
-    })
+#[derive(Default)]
+struct Reader {
+    manifest: Manifest,
+    problems: Vec<Problem>,
+    objects: usize,
+    /// The kinds that were skipped and their counts, by reason, at the first of them.
+    skipped: BTreeMap<&'static str, Located<BTreeMap<String, usize>>>,
 }
 
-/// Checks a document in the order of an API server: form, then schema, then rules.
-fn judge(value: Value) -> Result<Resource, Vec<Complaint>> {
-    let kind = kind_of(&value).map_err(|complaint| vec![complaint])?;
-    let schema = crds::schema(crds::definition(kind));
-    let mut value = kube::core::cel::apply_defaults(&schema, &value);
-    let complaints = schema::check(&schema, &value);
-    if !complaints.is_empty() {
-        return Err(complaints);
+/// The `apiVersion` and `kind` that a typed list gives to items that have neither.
+type ItemType<'a> = Option<(&'a str, &'a str)>;
+
+impl Reader {
+    fn has_given_up(&self) -> bool {
+        self.objects > OBJECTS_MAX || self.problems.len() >= PROBLEMS_MAX
     }
-    if let Some(fields) = value.as_object_mut() {
-        // Only servers write it.
-        fields.remove("status");
+
+    fn object(&mut self, node: &Node, item_type: ItemType<'_>) {
+        if self.has_given_up() {
+            return;
+        }
+        self.objects += 1;
+        let read = if self.objects > OBJECTS_MAX {
+            let message = format!("the file has more than {OBJECTS_MAX} objects; split it");
+            Err(vec![Complaint::new("", message)])
+        } else {
+            self.read(node, item_type)
+        };
+        let Err(complaints) = read else {
+            return;
+        };
+        let name = node.get("metadata").and_then(|meta| meta.text("name"));
+        let title: Vec<&str> = [node.text("kind"), name].into_iter().flatten().collect();
+        let locate = |complaint: Complaint| Problem {
+            position: node.locate(&complaint.field),
+            resource: title.join(" "),
+            field: complaint.field,
+            message: complaint.message,
+        };
+        let complaints = complaints.into_iter().take(PROBLEMS_MAX);
+        self.problems.extend(complaints.map(locate));
     }
-    let resource = typed(kind, value).map_err(|error| {
-        let (field, message) = (String::new(), error.to_string());
-        vec![Complaint { field, message }]
-    })?;
+
+    fn read(&mut self, node: &Node, item_type: ItemType<'_>) -> Result<(), Vec<Complaint>> {
+        if !node.is_mapping() {
+            let message = match node.items() {
+                Some(_) => "expected an object, found a list; separate objects with ---, or put them under items \
+                            of an object with apiVersion: v1 and kind: List"
+                    .to_owned(),
+                None => format!("expected an object that starts with apiVersion: {API_VERSION} and a kind"),
+            };
+            return Err(vec![Complaint::new("", message)]);
+        }
+        let (version, kind) = match (node.text("apiVersion"), node.text("kind"), item_type) {
+            (None, None, Some((version, kind))) => (Some(version), Some(kind)),
+            (version, kind, _) => (version, kind),
+        };
+        let class = kinds::classify(version, kind).map_err(|complaint| vec![complaint])?;
+        let (version, kind) = (version.unwrap_or_default(), kind.unwrap_or_default());
+        let position = node.position;
+        let document = || {
+            let mut document = node.to_json();
+            document["apiVersion"] = version.into();
+            document["kind"] = kind.into();
+            document
+        };
+        let items = node.get("items");
+        let is_list = kind.ends_with("List") && items.and_then(Node::items).is_some();
+        match class {
+            Class::Resource(kind) => {
+                let value = resource(kind, document())?;
+                self.manifest.resources.push(Located { value, position });
+            }
+            Class::Cluster => {
+                let value = cluster(document())?;
+                self.manifest.clusters.push(Located { value, position });
+            }
+            _ if is_list => {
+                let item_kind = kind.strip_suffix("List").filter(|kind| !kind.is_empty());
+                for item in items.and_then(Node::items).unwrap_or_default() {
+                    self.object(item, item_kind.map(|kind| (version, kind)));
+                }
+            }
+            Class::List if items.is_some_and(Node::is_null) => {}
+            Class::List => {
+                let message = "must be a list of objects, each starting with \"- \"";
+                return Err(vec![Complaint::new("items", message)]);
+            }
+            Class::Foreign(reason) => {
+                let value = BTreeMap::new();
+                let kinds = self.skipped.entry(reason);
+                let kinds = kinds.or_insert(Located { value, position });
+                *kinds.value.entry(kind.to_owned()).or_default() += 1;
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<Manifest, Vec<Problem>> {
+        if let Some(last) = self.problems.get(PROBLEMS_MAX - 1) {
+            let last = Problem::at(last.position, "too many errors; the rest are not shown");
+            self.problems.truncate(PROBLEMS_MAX);
+            self.problems.push(last);
+        }
+        if !self.problems.is_empty() {
+            return Err(self.problems);
+        }
+        for (reason, kinds) in self.skipped {
+            let counted = kinds.value.into_iter().map(|(kind, count)| match count {
+                1 => kind,
+                _ => format!("{kind} ({count})"),
+            });
+            let counted: Vec<String> = counted.collect();
+            let message = format!("skipped {}: {reason}", counted.join(", "));
+            let note = Problem::at(kinds.position, message);
+            self.manifest.notes.push(note);
+        }
+        self.manifest.notes.sort_by_key(|note| note.position);
+        Ok(self.manifest)
+    }
+}
+
+/// Validates in the order of the API server: schema, then rules.
+fn resource(kind: Kind, document: Value) -> Result<Resource, Vec<Complaint>> {
+    static SCHEMAS: LazyLock<BTreeMap<Kind, Value>> = LazyLock::new(|| {
+        let schema = |kind| (kind, crds::schema(crds::definition(kind)));
+        Kind::ALL.map(schema).into()
+    });
+    let document = schema::admit(&SCHEMAS[&kind], document)?;
+    let resource = match kind {
+        Kind::Account => Resource::Account(typed(document)?),
+        Kind::User => Resource::User(typed(document)?),
+        Kind::Stream => Resource::Stream(typed(document)?),
+        Kind::KVBucket => Resource::KVBucket(typed(document)?),
+        Kind::ObjectStore => Resource::ObjectStore(typed(document)?),
+        Kind::Consumer => Resource::Consumer(typed(document)?),
+    };
     let failures = resource.check_rules(None);
     if failures.is_empty() {
         return Ok(resource);
     }
-    let complaint = |failure: crate::resource::RuleFailure| Complaint {
-        field: failure.field,
-        message: failure.message,
+    let failures = failures.into_iter();
+    Err(failures
+        .map(|failure| Complaint::new(&failure.field, failure.message))
+        .collect())
+}
+
+fn cluster(document: Value) -> Result<Cluster, Vec<Complaint>> {
+    static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
+        let mut definitions = crds::definitions().into_iter();
+        let cluster =
+            definitions.find(|crd| crd.metadata.name.as_deref() == Some(Cluster::crd_name()));
+        cluster.map(crds::schema).unwrap_or_default()
+    });
+    let cluster: Cluster = typed(schema::admit(&SCHEMA, document)?)?;
+    let Err(failures) = cluster.validate_cel() else {
+        return Ok(cluster);
     };
-    Err(failures.into_iter().map(complaint).collect())
+    let failures = failures.into_vec().into_iter();
+    Err(failures
+        .map(|failure| Complaint::new(&failure.field_path, failure.message))
+        .collect())
 }
 
-fn kind_of(value: &Value) -> Result<Kind, Complaint> {
-    let complaint = |field: &str, message: String| Complaint {
-        field: field.to_owned(),
-        message,
-    };
-    let Some(fields) = value.as_object() else {
-        let message = format!("a resource starts with apiVersion: {API_VERSION} and a kind");
-        return Err(complaint("", message));
-    };
-    match fields.get("apiVersion") {
-        Some(version) if version == API_VERSION => {}
-        Some(version) => {
-            let message = format!("{version} is not known; write {API_VERSION}");
-            return Err(complaint("apiVersion", message));
-        }
-        None => {
-            let message = format!("is missing; write {API_VERSION}");
-            return Err(complaint("apiVersion", message));
-        }
-    }
-    let names = Kind::ALL.map(Kind::as_str);
-    let Some(found) = fields.get("kind").and_then(Value::as_str) else {
-        let message = format!("is missing; write one of {}", names.join(", "));
-        return Err(complaint("kind", message));
-    };
-    let known = Kind::ALL.into_iter().find(|kind| kind.as_str() == found);
-    known.ok_or_else(|| {
-        let hint = did_you_mean(found, names.iter().copied());
-        let names = names.join(", ");
-        complaint(
-            "kind",
-            format!("{found:?} is not a kind{hint}; kinds are {names}"),
-        )
-    })
+fn typed<T: serde::de::DeserializeOwned>(document: Value) -> Result<T, Vec<Complaint>> {
+    serde_json::from_value(document).map_err(|error| vec![Complaint::new("", error.to_string())])
 }
 
-fn typed(kind: Kind, value: Value) -> Result<Resource, serde_json::Error> {
-    Ok(match kind {
-        Kind::Account => Resource::Account(serde_json::from_value(value)?),
-        Kind::User => Resource::User(serde_json::from_value(value)?),
-        Kind::Stream => Resource::Stream(serde_json::from_value(value)?),
-        Kind::KVBucket => Resource::KVBucket(serde_json::from_value(value)?),
-        Kind::ObjectStore => Resource::ObjectStore(serde_json::from_value(value)?),
-        Kind::Consumer => Resource::Consumer(serde_json::from_value(value)?),
-    })
-}
-
-/// A line that starts with `---` ends a document, wherever it stands.
-fn split(yaml: &str) -> impl Iterator<Item = Document<'_>> {
-    let mut rest = Some((yaml, 0));
-    std::iter::from_fn(move || {
-        let (text, lines_before) = rest.take()?;
-        let mut end = 0;
-        for (index, line) in text.split_inclusive('\n').enumerate() {
-            if is_separator(line) && index > 0 {
-                rest = Some((&text[end..], lines_before + index));
-                break;
-            }
-            end += line.len();
-        }
-        Some(Document {
-            text: &text[..end],
-            lines_before,
-        })
-    })
-}
-
-fn is_separator(line: &str) -> bool {
-    line.strip_prefix("---")
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with(char::is_whitespace))
-}
-
-impl Document<'_> {
-    fn value(&self) -> Result<Value, Problem> {
-        let yaml: serde_yaml::Value = serde_yaml::from_str(self.text).map_err(|error| {
-            let position = error
-                .location()
-                .map(|at| self.position(at.line(), at.column()));
-            let mut problem = self.problem("", "", &locate::without_position(&error));
-            problem.position = position.unwrap_or(problem.position);
-            problem
-        })?;
-        serde_json::to_value(yaml).map_err(|error| self.problem("", "", &error.to_string()))
-    }
-
-    /// The first line that says something.
-    fn start(&self) -> Position {
-        let says_something =
-            |line: &str| !line.is_empty() && !line.starts_with('#') && !is_separator(line);
-        let line = self
-            .text
-            .lines()
-            .position(|line| says_something(line.trim()));
-        self.position(line.unwrap_or(0) + 1, 1)
-    }
-
-    fn position(&self, line: usize, column: usize) -> Position {
-        Position {
-            line: self.lines_before + line,
-            column,
-        }
-    }
-
-    fn problem(&self, resource: &str, field: &str, message: &str) -> Problem {
-        let found = locate::find(self.text, field);
-        Problem {
-            position: found.map_or_else(
-                || self.start(),
-                |(line, column)| self.position(line, column),
-            ),
-            resource: resource.to_owned(),
+impl Complaint {
+    fn new(field: &str, message: impl Into<String>) -> Complaint {
+        Complaint {
             field: field.to_owned(),
-            message: message.to_owned(),
+            message: message.into(),
+        }
+    }
+}
+
+impl Problem {
+    fn at(position: Position, message: impl Into<String>) -> Problem {
+        Problem {
+            position,
+            resource: String::new(),
+            field: String::new(),
+            message: message.into(),
         }
     }
 }
@@ -277,15 +314,4 @@ impl fmt::Display for Problem {
         }
         f.write_str(&self.message)
     }
-}
-
-fn title(resource: &Resource) -> String {
-    let id = resource.id();
-    format!("{} {}", id.kind, id.name)
-}
-
-fn title_of(value: &Value) -> String {
-    let kind = value["kind"].as_str().unwrap_or_default();
-    let name = value["metadata"]["name"].as_str().unwrap_or_default();
-    format!("{kind} {name}").trim().to_owned()
 }

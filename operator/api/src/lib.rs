@@ -5,7 +5,7 @@
 //!   with its rules. The schemas in `crds/` are generated from them.
 //! - [`Cluster`]: the brokers themselves, which only Kubernetes runs.
 //! - [`Duration`] and [`Quantity`]: values as people write them, such as `7d` and `256Mi`.
-//! - [`parse_documents`]: reads a file of resources and judges it as a Kubernetes API server would.
+//! - [`parse_manifest`]: reads a file as kubectl does and validates it as the API server does.
 //! - [`status`]: what is reported back, the same for every kind.
 //!
 //! This crate must not know brokers, connections or Kubernetes clients. Start with [`Stream`].
@@ -34,7 +34,9 @@ pub mod user;
 pub use account::{Account, AccountSpec, AccountStatus};
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
 pub use consumer::{Consumer, ConsumerSpec, ConsumerStatus};
-pub use documents::{Located, Position, Problem, parse_document, parse_documents};
+pub use documents::{
+    Located, Manifest, Position, Problem, parse_document, parse_documents, parse_manifest,
+};
 pub use duration::{Duration, DurationError};
 pub use kv_bucket::{KVBucket, KVBucketSpec, KVBucketStatus};
 pub use object_store::{ObjectStore, ObjectStoreSpec, ObjectStoreStatus};

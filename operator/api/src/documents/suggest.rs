@@ -4,32 +4,27 @@ const DISTANCE_MAX: usize = 2;
 
 /// `, did you mean "x"?` for the name that is closest, or nothing.
 pub(super) fn did_you_mean<'a>(found: &str, known: impl Iterator<Item = &'a str>) -> String {
-    let found = found.to_lowercase();
-    let allowed = DISTANCE_MAX.min(found.chars().count() / 3 + 1);
     let closest = known
-        .map(|name| (distance(&found, &name.to_lowercase()), name))
-        .min()
-        .filter(|(distance, _)| *distance <= allowed);
+        .filter_map(|name| Some((typos(found, name)?, name)))
+        .min();
     match closest {
         Some((_, name)) => format!(", did you mean {name:?}?"),
         None => String::new(),
     }
 }
 
-/// How many letters must be added, removed or changed.
-fn distance(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().collect();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (index, letter) in from.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = index + 1;
-        for (column, other) in to.iter().enumerate() {
-            let change = diagonal + usize::from(letter != *other);
-            diagonal = row[column + 1];
-            row[column + 1] = change.min(diagonal + 1).min(row[column] + 1);
-        }
+pub(super) fn is_close(found: &str, name: &str) -> bool {
+    typos(found, name).is_some()
+}
+
+/// The edit distance, ignoring case, if it is small enough for a typo.
+fn typos(found: &str, name: &str) -> Option<usize> {
+    let allowed = DISTANCE_MAX.min(found.chars().count() / 3 + 1);
+    if found.len().abs_diff(name.len()) > allowed * char::MAX.len_utf8() {
+        return None;
     }
-    row[to.len()]
+    let distance = strsim::osa_distance(&found.to_lowercase(), &name.to_lowercase());
+    (distance <= allowed).then_some(distance)
 }
 
 #[cfg(test)]

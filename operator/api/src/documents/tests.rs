@@ -1,8 +1,10 @@
+mod kubectl;
+
 use std::collections::HashSet;
 use std::path::Path;
 
 use super::*;
-use crate::{Cluster, Duration, Quantity};
+use crate::{Duration, Quantity};
 
 const ACCOUNT: &str = "apiVersion: weir.dev/v1alpha1\nkind: Account\nmetadata: {name: shop}\n";
 
@@ -43,19 +45,6 @@ fn refused(yaml: &str, line: usize, field: &str, message: &str) {
     assert!(problem.message.contains(message), "{shown}");
 }
 
-/// Judges a Cluster, which files for `weir up` do not have.
-fn judge_cluster(document: &Value) -> Result<(), String> {
-    let definition = crds::definitions().swap_remove(0);
-    assert_eq!(definition.spec.names.kind, "Cluster");
-    let schema = crds::schema(definition);
-    let document = kube::core::cel::apply_defaults(&schema, document);
-    if let Some(complaint) = schema::check(&schema, &document).first() {
-        return Err(format!("{} {}", complaint.field, complaint.message));
-    }
-    let cluster: Cluster = serde_json::from_value(document).map_err(|error| error.to_string())?;
-    cluster.validate_cel().map_err(|error| error.to_string())
-}
-
 #[test]
 fn examples_are_valid_and_can_be_applied_together() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples");
@@ -63,16 +52,19 @@ fn examples_are_valid_and_can_be_applied_together() {
     for file in std::fs::read_dir(folder).expect("there are examples") {
         let path = file.expect("it can be listed").path();
         let text = std::fs::read_to_string(&path).expect("it can be read");
-        for document in split(&text) {
-            let value = document.value().expect("it is YAML");
-            let judged = match value["kind"].as_str() {
-                Some("Cluster") => judge_cluster(&value),
-                _ => parse_document(value.clone())
-                    .map(drop)
-                    .map_err(|problems| problems.join("; ")),
-            };
-            let title = format!("{} {}", value["kind"], value["metadata"]["name"]);
-            judged.unwrap_or_else(|problem| panic!("{}, {title}: {problem}", path.display()));
+        let manifest = parse_manifest(text.as_bytes());
+        let manifest =
+            manifest.unwrap_or_else(|problems| panic!("{}: {problems:?}", path.display()));
+        assert_eq!(manifest.notes, [], "{}", path.display());
+        let resources = manifest
+            .resources
+            .iter()
+            .map(|found| found.value.id().to_string());
+        let clusters = manifest
+            .clusters
+            .into_iter()
+            .filter_map(|found| found.value.metadata.name);
+        for title in resources.chain(clusters) {
             assert!(found.insert(title.clone()), "{title} is there twice");
         }
     }
@@ -89,7 +81,10 @@ fn what_an_example_says_is_understood() {
         .collect();
     assert_eq!(ids.len(), 6);
     assert_eq!(ids[0], "Account/default/shop");
-    assert_eq!(resources[0].position.line, 3);
+    let line = orders
+        .lines()
+        .position(|line| line.starts_with("apiVersion"));
+    assert_eq!(Some(resources[0].position.line - 1), line);
     let stream = resources.iter().find_map(|found| match &found.value {
         Resource::Stream(stream) => Some(stream),
         _ => None,
@@ -132,37 +127,26 @@ fn files_may_have_comments_and_empty_documents() {
 
 #[test]
 fn faults_of_form_are_placed() {
-    refused("a: [", 2, "", "did not find expected node content");
+    refused("a: [", 1, "", "unclosed bracket");
     refused(
         &format!("{ACCOUNT}spec: {{}}\n---\na: b: c\n"),
         6,
         "",
         "mapping values are not allowed",
     );
-    refused("- a", 1, "", "starts with apiVersion");
-    refused(
-        "apiVersion: v1\nkind: Pod",
-        1,
-        "apiVersion",
-        "write weir.dev/v1alpha1",
-    );
-    refused("kind: Stream", 1, "apiVersion", "is missing");
+    refused("- a", 1, "", "kind: List");
+    refused("a", 1, "", "starts with apiVersion");
+    refused("replicas: 3", 1, "", "not a manifest");
+    refused("kind: Stream", 1, "apiVersion", "is required");
     let kind = ACCOUNT.replace("Account", "Acount");
     refused(&kind, 2, "kind", "did you mean \"Account\"?");
-    refused(ACCOUNT, 1, "spec", "is missing");
-    let twice = format!("{ACCOUNT}spec: {{}}\n---\n{ACCOUNT}spec: {{}}\n");
-    refused(
-        &twice,
-        8,
-        "metadata.name",
-        "line 1 already has this resource",
-    );
+    refused(ACCOUNT, 1, "spec", "is required");
     let name = ACCOUNT.replace("shop", "My_Shop");
     refused(
         &format!("{name}spec: {{}}"),
         3,
         "metadata.name",
-        "small letters",
+        "lowercase letters",
     );
 }
 
@@ -200,11 +184,11 @@ fn values_that_do_not_fit_are_refused() {
     let field = |spec: &str, field: &str, message: &str| {
         refused(&stream(spec), 6, &format!("spec.{field}"), message);
     };
-    field("replicas: three", "replicas", "not a whole number");
-    field("replicas: 1.5", "replicas", "not a whole number");
-    field("replicas: 9", "replicas", "above 5");
-    field("replicas: 0", "replicas", "below 1");
-    field("limits: {maxAge: 7}", "limits.maxAge", "not a text");
+    field("replicas: three", "replicas", "not an integer");
+    field("replicas: 1.5", "replicas", "not an integer");
+    field("replicas: 9", "replicas", "maximum of 5");
+    field("replicas: 0", "replicas", "minimum of 1");
+    field("limits: {maxAge: 7}", "limits.maxAge", "unit");
     field("limits: {maxAge: 7 days}", "limits.maxAge", "such as 7d");
     field(
         "limits: {maxBytes: 1GB}",
@@ -214,10 +198,16 @@ fn values_that_do_not_fit_are_refused() {
     field(
         "limits: {maxBytes: -1}",
         "limits.maxBytes",
-        "such as 1000, 256Mi",
+        "remove the field",
     );
-    field("limits: {maxMessages: 0}", "limits.maxMessages", "below 1");
-    field("limits:", "limits", "has no value");
+    field(
+        "limits: {maxMessages: 0}",
+        "limits.maxMessages",
+        "minimum of 1",
+    );
+    field("subjects: [a, ~]", "subjects[1]", "empty list item");
+    field("compression: true", "compression", "none, s2");
+    field("maxAge: 1h", "maxAge", "did you mean spec.limits.maxAge?");
     field("sealed: 1", "sealed", "true or false");
     field("subjects: a", "subjects", "a list");
     field("subjects: [a, 'b c']", "subjects[1]", "pattern");
@@ -326,7 +316,7 @@ fn rules_are_judged_as_api_servers_do() {
     let key = format!("U{}", "A".repeat(55));
     of_user("authMethod: NKey", "must be set together");
     of_user(&format!("publicKey: {key}"), "must be set together");
-    of_user("authMethod: Password", "is none of JWT, NKey, Bearer");
+    of_user("authMethod: Password", "is not one of JWT, NKey, Bearer");
     of_user("limits: {timeZone: Europe/Berlin}", "allowedTimes");
     of_user(
         "limits: {allowedTimes: [{start: '8', end: '9'}]}",
@@ -469,7 +459,7 @@ fn every_pattern_of_a_schema_compiles() {
 
 proptest::proptest! {
     #[test]
-    fn no_file_panics(yaml in "[-a-z:{}\\[\\] \n#'\"&*!|>0-9]*") {
+    fn no_file_panics(yaml in "[-a-z:{}\\[\\] \n\r\té<%,.#'\"&*!|>0-9]*") {
         let _ = parse_documents(&yaml);
     }
 }
