@@ -1,5 +1,6 @@
 //! `weir up`, as a person runs it.
 
+use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -19,15 +20,53 @@ fn up(file: &Path, dir: &Path, port: u16, replicas: &str) -> Output {
 }
 
 fn command(file: &Path, dir: &Path, port: u16, replicas: &str) -> Command {
+    let mut command = bare_command(dir, port);
+    command.args(["--replicas", replicas]).arg(file);
+    command
+}
+
+fn bare_command(dir: &Path, port: u16) -> Command {
     let mut command = Command::new(weir());
     command
-        .args(["up", "--replicas", replicas])
-        .arg("--port")
-        .arg(port.to_string())
-        .arg("--data")
-        .arg(dir)
-        .arg(file);
+        .args(["up", "--port", &port.to_string(), "--data"])
+        .arg(dir);
     command
+}
+
+/// Runs a command with `--once`; returns whether it succeeded, and all that it printed.
+fn once(command: &mut Command, stdin: &str) -> (bool, String) {
+    command
+        .arg("--once")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.spawn().expect("weir can be started");
+    let written = child
+        .stdin
+        .take()
+        .expect("a pipe")
+        .write_all(stdin.as_bytes());
+    written.expect("weir reads its input");
+    let output = child.wait_with_output().expect("weir exits");
+    (
+        output.status.success(),
+        text(&output.stdout) + &text(&output.stderr),
+    )
+}
+
+fn document(kind: &str, name: &str, spec: &str) -> String {
+    format!(
+        "---\napiVersion: weir.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n"
+    )
+}
+
+async fn connect_as(user: &str, dir: &Path, port: u16) -> Client {
+    until("the user connects", async || {
+        let creds = std::fs::read_to_string(dir.join(format!("keys/users/default/{user}.creds")))?;
+        let options = ConnectOptions::with_credentials(&creds)?;
+        Ok::<_, async_nats::Error>(options.connect(format!("127.0.0.1:{port}")).await?)
+    })
+    .await
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -113,6 +152,27 @@ impl Running {
         let child = command(file, dir, port, "3").stdout(Stdio::null()).spawn();
         Running(child.expect("weir can be started"))
     }
+
+    /// Standard output and error go to `log`.
+    fn logged(command: &mut Command, log: &Path) -> Running {
+        let log = std::fs::File::create(log).expect("the log can be created");
+        command
+            .stdout(log.try_clone().expect("a descriptor"))
+            .stderr(log);
+        Running(command.spawn().expect("weir can be started"))
+    }
+}
+
+async fn printed(log: &Path, part: &str) -> String {
+    until(part, async || {
+        let log = std::fs::read_to_string(log).unwrap_or_default();
+        if log.contains(part) {
+            Ok(log)
+        } else {
+            Err(log)
+        }
+    })
+    .await
 }
 
 impl Drop for Running {
@@ -127,11 +187,6 @@ async fn old_credentials_are_refused_by_every_broker_and_their_connections_close
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let (file, port) = (dir.path().join("users.yaml"), free_up_port());
     let declare = |users: &[(&str, &str)]| {
-        let document = |kind, name, spec| {
-            format!(
-                "---\napiVersion: weir.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n"
-            )
-        };
         let mut text = document("Account", "a", "") + &document("Account", "b", "");
         text.extend(
             users
@@ -192,4 +247,128 @@ async fn old_credentials_are_refused_by_every_broker_and_their_connections_close
     let _running = Running::start(&file, dir.path(), port);
     session("deleted").await;
     join_all(old.iter().map(|old| revoked(old))).await;
+}
+
+#[test]
+fn every_example_works_or_says_what_it_needs() {
+    let examples = Path::new(EXAMPLE).parent().expect("a directory");
+    let port = free_up_port();
+    for entry in std::fs::read_dir(examples).expect("there are examples") {
+        let file = entry.expect("an entry").path();
+        let name = file.file_name().expect("a name").to_string_lossy();
+        let (works, part) = match &*name {
+            "README.md" => continue,
+            "cluster.yaml" => (true, "add a manifest with an Account"),
+            "exposed.yaml" | "secure.yaml" => (true, "listeners.client.tls"),
+            "external-servers.yaml" => (false, "needs the Kubernetes operator"),
+            _ => (true, "created"),
+        };
+        let dir = tempfile::tempdir().expect("temporary directories can be made");
+        let (succeeded, said) = once(bare_command(dir.path(), port).arg("-f").arg(&file), "");
+        assert!(succeeded == works && said.contains(part), "{name}: {said}");
+        assert_eq!(said.contains("weir is up"), works, "{name}: {said}");
+    }
+}
+
+#[tokio::test]
+async fn without_a_file_there_is_an_account_with_jetstream() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let (log, port) = (dir.path().join("log"), free_up_port());
+    let _running = Running::logged(&mut bare_command(dir.path(), port), &log);
+    let said = printed(&log, "Ctrl-C").await;
+    assert!(said.contains("default.creds stream add DEMO"), "{said}");
+    let jetstream = async_nats::jetstream::new(connect_as("default", dir.path(), port).await);
+    let config = async_nats::jetstream::stream::Config {
+        name: "DEMO".to_owned(),
+        num_replicas: 3,
+        ..Default::default()
+    };
+    until("the stream is created", async || {
+        jetstream.create_stream(config.clone()).await
+    })
+    .await;
+    until("a publish is acknowledged", async || {
+        jetstream.publish("DEMO", "a".into()).await?.await
+    })
+    .await;
+}
+
+#[test]
+fn stdin_is_read_and_forgetting_it_later_revokes_nothing() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let port = free_up_port();
+    let manifest = document("Cluster", "main", "replicas: 1")
+        + &document("Account", "a", "")
+        + &document("User", "web", "accountRef: {name: a}")
+        + "---\napiVersion: v1\nkind: ConfigMap\n";
+    let (succeeded, said) = once(bare_command(dir.path(), port).args(["-f", "-"]), &manifest);
+    assert!(succeeded, "{said}");
+    for part in ["1 broker\n", "web.creds", "<stdin>:17:1: skipped ConfigMap"] {
+        assert!(said.contains(part), "{said}");
+    }
+    let (succeeded, said) = once(&mut bare_command(dir.path(), port), "");
+    assert!(
+        !succeeded && said.contains("User/default/web, which this run would revoke"),
+        "{said}"
+    );
+}
+
+#[tokio::test]
+async fn a_directory_is_watched_and_an_emptied_file_revokes_nothing() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let (manifests, log, port) = (
+        dir.path().join("manifests"),
+        dir.path().join("log"),
+        free_up_port(),
+    );
+    std::fs::create_dir_all(manifests.join("users")).expect("a directory");
+    let settings = "replicas: 1, logLevel: Debug, serverTags: {static: [ssd]}, \
+        limits: {maxConnections: 99, maxPayload: 2Mi, maxPending: 9Mi, maxSubscriptions: 99, writeDeadline: 5s}, \
+        jetstream: {fileStore: 1Gi, memoryStore: 1Mi, domain: hub, syncInterval: 1s, \
+        limits: {maxAckPending: 9, maxReplicasPerServer: 9, maxRequestBatch: 9, duplicateWindow: 1d}}";
+    let base = document("Cluster", "main", settings) + &document("Account", "a", "");
+    std::fs::write(manifests.join("base.yaml"), base).expect("a file");
+    let _running = Running::logged(
+        bare_command(dir.path(), port).arg("-R").arg(&manifests),
+        &log,
+    );
+    printed(&log, "Ctrl-C").await;
+
+    let file = manifests.join("users/web.yml");
+    std::fs::write(&file, document("User", "web", "accountRef: {name: a}")).expect("a file");
+    let client = connect_as("web", dir.path(), port).await;
+    assert_eq!(client.server_info().max_payload, 2 << 20);
+
+    std::fs::write(&file, "").expect("a file");
+    let said = printed(&log, "the previous manifests stay in effect").await;
+    assert!(
+        said.contains("web.yml is empty") && !said.contains("deleted"),
+        "{said}"
+    );
+    connect_as("web", dir.path(), port).await;
+
+    std::fs::remove_file(&file).expect("the file is there");
+    let said = printed(&log, "deleted    User/default/web").await;
+    assert!(said.contains("removing User/default/web in 5s"), "{said}");
+}
+
+#[test]
+fn a_port_without_room_for_the_offsets_is_refused_before_anything_is_created() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let data = dir.path().join("data");
+    let (succeeded, said) = once(&mut bare_command(&data, 65_000), "");
+    assert!(!succeeded && said.contains("use 1 to 61533"), "{said}");
+    assert!(!data.exists());
+}
+
+#[test]
+fn completions_know_the_flags() {
+    for shell in ["bash", "zsh", "fish"] {
+        let output = Command::new(weir()).args(["completions", shell]).output();
+        let output = output.expect("weir can be started");
+        assert!(
+            output.status.success() && text(&output.stdout).contains("recursive"),
+            "{shell}"
+        );
+    }
 }

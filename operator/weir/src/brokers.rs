@@ -11,12 +11,16 @@ use reconcile::Bootstrap;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
+use crate::cluster::Settings;
+
 /// The hidden first argument that makes this program a broker.
 pub const SUBCOMMAND: &str = "broker";
 
 /// Brokers of a new cluster, and of the largest.
 const BROKERS: u16 = 3;
 const BROKERS_MAX: u16 = 5;
+/// The sizes of a local cluster.
+pub const SIZES: [u16; 3] = [1, BROKERS, BROKERS_MAX];
 
 /// Between the client port and the cluster port of one broker, and the monitoring port.
 const CLUSTER_PORT_OFFSET: u16 = 2000;
@@ -50,22 +54,36 @@ pub struct Layout<'a> {
     pub data: &'a Path,
     pub replicas: u16,
     pub first_port: u16,
+    pub settings: Settings,
 }
 
-/// How many brokers there are to be in `data`: as many as there were, or 3 at first, unless a person says otherwise.
-pub fn count(data: &Path, wanted: Option<u16>) -> anyhow::Result<u16> {
+/// The number of brokers: that of `--replicas`, else of the Cluster, else of the previous run, else 3. Never fewer than
+/// `data` already has.
+pub fn count(data: &Path, flag: Option<u16>, declared: Option<u16>) -> anyhow::Result<u16> {
     let names = (0..BROKERS_MAX).map(broker_name);
     let before = names.take_while(|name| data.join(name).exists()).count() as u16;
-    let Some(wanted) = wanted else {
-        return Ok(if before == 0 { BROKERS } else { before });
+    let Some(wanted) = flag else {
+        let default = if before == 0 { BROKERS } else { before };
+        return Ok(declared.unwrap_or(default).max(before));
     };
     ensure!(
         wanted >= before,
-        "{} has {before} brokers, which may each have streams that the others lack: leave out --replicas to start all of \
-         them, or choose another folder with --data",
+        "{} has {before} brokers, and scaling down could lose streams; omit --replicas, or choose another directory \
+         with --data",
         data.display()
     );
     Ok(wanted)
+}
+
+/// Checks that all ports derived from `first_port` exist.
+pub fn check_port(first_port: u16, replicas: u16) -> anyhow::Result<()> {
+    let highest = u16::MAX - MONITOR_PORT_OFFSET - (replicas - 1);
+    ensure!(
+        (1..=highest).contains(&first_port),
+        "--port {first_port} is out of range; use 1 to {highest}, since each broker also listens on its client port + \
+         {CLUSTER_PORT_OFFSET} (routes) and + {MONITOR_PORT_OFFSET} (monitoring)"
+    );
+    Ok(())
 }
 
 impl Layout<'_> {
@@ -102,19 +120,21 @@ impl Layout<'_> {
             "server_name: {name}\n\
              listen: \"127.0.0.1:{port}\"\n\
              http: \"127.0.0.1:{}\"\n\
-             jetstream {{ store_dir: {} }}\n\
+             jetstream {{\nstore_dir: {}\n{}}}\n\
              operator: {}\n\
              system_account: {}\n\
              resolver {{ type: full, dir: {}, allow_delete: true }}\n\
              resolver_preload {{ {}: {} }}\n",
             port + MONITOR_PORT_OFFSET,
             quoted(&store.display().to_string()),
+            self.settings.jetstream,
             bootstrap.operator_token,
             bootstrap.system_account,
             quoted(&store.join("accounts").display().to_string()),
             bootstrap.system_account,
             bootstrap.system_account_token,
         );
+        text.push_str(&self.settings.server);
         if self.replicas > 1 {
             let routes: Vec<String> = self
                 .ports()
@@ -141,13 +161,13 @@ impl Brokers {
             let name = broker_name(index);
             let directory = layout.directory(&name);
             std::fs::create_dir_all(&directory)
-                .with_context(|| format!("data directory {}", directory.display()))?;
+                .with_context(|| format!("cannot create data directory {}", directory.display()))?;
             let configuration = directory.join("broker.conf");
             write_private(
                 &configuration,
                 &layout.configuration(index, bootstrap, &route_password),
             )
-            .with_context(|| format!("configuration {}", configuration.display()))?;
+            .with_context(|| format!("cannot write configuration {}", configuration.display()))?;
             let log = directory.join("broker.log");
             let child = spawn(&configuration, &log)?;
             let started = Instant::now();
@@ -198,7 +218,7 @@ impl Brokers {
         }
         ensure!(
             killed.is_empty(),
-            "{} did not stop within {STOP_TIMEOUT:?} and had to be killed; no data are lost",
+            "{} did not stop within {STOP_TIMEOUT:?} and had to be killed; no acknowledged data is lost",
             killed.join(" and ")
         );
         Ok(())
@@ -213,12 +233,12 @@ impl Broker {
         let last = log.lines().last().unwrap_or("its log is empty");
         if self.failures >= MAX_FAILURES {
             bail!(
-                "broker {} does not stay up ({status}): {last}\nits log is {}; if another program has its port, choose others with --port",
+                "broker {} keeps exiting ({status}): {last}\nsee {}; if its port is in use, choose another with --port",
                 self.name,
                 self.log.display()
             );
         }
-        eprintln!("broker {} ended ({status}) and is started again", self.name);
+        eprintln!("broker {} exited ({status}); restarting it", self.name);
         self.child = spawn(&self.configuration, &self.log)?;
         self.started = Instant::now();
         Ok(())
@@ -240,7 +260,7 @@ fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
 
 /// Starts one broker process.
 fn spawn(configuration: &Path, log: &Path) -> anyhow::Result<Child> {
-    let program = std::env::current_exe().context("this program cannot be found again")?;
+    let program = std::env::current_exe().context("cannot locate the weir executable")?;
     Command::new(&program)
         .arg(SUBCOMMAND)
         .arg("-c")
@@ -254,7 +274,7 @@ fn spawn(configuration: &Path, log: &Path) -> anyhow::Result<Child> {
         .process_group(0)
         .kill_on_drop(true)
         .spawn()
-        .with_context(|| format!("broker with {} cannot be started", configuration.display()))
+        .with_context(|| format!("cannot start a broker with {}", configuration.display()))
 }
 
 fn broker_name(index: u16) -> String {
@@ -263,4 +283,48 @@ fn broker_name(index: u16) -> String {
 
 fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_derived_port_must_exist() {
+        for (port, replicas, fits) in [
+            (0, 1, false),
+            (1, 5, true),
+            (61_535, 1, true),
+            (61_536, 1, false),
+            (61_533, 3, true),
+            (61_534, 3, false),
+        ] {
+            assert_eq!(check_port(port, replicas).is_ok(), fits, "{port}");
+        }
+    }
+
+    #[test]
+    fn the_flag_beats_the_cluster_and_neither_scales_down() {
+        let data = tempfile::tempdir().unwrap();
+        let count = |flag, declared| count(data.path(), flag, declared).ok();
+        assert_eq!(
+            [
+                count(None, None),
+                count(None, Some(1)),
+                count(Some(5), Some(1))
+            ],
+            [3, 1, 5].map(Some)
+        );
+        for index in 0..3 {
+            std::fs::create_dir(data.path().join(broker_name(index))).unwrap();
+        }
+        assert_eq!(
+            [
+                count(None, Some(1)),
+                count(None, Some(5)),
+                count(Some(1), None)
+            ],
+            [Some(3), Some(5), None]
+        );
+    }
 }

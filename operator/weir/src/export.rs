@@ -12,25 +12,25 @@ const CREDS_KEY: &str = "user.creds";
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
-    /// URLs of servers of one cluster, separated by commas.
+    /// Comma-separated server URLs of one NATS cluster.
     #[arg(long, short, value_delimiter = ',', required = true)]
     server: Vec<String>,
-    /// Credentials file of a user that may see streams.
+    /// Credentials file of a user with access to the JetStream API.
     #[arg(long, value_name = "FILE")]
     creds: Option<PathBuf>,
-    /// Certificates that sign those of the servers, in PEM.
+    /// CA bundle (PEM) for verifying the servers' certificates.
     #[arg(long, value_name = "FILE")]
     tlsca: Option<PathBuf>,
     /// JetStream domain.
     #[arg(long)]
     domain: Option<String>,
-    /// The Account that the resources are to belong to. Default: they name the servers themselves.
+    /// Account to set as `accountRef`. Default: resources get a `connection` to these servers.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
-    /// The Secret with credentials, for resources that name the servers themselves.
+    /// Secret to set as `connection.credsSecretRef`.
     #[arg(long, value_name = "NAME", conflicts_with = "account")]
     creds_secret: Option<String>,
-    /// Namespace of the resources.
+    /// Namespace to set in the manifests.
     #[arg(long, short)]
     namespace: Option<String>,
 }
@@ -39,7 +39,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     let environment = Environment::system();
     let caller = match &options.creds {
         Some(path) => Caller::from_creds(&read(path)?)
-            .with_context(|| format!("credentials {}", path.display()))?,
+            .with_context(|| format!("invalid credentials file {}", path.display()))?,
         None => Caller::Anonymous,
     };
     let mut servers = Servers::new(options.server.clone(), environment.clone());
@@ -48,7 +48,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
             authorities: read(path)?,
             ..Tls::default()
         };
-        let named = |reason| anyhow!("certificates {}: {reason}", path.display());
+        let named = |reason| anyhow!("invalid CA bundle {}: {reason}", path.display());
         servers = servers.with_tls(&tls).map_err(named)?;
     }
     let wanted = Export {
@@ -58,10 +58,10 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     };
     let found = export(&servers, &caller, &wanted, environment.now()).await?;
     for exported in &found {
-        print!("{}", document(exported)?);
+        crate::output::print(document(exported)?)?;
     }
     eprintln!(
-        "{} resources; kubectl apply adopts what is just as they say",
+        "exported {} resources; once applied, they adopt existing objects whose configuration matches",
         found.len()
     );
     Ok(())
@@ -89,7 +89,7 @@ fn document(exported: &Exported) -> anyhow::Result<String> {
     let mut text = String::from("---\n");
     if !exported.lost.is_empty() {
         text += &format!(
-            "# {} can not say all of {}: {}. Nothing is changed while adoptionPolicy is IfIdentical.\n",
+            "# {} cannot express these settings of {}: {}. With adoptionPolicy IfIdentical, nothing is changed on the server.\n",
             exported.kind,
             exported.found,
             exported.lost.join(", ")
@@ -100,7 +100,7 @@ fn document(exported: &Exported) -> anyhow::Result<String> {
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {
-    std::fs::read_to_string(path).with_context(|| format!("{} cannot be read", path.display()))
+    std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 #[cfg(test)]
@@ -117,7 +117,7 @@ mod tests {
         };
         let text = document(&exported).expect("plain data");
         assert!(
-            text.starts_with("---\n# Stream can not say all of ODD: placement."),
+            text.starts_with("---\n# Stream cannot express these settings of ODD: placement."),
             "{text}"
         );
         assert!(text.ends_with("kind: Stream\n"), "{text}");

@@ -22,10 +22,10 @@ const PAGE: u32 = 500;
 /// Which namespaces are looked at.
 #[derive(Args, Clone, Debug)]
 pub struct Where {
-    /// The namespace. Default: the current one of the kubeconfig.
+    /// Namespace. Default: that of the current kubeconfig context.
     #[arg(short, long)]
     namespace: Option<String>,
-    /// All namespaces.
+    /// List resources in all namespaces.
     #[arg(short = 'A', long, conflicts_with = "namespace")]
     all_namespaces: bool,
 }
@@ -63,7 +63,7 @@ impl Found {
         match self.condition("Ready") {
             Some((_, reason, message)) => format!("{}: {reason}: {message}", self.id()),
             None => format!(
-                "{}: nobody has looked at it; is the operator running?",
+                "{}: not reconciled yet; is the operator running?",
                 self.id()
             ),
         }
@@ -77,7 +77,7 @@ impl Found {
 pub async fn read(place: &Where) -> anyhow::Result<Vec<Found>> {
     let client = Client::try_default()
         .await
-        .context("no Kubernetes cluster is configured; set KUBECONFIG")?;
+        .context("cannot load a kubeconfig; set KUBECONFIG")?;
     let mut all = Vec::new();
     for kind in KINDS {
         let resource = GroupVersionKind::gvk(api::GROUP, api::VERSION, kind);
@@ -93,7 +93,7 @@ pub async fn read(place: &Where) -> anyhow::Result<Vec<Found>> {
             let list = api
                 .list(&page)
                 .await
-                .with_context(|| format!("listing {kind}"))?;
+                .with_context(|| format!("cannot list {kind} resources"))?;
             let next = list
                 .metadata
                 .continue_

@@ -9,15 +9,15 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Keeps others off the data directory as long as the file is open.
 pub fn alone_on(data: &Path) -> anyhow::Result<File> {
     let path = data.join("lock");
-    let lock = File::create(&path).with_context(|| format!("lock {}", path.display()))?;
+    let lock = File::create(&path).with_context(|| format!("cannot lock {}", path.display()))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => bail!(
-            "another weir up runs on {}; stop it, or choose another directory with --data",
+            "another weir up is using {}; stop it, or choose another directory with --data",
             data.display()
         ),
         Err(TryLockError::Error(error)) => {
-            Err(error).with_context(|| format!("lock {}", path.display()))
+            Err(error).with_context(|| format!("cannot lock {}", path.display()))
         }
     }
 }
@@ -42,7 +42,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let first = alone_on(dir.path()).unwrap();
         let refused = alone_on(dir.path()).unwrap_err().to_string();
-        assert!(refused.starts_with("another weir up runs on"), "{refused}");
+        assert!(refused.starts_with("another weir up is using"), "{refused}");
         drop(first);
         alone_on(dir.path()).unwrap();
     }

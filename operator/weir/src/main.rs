@@ -1,26 +1,28 @@
 //! `weir`: the person's tool. `weir up FILE…` runs the resources of files on this machine, with the
 //! same reconciling code that the Kubernetes operator uses.
 //!
-//! Start at `up`, which is the whole story; `brokers` runs the broker processes, `files` reads and
-//! watches the resources, `notice` is what a person is told.
+//! Start at `up`, which is the whole story. `files` finds the manifests, `manifests` and `cluster` turn them
+//! into the desired state, and `watch` follows edits. `brokers` runs the broker processes, `notice` is the output.
 //!
 //! Under the name `kubectl-weir` it is a plugin of kubectl. `status` and `diff` show what the operator
 //! reports (`kubernetes`), `export` words what any NATS servers have as resources.
 
 mod brokers;
+mod cluster;
 mod diff;
 mod export;
 mod files;
 mod kubernetes;
 mod lifetime;
+mod manifests;
 mod notice;
+mod output;
 mod status;
 mod system;
 mod table;
 mod up;
+mod watch;
 
-use std::io::Write as _;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
@@ -30,7 +32,7 @@ use clap_complete::Shell;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Runs a Weir cluster from files of resources.
+/// Run Weir locally from manifests, or inspect it on Kubernetes (also as `kubectl weir`).
 #[derive(Parser)]
 #[command(name = "weir", version)]
 struct Cli {
@@ -40,15 +42,15 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Start brokers on this machine and make them hold what the files say.
-    Up(UpOptions),
-    /// Show clusters, their servers, streams and replicas, and why something is not ready.
+    /// Start a local cluster, apply manifests to it and watch them for changes.
+    Up(up::Options),
+    /// Show the status of Clusters, servers and stream replicas, and why resources are not ready.
     Status(kubernetes::Where),
-    /// Show where servers differ from what resources say.
+    /// Show drift between resources and the configuration on the servers.
     Diff(kubernetes::Where),
-    /// Print credentials for the servers of a Cluster: `nats server list`, `report`, `request` and the like need them.
+    /// Print system account credentials for a Cluster, for use with `nats server` commands.
     Creds(system::Options),
-    /// Word the streams, consumers and buckets of any NATS servers as resources, to adopt them.
+    /// Export existing streams, consumers and buckets as Weir manifests.
     Export(export::Options),
     /// Print a shell completion script.
     Completions {
@@ -57,40 +59,12 @@ enum Command {
     },
 }
 
-#[derive(Parser, Clone)]
-pub struct UpOptions {
-    /// Files of resources (YAML, several documents allowed).
-    #[arg(required = true)]
-    files: Vec<PathBuf>,
-    /// How many brokers to run: 1, 3 or 5. As many as before if it is left out, 3 at first.
-    #[arg(long, value_parser = parse_replicas)]
-    replicas: Option<u16>,
-    /// Where brokers keep their data and keys.
-    #[arg(long, value_name = "DIR", default_value = ".weir")]
-    data: PathBuf,
-    /// Client port of the first broker; the others follow.
-    #[arg(long, default_value_t = 4222)]
-    port: u16,
-    /// Exit when everything is reconciled; non-zero, with the reasons, if that fails.
-    #[arg(long)]
-    once: bool,
-    /// How long `--once` tries, in seconds.
-    #[arg(long, default_value_t = 60)]
-    timeout: u64,
-}
-
-fn parse_replicas(text: &str) -> Result<u16, String> {
-    match text.parse() {
-        Ok(replicas @ (1 | 3 | 5)) => Ok(replicas),
-        _ => Err("a cluster has 1, 3 or 5 brokers".to_owned()),
-    }
-}
-
 fn main() -> ExitCode {
-    let mut arguments = std::env::args().skip(1).peekable();
-    if arguments.peek().map(String::as_str) == Some(brokers::SUBCOMMAND) {
-        arguments.next();
-        return server::run(arguments);
+    if std::env::args_os()
+        .nth(1)
+        .is_some_and(|first| first == brokers::SUBCOMMAND)
+    {
+        return server::run(std::env::args().skip(2));
     }
     let command = Cli::parse().command;
     // What resources lack is told in the command's own words.
@@ -126,7 +100,7 @@ fn completions(shell: Shell) -> anyhow::Result<()> {
     // Buffered, because the generator panics if a write fails.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "weir", &mut script);
-    Ok(std::io::stdout().write_all(&script)?)
+    output::print(script)
 }
 
 fn fail(error: &anyhow::Error) -> ExitCode {

@@ -7,6 +7,14 @@ use api::{Resource, ResourceId};
 use reconcile::{Directory, Entry, KeyStore, Outcome, Report, ResourceSet};
 
 use crate::brokers::Layout;
+use crate::watch::REMOVAL_DELAY;
+
+/// Commands of the `nats` CLI for the default account, which has no streams yet.
+const FIRST_STEPS: [&str; 3] = [
+    "stream add DEMO --subjects 'demo.>' --defaults",
+    "pub demo.hello world",
+    "stream get DEMO 1",
+];
 
 /// The error with which one broker alone refuses replicas.
 const NOT_CLUSTERED: &str = "(10074)";
@@ -15,7 +23,13 @@ const NOT_CLUSTERED: &str = "(10074)";
 const TOO_FEW_SERVERS: &str = "(10005)";
 
 /// Where to connect, with which credentials, and what to try.
-pub fn welcome(layout: &Layout<'_>, keys: &Directory, system: &Path, set: &ResourceSet) -> String {
+pub fn welcome(
+    layout: &Layout<'_>,
+    keys: &Directory,
+    system: &Path,
+    set: &ResourceSet,
+    is_default: bool,
+) -> String {
     let servers = layout.client_urls().join(",");
     let mut text = format!(
         "\nweir is up: {} broker{}\n  connect to   {servers}\n  monitoring   {}/metrics\n",
@@ -38,17 +52,45 @@ pub fn welcome(layout: &Layout<'_>, keys: &Directory, system: &Path, set: &Resou
     }
     let mut with_creds = users.iter().filter(|user| user.1 == AuthMethod::Jwt);
     text.push_str("  try\n");
+    let nats = |creds: &str| format!("    nats --server {servers} --creds {}", shell_word(creds));
     if let Some((_, _, creds)) = with_creds.next() {
-        text.push_str(&format!(
-            "    nats --server {servers} --creds {creds} stream ls\n    \
-             nats --server {servers} --creds {creds} account info\n"
-        ));
+        let commands: &[&str] = if is_default {
+            &FIRST_STEPS
+        } else {
+            &["stream ls", "account info"]
+        };
+        text.extend(
+            commands
+                .iter()
+                .map(|command| format!("{} {command}\n", nats(creds))),
+        );
     }
-    text.push_str(&format!(
-        "    nats --server {servers} --creds {} server list\n",
-        system.display()
-    ));
-    text
+    text + &nats(&system.display().to_string()) + " server list\n"
+}
+
+/// Quotes a path for a command that is pasted into a shell.
+fn shell_word(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);
+    match text.chars().all(is_plain) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', "'\\''")),
+    }
+}
+
+/// The notes that have not been printed yet.
+pub fn notes(notes: &[String], printed: &[String]) -> String {
+    let new = notes.iter().filter(|note| !printed.contains(note));
+    new.map(|note| format!("note: {note}\n")).collect()
+}
+
+/// Announces a change that waits in case a file is only partly saved.
+pub fn delayed(removed: &[ResourceId]) -> String {
+    let action = match removed {
+        [] => "a manifest looks truncated; applying it".to_owned(),
+        [only] => format!("removing {only}"),
+        [first, others @ ..] => format!("removing {first} and {} more", others.len()),
+    };
+    format!("{action} in {REMOVAL_DELAY:?} unless the files change again\n")
 }
 
 /// Where a user's credentials are.
@@ -78,7 +120,8 @@ pub fn failures(report: &Report) -> String {
         .iter()
         .filter(|outcome| !outcome.is_synced());
     let unenforced = report.unenforced.iter();
-    let unenforced = unenforced.map(|what| format!("  access rules not enforced yet: {what}\n"));
+    let unenforced =
+        unenforced.map(|what| format!("  revocations or restrictions pending: {what}\n"));
     failed.map(failure).chain(unenforced).collect()
 }
 
@@ -95,10 +138,21 @@ fn failure(outcome: &Outcome) -> String {
     let reason = outcome.error.as_deref().unwrap_or("not reconciled yet");
     let mut text = format!("  {}: {reason}\n", outcome.id);
     if reason.contains(NOT_CLUSTERED) {
-        text.push_str("    run more brokers (--replicas 3), or let the resource say replicas: 1\n");
+        text.push_str("    a standalone broker cannot replicate; use --replicas 3, or set replicas: 1 in the resource\n");
     }
     for difference in outcome.diff() {
         text.push_str(&format!("    {difference}\n"));
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_can_be_pasted_into_a_shell() {
+        assert_eq!(shell_word("/a/b-c.creds"), "/a/b-c.creds");
+        assert_eq!(shell_word("/it's a/b"), r"'/it'\''s a/b'");
+    }
 }

@@ -6,14 +6,12 @@ use crate::kubernetes::{self, Found, KINDS, Where};
 use crate::table::table;
 
 pub async fn run(place: &Where) -> anyhow::Result<()> {
-    print!("{}", status(&kubernetes::read(place).await?));
-    Ok(())
+    crate::output::print(status(&kubernetes::read(place).await?))
 }
 
 fn status(all: &[Found]) -> String {
     if all.is_empty() {
-        return "nothing of Weir is here; -n looks into another namespace, -A into all\n"
-            .to_owned();
+        return "no Weir resources found; use -n for another namespace, or -A for all\n".to_owned();
     }
     let mut text = String::new();
     for cluster in all.iter().filter(|found| found.kind == "Cluster") {
@@ -76,7 +74,7 @@ fn member(member: &Value) -> [String; 6] {
         "not ready"
     }];
     if member["upToDate"] == false {
-        states.push("to be restarted");
+        states.push("restart pending");
     }
     if member["evacuating"] == true {
         states.push("evacuating");
@@ -112,7 +110,7 @@ fn of_streams(all: &[Found]) -> String {
     }
     table(
         "",
-        ["RESOURCE", "STREAM", "LEADER", "OTHER REPLICAS", "MESSAGES"],
+        ["RESOURCE", "STREAM", "LEADER", "FOLLOWERS", "MESSAGES"],
         &rows,
     )
 }
@@ -127,7 +125,7 @@ fn replicas(replicas: &Value) -> String {
         ) {
             (true, _) => name,
             (false, 0) => format!("{name} (not current)"),
-            (false, lag) => format!("{name} ({lag} behind)"),
+            (false, lag) => format!("{name} (lag {lag})"),
         }
     });
     let replicas: Vec<String> = replicas.collect();
@@ -204,8 +202,8 @@ mod tests {
         for line in [
             "Cluster/shop/a: 2/3 servers ready, meta leader a-0",
             "  SafeToRestart is False: R: m",
-            "  a-0     default  -     ready, to be restarted  -",
-            "Stream/shop/a  ORDERS  a-0     a-1, a-2 (7 behind)  5",
+            "  a-0     default  -     ready, restart pending  -",
+            "Stream/shop/a  ORDERS  a-0     a-1, a-2 (lag 7)  5",
             "ready: Cluster 1/1, Stream 0/1",
             "  Stream/shop/a: NoLeader: wait",
         ] {

@@ -19,12 +19,12 @@ const SYSTEM_KEY: &str = "system.nk";
 /// For whom credentials are made.
 #[derive(Args, Clone, Debug)]
 pub struct Options {
-    /// The Cluster.
+    /// Name of the Cluster.
     cluster: String,
-    /// Its namespace. Default: the current one of the kubeconfig.
+    /// Namespace of the Cluster. Default: that of the current kubeconfig context.
     #[arg(short, long)]
     namespace: Option<String>,
-    /// After how many hours they end.
+    /// Hours until the credentials expire.
     #[arg(long, value_name = "HOURS", default_value_t = 12)]
     expire_after: u32,
 }
@@ -33,21 +33,25 @@ pub struct Options {
 pub async fn run(options: &Options) -> anyhow::Result<()> {
     let client = Client::try_default()
         .await
-        .context("no Kubernetes cluster is configured; set KUBECONFIG")?;
+        .context("cannot load a kubeconfig; set KUBECONFIG")?;
     let secrets: Api<Secret> = match &options.namespace {
         Some(namespace) => Api::namespaced(client, namespace),
         None => Api::default_namespaced(client),
     };
     let name = format!("{}-keys", options.cluster);
     let secret = secrets.get(&name).await;
-    let secret = secret.with_context(|| format!("the keys of Cluster {}", options.cluster))?;
+    let secret = secret.with_context(|| {
+        format!(
+            "cannot read Secret {name} with the keys of Cluster {}",
+            options.cluster
+        )
+    })?;
     let seed = secret.data.and_then(|mut data| data.remove(SYSTEM_KEY));
-    let seed = seed.with_context(|| format!("Secret {name} has no {SYSTEM_KEY}"))?;
+    let seed = seed.with_context(|| format!("Secret {name} has no key {SYSTEM_KEY}"))?;
     let account = KeyPair::from_seed(String::from_utf8(seed.0)?.trim())?;
     let lifetime = Duration::from_secs(u64::from(options.expire_after) * 3600);
     let creds = system_creds(&account, Some(lifetime), &Environment::system())?;
-    print!("{}", creds.to_text());
-    Ok(())
+    crate::output::print(creds.to_text())
 }
 
 /// Writes credentials that do not end to a file for its owner alone.
@@ -58,5 +62,5 @@ pub fn keep(file: &Path, roots: &Roots, environment: &Environment) -> anyhow::Re
     let written = options
         .open(file)
         .and_then(|mut file| file.write_all(creds.to_text().as_bytes()));
-    written.with_context(|| format!("credentials {}", file.display()))
+    written.with_context(|| format!("cannot write credentials {}", file.display()))
 }

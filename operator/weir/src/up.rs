@@ -1,19 +1,23 @@
 //! `weir up`: brokers, keys, and the resources of files, kept true until somebody ends it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
+use clap::Args;
 use reconcile::{
     Directory, Entry, Environment, Outcome, OwnerId, Reconciler, Report, ResourceSet, Roots,
     Servers,
 };
 use tokio::time::{Instant, sleep};
 
-use crate::UpOptions;
 use crate::brokers::{self, Brokers, Layout};
+use crate::cluster::LocalCluster;
 use crate::files::Files;
+use crate::manifests::Manifests;
+use crate::output::print;
+use crate::watch::{Change, Watch};
 use crate::{lifetime, notice, system};
 
 /// The installation whose mark resources of `weir up` carry.
@@ -28,20 +32,73 @@ const JOINING: Duration = Duration::from_secs(20);
 /// How long brokers may take to agree before a person is told what is missing.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-pub async fn run(options: &UpOptions) -> anyhow::Result<()> {
-    let mut files = Files::new(options.files.clone());
-    // Files that cannot be used are reported before anything is started.
-    let set = files.read()?;
+#[derive(Args, Clone)]
+pub struct Options {
+    /// Manifests in YAML or JSON: files, directories, or - for stdin. Default: one account with JetStream and one user.
+    #[arg(value_name = "PATH")]
+    files: Vec<PathBuf>,
+    /// Same as PATH, as in `kubectl apply -f`.
+    #[arg(short, long, value_name = "PATH", value_delimiter = ',')]
+    filename: Vec<PathBuf>,
+    /// Also read the subdirectories of directories.
+    #[arg(short = 'R', long)]
+    recursive: bool,
+    /// Number of brokers: 1, 3 or 5. Default: the Cluster's replicas, else as in the previous run, else 3.
+    #[arg(long, value_parser = parse_replicas)]
+    replicas: Option<u16>,
+    /// Directory for the brokers' data, logs, keys and credentials.
+    #[arg(long, value_name = "DIR", default_value = ".weir")]
+    data: PathBuf,
+    /// Client port of the first broker; the others use the next ports. Routes use each port + 2000, monitoring + 4000.
+    #[arg(long, default_value_t = 4222)]
+    port: u16,
+    /// Reconcile once, stop the brokers and exit; the exit status is non-zero if a resource fails.
+    #[arg(long)]
+    once: bool,
+    /// Timeout for --once.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    timeout: u64,
+}
+
+fn parse_replicas(text: &str) -> Result<u16, String> {
+    let replicas = text
+        .parse()
+        .ok()
+        .filter(|replicas| brokers::SIZES.contains(replicas));
+    replicas.ok_or_else(|| "a local cluster has 1, 3 or 5 brokers".to_owned())
+}
+
+pub async fn run(options: &Options) -> anyhow::Result<()> {
+    // Bad input is reported before anything is created or started.
+    let paths = [options.files.as_slice(), &options.filename].concat();
+    let (watch, manifests) = Watch::start(Files::open(&paths, options.recursive, &options.data)?)?;
+    eprint!("{}", notice::notes(&manifests.notes, &[]));
+    let is_default = paths.is_empty();
+    if is_default || manifests.set.iter().next().is_none() {
+        ensure_no_other_users(&options.data, &manifests.set)?;
+    }
+    let cluster = manifests.cluster.clone();
+    let declared = cluster.as_ref().map(|cluster| cluster.replicas);
+    let replicas = brokers::count(&options.data, options.replicas, declared)?;
+    if let Some(declared) = declared.filter(|declared| *declared != replicas) {
+        let reason = match options.replicas {
+            Some(_) => "--replicas takes precedence",
+            None => "a data directory cannot be scaled down; choose another with --data",
+        };
+        eprintln!("note: using {replicas} replicas instead of the Cluster's {declared}: {reason}");
+    }
+    brokers::check_port(options.port, replicas)?;
     std::fs::create_dir_all(&options.data)
-        .with_context(|| format!("data directory {}", options.data.display()))?;
+        .with_context(|| format!("cannot create data directory {}", options.data.display()))?;
     let data = options.data.canonicalize()?;
     let _alone = lifetime::alone_on(&data)?;
     let environment = Environment::system();
     let keys = Directory::new(data.join("keys"));
     let layout = Layout {
         data: &data,
-        replicas: brokers::count(&data, options.replicas)?,
+        replicas,
         first_port: options.port,
+        settings: cluster.clone().unwrap_or_default().settings,
     };
     let roots = roots(&keys, &layout, &environment).await?;
     let bootstrap = roots.bootstrap(environment.now().as_second())?;
@@ -57,11 +114,13 @@ pub async fn run(options: &UpOptions) -> anyhow::Result<()> {
             roots,
             OwnerId::new(INSTALLATION),
         ),
-        files,
-        set,
+        watch,
+        manifests,
+        cluster,
+        is_default,
         system,
         once: options.once,
-        deadline: Instant::now() + Duration::from_secs(options.timeout),
+        timeout: Duration::from_secs(options.timeout),
     };
     let outcome = tokio::select! {
         outcome = session.work(&layout, &keys) => outcome,
@@ -70,6 +129,20 @@ pub async fn run(options: &UpOptions) -> anyhow::Result<()> {
     };
     let stopped = brokers.stop().await;
     outcome.and(stopped)
+}
+
+/// Starting without the manifests of an earlier run would revoke the credentials of all their Users.
+fn ensure_no_other_users(data: &Path, set: &ResourceSet) -> anyhow::Result<()> {
+    let users = Directory::new(data.join("keys")).users();
+    let users = users.with_context(|| format!("cannot read the keys in {}", data.display()))?;
+    if let Some(user) = users.iter().filter(|user| set.get(user).is_none()).min() {
+        bail!(
+            "{} has credentials for {user}, which this run would revoke; pass the manifests that define it, or choose \
+             another directory with --data",
+            data.display()
+        );
+    }
+    Ok(())
 }
 
 /// The keys that everything is signed with. They are made for brokers that never ran: with others than their own nobody
@@ -84,7 +157,7 @@ async fn roots(
     }
     Roots::find(keys).await?.with_context(|| {
         format!(
-            "{} is gone, and the brokers in {} belong to it: restore it, or remove that folder to start anew without their messages",
+            "the operator key {} is missing; restore it, or delete {} to start over without its data",
             keys.path(&Entry::OperatorSeed).display(),
             layout.data.display()
         )
@@ -93,12 +166,16 @@ async fn roots(
 
 struct Session {
     reconciler: Reconciler,
-    files: Files,
-    set: ResourceSet,
+    watch: Watch,
+    /// What is in force, and the resources that are still being deleted.
+    manifests: Manifests,
+    /// What the brokers were started with.
+    cluster: Option<LocalCluster>,
+    is_default: bool,
     /// Where credentials for the servers themselves are.
     system: PathBuf,
     once: bool,
-    deadline: Instant,
+    timeout: Duration,
 }
 
 impl Session {
@@ -110,32 +187,33 @@ impl Session {
         let mut pause = RETRY_MIN;
         let mut told = String::new();
         loop {
-            let report = self.reconciler.reconcile(&self.set).await;
-            print!("{}", notice::changes(&report));
+            let report = self.reconciler.reconcile(&self.manifests.set).await;
+            print(notice::changes(&report))?;
             for outcome in report.outcomes.iter().filter(|outcome| outcome.is_gone) {
-                self.set.remove(&outcome.id);
+                self.manifests.set.remove(&outcome.id);
             }
             // Brokers that form a cluster refuse a few things at first.
             let may_pass =
                 report.needs_retry() || began.elapsed() < JOINING && notice::lacks_servers(&report);
             let is_worth_telling = !may_pass || began.elapsed() > PATIENCE;
-            let do_answer = report.outcomes.iter().any(Outcome::is_synced);
+            let do_answer = report.is_synced() || report.outcomes.iter().any(Outcome::is_synced);
             if do_answer && is_worth_telling && !welcomed {
                 welcomed = true;
-                println!("{}", notice::welcome(layout, keys, &self.system, &self.set));
+                let set = &self.manifests.set;
+                print(notice::welcome(layout, keys, &self.system, set, self.is_default) + "\n")?;
                 if !self.once {
-                    println!("Ctrl-C stops it; the data stay.");
+                    print("Press Ctrl-C to stop; data is kept.\n")?;
                 }
             }
             if self.once
-                && let Some(outcome) = self.ended(&report, may_pass)
+                && let Some(outcome) = self.ended(&report, may_pass, began)
             {
                 return outcome;
             }
             let failures = notice::failures(&report);
             if is_worth_telling && failures != told {
                 if !failures.is_empty() {
-                    eprint!("not as the files say:\n{failures}");
+                    eprint!("not reconciled:\n{failures}");
                 }
                 told = failures;
             }
@@ -153,38 +231,46 @@ impl Session {
             let wait = overlaps.fold(wait, Duration::min);
             tokio::select! {
                 () = sleep(wait) => {}
-                () = self.files.changed() => self.read_again(),
+                change = self.watch.next() => self.handle(change)?,
             }
         }
     }
 
-    fn ended(&self, report: &Report, may_pass: bool) -> Option<anyhow::Result<()>> {
+    fn ended(&self, report: &Report, may_pass: bool, began: Instant) -> Option<anyhow::Result<()>> {
         if report.is_synced() {
             return Some(Ok(()));
         }
-        let out_of_time = Instant::now() >= self.deadline;
+        let out_of_time = began.elapsed() >= self.timeout;
         (out_of_time || !may_pass).then(|| {
             let failures = notice::failures(report);
-            Err(anyhow::anyhow!(
-                "not everything is as the files say:\n{failures}"
-            ))
+            Err(anyhow::anyhow!("reconciliation failed:\n{failures}"))
         })
     }
 
-    /// A file that became unusable changes nothing: what was read before stays in force.
-    fn read_again(&mut self) {
-        match self.files.read() {
-            Ok(set) => {
-                let now = self.reconciler.environment().now();
-                let removed = set.removed_since(&self.set, now);
-                self.set = set;
-                for resource in removed {
-                    self.set.insert(resource);
-                }
-                println!("files changed");
+    fn handle(&mut self, change: Change) -> anyhow::Result<()> {
+        match change {
+            Change::Apply(manifests) => {
+                self.apply(*manifests);
+                print("manifests changed\n")
             }
-            Err(error) => eprintln!("weir: {error:#}; the former resources stay in force"),
+            Change::Delayed(removed) => print(notice::delayed(&removed)),
+            Change::Rejected(error) => {
+                eprintln!("weir: {error:#}\nthe previous manifests stay in effect");
+                Ok(())
+            }
         }
+    }
+
+    fn apply(&mut self, mut manifests: Manifests) {
+        eprint!("{}", notice::notes(&manifests.notes, &self.manifests.notes));
+        if manifests.cluster != self.manifests.cluster && manifests.cluster != self.cluster {
+            eprintln!("note: the Cluster changed; restart weir up to apply it");
+        }
+        let now = self.reconciler.environment().now();
+        for resource in manifests.set.removed_since(&self.manifests.set, now) {
+            manifests.set.insert(resource);
+        }
+        self.manifests = manifests;
     }
 }
 
@@ -200,6 +286,7 @@ mod tests {
             data: data.path(),
             replicas: 1,
             first_port: 4222,
+            settings: Default::default(),
         };
         let environment = Environment::system();
         let find = async || {

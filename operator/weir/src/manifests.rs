@@ -1,0 +1,199 @@
+//! Combines the manifest files into what `weir up` applies.
+
+use std::collections::HashMap;
+
+use anyhow::bail;
+use api::{Kind, Located, Manifest, Resource, ResourceId};
+use reconcile::ResourceSet;
+
+use crate::cluster::{self, LocalCluster};
+use crate::files::Content;
+
+/// Errors, or notes, that are printed for all files together.
+const LINES_MAX: usize = 100;
+
+/// The desired state.
+#[derive(Debug, Default)]
+pub struct Manifests {
+    pub set: ResourceSet,
+    pub cluster: Option<LocalCluster>,
+    /// What is skipped or ignored, each with its place.
+    pub notes: Vec<String>,
+}
+
+#[derive(Default)]
+struct Loader {
+    manifests: Manifests,
+    places: HashMap<ResourceId, String>,
+    errors: Vec<String>,
+}
+
+impl Manifests {
+    /// Reports the errors of all files together.
+    pub fn parse(contents: &[Content]) -> anyhow::Result<Manifests> {
+        let mut loader = Loader::default();
+        for Content { name, bytes } in contents {
+            match api::parse_manifest(bytes) {
+                Ok(manifest) => loader.add(name, manifest),
+                Err(problems) => {
+                    let errors = problems.iter().map(|problem| format!("{name}:{problem}"));
+                    loader.errors.extend(errors);
+                }
+            }
+        }
+        let Loader {
+            mut manifests,
+            errors,
+            ..
+        } = loader;
+        if !errors.is_empty() {
+            bail!("invalid manifests:{}", indented(errors));
+        }
+        let is_local = |resource: &Resource| resource.target().1.is_none();
+        if manifests.cluster.is_none() && !manifests.set.iter().any(is_local) {
+            bail!(
+                "no resources to run locally; add an Account, or run `weir up` without arguments for a default one{}",
+                indented(manifests.notes)
+            );
+        }
+        if !manifests
+            .set
+            .iter()
+            .any(|resource| resource.kind() == Kind::Account)
+        {
+            let note = "the manifests have no Account, and clients need one to connect; add a manifest with an Account and a User";
+            manifests.notes.push(note.to_owned());
+        }
+        manifests.notes = limited(manifests.notes);
+        Ok(manifests)
+    }
+}
+
+impl Loader {
+    fn add(&mut self, file: &str, manifest: Manifest) {
+        let notes = &mut self.manifests.notes;
+        if manifest == Manifest::default() {
+            notes.push(format!("{file}: is empty"));
+        }
+        notes.extend(manifest.notes.iter().map(|note| format!("{file}:{note}")));
+        for Located { value, position } in manifest.clusters {
+            let name = value.metadata.name.unwrap_or_default();
+            let place = format!("{file}:{}: Cluster {name}", position.line);
+            if let Some(first) = &self.manifests.cluster {
+                notes.push(format!(
+                    "{place}: skipped; all Accounts run on one local cluster, {}",
+                    first.name
+                ));
+                continue;
+            }
+            let (local, remarks) = cluster::localize(name, value.spec);
+            notes.extend(remarks.iter().map(|remark| format!("{place}: {remark}")));
+            self.manifests.cluster = Some(local);
+        }
+        for Located { value, position } in manifest.resources {
+            self.add_resource(format!("{file}:{}", position.line), value);
+        }
+    }
+
+    fn add_resource(&mut self, place: String, mut resource: Resource) {
+        // The API server would not take these from a manifest. The reconciler would treat the resource as a Kubernetes
+        // object that has no credentials yet, or delete it.
+        let metadata = resource.metadata_mut();
+        (metadata.uid, metadata.deletion_timestamp) = (None, None);
+        let id = resource.id();
+        if let Some(first) = self.places.get(&id) {
+            if self.manifests.set.get(&id) != Some(&resource) {
+                let error = format!(
+                    "{place}: {id} is defined differently at {first}; rename or remove one of them"
+                );
+                self.errors.push(error);
+            }
+            return;
+        }
+        if resource.target().1.is_some() {
+            self.manifests.notes.push(format!(
+                "{place}: {id}: spec.connection needs the Kubernetes operator; to run it locally, use accountRef instead"
+            ));
+        }
+        self.places.insert(id, place);
+        self.manifests.set.insert(resource);
+    }
+}
+
+fn limited(mut lines: Vec<String>) -> Vec<String> {
+    if let Some(more @ 1..) = lines.len().checked_sub(LINES_MAX) {
+        lines.truncate(LINES_MAX);
+        lines.push(format!("and {more} more"));
+    }
+    lines
+}
+
+fn indented(lines: Vec<String>) -> String {
+    limited(lines)
+        .iter()
+        .map(|line| format!("\n  {line}"))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ACCOUNT: &str =
+        "apiVersion: weir.dev/v1alpha1\nkind: Account\nmetadata: {name: a}\nspec: {}\n";
+
+    fn parse(texts: &[&str]) -> Result<Manifests, String> {
+        let content = |(index, text): (usize, &&str)| Content {
+            name: format!("{index}.yaml"),
+            bytes: text.as_bytes().to_vec(),
+        };
+        let contents: Vec<Content> = texts.iter().enumerate().map(content).collect();
+        Manifests::parse(&contents).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_resource_may_be_repeated_but_not_contradicted() {
+        assert_eq!(parse(&[ACCOUNT, ACCOUNT]).unwrap().set.iter().count(), 1);
+        let error = parse(&[ACCOUNT, &ACCOUNT.replace("{}", "{displayName: b}")]).unwrap_err();
+        assert!(
+            error.contains("1.yaml:1: Account/default/a is defined differently at 0.yaml:1"),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn metadata_of_the_api_server_has_no_effect() {
+        let exported = ACCOUNT.replace(
+            "name: a",
+            "name: a, uid: u, deletionTimestamp: 2030-01-01T00:00:00Z",
+        );
+        assert_eq!(
+            parse(&[&exported]).unwrap().set,
+            parse(&[ACCOUNT]).unwrap().set
+        );
+    }
+
+    #[test]
+    fn files_without_resources_are_an_error_that_says_why() {
+        let error = parse(&["# nothing\n", "apiVersion: v1\nkind: Pod\n"]).unwrap_err();
+        for part in [
+            "no resources",
+            "0.yaml: is empty",
+            "1.yaml:1:1: skipped Pod",
+        ] {
+            assert!(error.contains(part), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_first_cluster_is_used() {
+        let cluster = ACCOUNT.replace("Account", "Cluster");
+        let manifests =
+            parse(&[&cluster, &cluster.replace("name: a", "name: b"), ACCOUNT]).unwrap();
+        assert_eq!(manifests.cluster.unwrap().name, "a");
+        assert_eq!(
+            manifests.notes,
+            ["1.yaml:1: Cluster b: skipped; all Accounts run on one local cluster, a"]
+        );
+    }
+}
