@@ -14,12 +14,10 @@ mod yaml;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::LazyLock;
 
-use kube::CustomResourceExt as _;
 use serde_json::Value;
 
-use crate::{API_VERSION, Cluster, Kind, Resource, crds};
+use crate::{API_VERSION, Cluster, Kind, Resource};
 use kinds::Class;
 use yaml::Node;
 
@@ -176,8 +174,8 @@ impl Reader {
         let class = kinds::classify(version, kind).map_err(|complaint| vec![complaint])?;
         let (version, kind) = (version.unwrap_or_default(), kind.unwrap_or_default());
         let position = node.position;
-        let document = || {
-            let mut document = node.to_json();
+        let mut document = || {
+            let mut document = node.to_json(schema::of(kind), &mut self.manifest.notes);
             document["apiVersion"] = version.into();
             document["kind"] = kind.into();
             document
@@ -240,11 +238,7 @@ impl Reader {
 
 /// Validates in the order of the API server: schema, then rules.
 fn resource(kind: Kind, document: Value) -> Result<Resource, Vec<Complaint>> {
-    static SCHEMAS: LazyLock<BTreeMap<Kind, Value>> = LazyLock::new(|| {
-        let schema = |kind| (kind, crds::schema(crds::definition(kind)));
-        Kind::ALL.map(schema).into()
-    });
-    let document = schema::admit(&SCHEMAS[&kind], document)?;
+    let document = schema::admit(schema::of(kind.as_str()), document)?;
     let resource = match kind {
         Kind::Account => Resource::Account(typed(document)?),
         Kind::User => Resource::User(typed(document)?),
@@ -264,13 +258,7 @@ fn resource(kind: Kind, document: Value) -> Result<Resource, Vec<Complaint>> {
 }
 
 fn cluster(document: Value) -> Result<Cluster, Vec<Complaint>> {
-    static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
-        let mut definitions = crds::definitions().into_iter();
-        let cluster =
-            definitions.find(|crd| crd.metadata.name.as_deref() == Some(Cluster::crd_name()));
-        cluster.map(crds::schema).unwrap_or_default()
-    });
-    let cluster: Cluster = typed(schema::admit(&SCHEMA, document)?)?;
+    let cluster: Cluster = typed(schema::admit(schema::of(kinds::CLUSTER), document)?)?;
     let Err(failures) = cluster.validate_cel() else {
         return Ok(cluster);
     };

@@ -4,7 +4,7 @@ use super::Complaint;
 use super::suggest::{did_you_mean, is_close};
 use crate::{API_VERSION, GROUP, Kind};
 
-const CLUSTER: &str = "Cluster";
+pub(super) const CLUSTER: &str = "Cluster";
 const NACK_GROUP: &str = "jetstream.nats.io";
 const KUSTOMIZE_GROUP: &str = "kustomize.config.k8s.io";
 

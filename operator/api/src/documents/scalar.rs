@@ -18,6 +18,10 @@ pub(super) fn resolve(text: &str) -> Option<Value> {
     })
 }
 
+pub(super) fn is_string_in_yaml_1_2(text: &str) -> bool {
+    serde_yaml::from_str::<serde_yaml::Value>(text).is_ok_and(|value| value.is_string())
+}
+
 fn number(text: &str) -> Option<Value> {
     if !text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first)) {
         return None;

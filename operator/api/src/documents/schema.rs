@@ -1,12 +1,14 @@
 //! Checks a document against the schema of its kind, as API servers do, and says what to do.
 
 use std::collections::VecDeque;
+use std::sync::LazyLock;
 
 use regex::Regex;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::suggest::did_you_mean;
 use super::{Complaint, PROBLEMS_MAX};
+use crate::crds;
 
 /// What a document may say about a resource beside what it should be.
 const ROOT: [&str; 5] = ["apiVersion", "kind", "metadata", "spec", "status"];
@@ -30,6 +32,24 @@ const METADATA: [&str; 15] = [
 const STRING: &str = "a string; put numbers and booleans such as yes and no in quotes";
 const NAME_MAX: usize = 253;
 const NAMESPACE_MAX: usize = 63;
+
+/// The schema of a kind, with the string fields of `metadata`; null for an unknown kind.
+pub(super) fn of(kind: &str) -> &'static Value {
+    static SCHEMAS: LazyLock<Value> = LazyLock::new(|| {
+        let string = json!({"type": "string"});
+        let strings = json!({"additionalProperties": string});
+        let metadata =
+            json!({"name": string, "namespace": string, "labels": strings, "annotations": strings});
+        let schemas = crds::definitions().into_iter().map(|definition| {
+            let kind = definition.spec.names.kind.clone();
+            let mut schema = crds::schema(definition);
+            schema["properties"]["metadata"] = json!({"properties": metadata});
+            (kind, schema)
+        });
+        schemas.collect()
+    });
+    &SCHEMAS[kind]
+}
 
 /// Does to a document what the API server does before it evaluates rules: drops the status and null fields, applies
 /// defaults and checks the schema.

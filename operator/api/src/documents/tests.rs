@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use super::*;
-use crate::{Duration, Quantity};
+use crate::{Duration, Quantity, crds};
 
 const ACCOUNT: &str = "apiVersion: weir.dev/v1alpha1\nkind: Account\nmetadata: {name: shop}\n";
 

@@ -33,6 +33,8 @@ pub(super) struct Node {
 
 enum Content {
     Scalar(Value),
+    /// An unquoted boolean or number, and how it is written.
+    Plain(Value, String),
     MergeKey,
     Sequence(Vec<Rc<Node>>),
     Mapping(Fields),
@@ -153,7 +155,7 @@ impl Parser {
                             let message = format!(
                                 "the merge key overrides {name} of line {line}, as in kubectl; move << above it"
                             );
-                            self.note(key.position, message);
+                            note(&mut self.notes, key.position, message);
                         }
                         fields.insert(name.clone(), field.clone());
                     }
@@ -166,7 +168,7 @@ impl Parser {
                         "a key is empty or null; name it, or quote it",
                     ));
                 }
-                Content::Scalar(other) => other.to_string(),
+                Content::Scalar(other) | Content::Plain(other, _) => other.to_string(),
                 Content::Sequence(_) | Content::Mapping(_) => {
                     let message = format!("a key must be a string; {TEMPLATE_REMEDY}");
                     return Err(Problem::at(key.position, message));
@@ -183,17 +185,17 @@ impl Parser {
                 let message = format!(
                     "duplicate key {name} overrides line {line}, as in kubectl; remove one of them"
                 );
-                self.note(key.position, message);
+                note(&mut self.notes, key.position, message);
             }
             fields.insert(name, (key.position, value.clone()));
         }
         Ok(fields)
     }
+}
 
-    fn note(&mut self, position: Position, message: String) {
-        if self.notes.len() < PROBLEMS_MAX {
-            self.notes.push(Problem::at(position, message));
-        }
+fn note(notes: &mut Vec<Problem>, position: Position, message: String) {
+    if notes.len() < PROBLEMS_MAX {
+        notes.push(Problem::at(position, message));
     }
 }
 
@@ -245,6 +247,12 @@ impl Node {
             }
             _ => Content::Scalar(text.into()),
         };
+        let content = match content {
+            Content::Scalar(value @ (Value::Bool(_) | Value::Number(_))) if is_plain => {
+                Content::Plain(value, text.to_owned())
+            }
+            other => other,
+        };
         Ok(Node {
             position,
             content,
@@ -283,15 +291,33 @@ impl Node {
         }
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    /// Where the schema asks for a string, what only YAML 1.1 takes for something else (`no`, `007`) stays one, with a note.
+    pub(super) fn to_json(&self, schema: &Value, notes: &mut Vec<Problem>) -> Value {
         match &self.content {
-            Content::Scalar(value) => value.clone(),
+            Content::Plain(value, text)
+                if schema["type"] == "string" && scalar::is_string_in_yaml_1_2(text) =>
+            {
+                let message = format!(
+                    "kubectl reads {text} as {value}, which Kubernetes refuses here; put it in quotes"
+                );
+                note(notes, self.position, message);
+                text.as_str().into()
+            }
+            Content::Scalar(value) | Content::Plain(value, _) => value.clone(),
             Content::MergeKey => MERGE_KEY.into(),
-            Content::Sequence(items) => items.iter().map(|item| item.to_json()).collect(),
-            Content::Mapping(fields) => fields
+            Content::Sequence(items) => items
                 .iter()
-                .map(|(name, (_, value))| (name.clone(), value.to_json()))
+                .map(|item| item.to_json(&schema["items"], notes))
                 .collect(),
+            Content::Mapping(fields) => {
+                let fields = fields.iter().map(|(name, (_, value))| {
+                    let schema = schema["properties"]
+                        .get(name)
+                        .unwrap_or(&schema["additionalProperties"]);
+                    (name.clone(), value.to_json(schema, notes))
+                });
+                fields.collect()
+            }
         }
     }
 
@@ -344,6 +370,19 @@ fn position(document: &Document<'_>, marker: &Marker) -> Position {
 /// The parser's cause, with a remedy for the usual mistakes.
 fn syntax_error(document: &Document<'_>, error: &ScanError) -> Problem {
     let marker = error.marker();
+    if *error.kind() == ErrorKind::TabInPlainScalar {
+        // The parser points at the value above the tab.
+        let mut below = document.text.lines().enumerate().skip(marker.line());
+        if let Some((index, _)) =
+            below.find(|(_, line)| line.trim_start_matches(' ').starts_with('\t'))
+        {
+            let position = Position {
+                line: document.start.line + index,
+                column: 1,
+            };
+            return Problem::at(position, "invalid YAML: indent with spaces, not tabs");
+        }
+    }
     let mut lines = document.text.lines();
     let line = lines
         .nth(marker.line().saturating_sub(1))

@@ -129,8 +129,24 @@ fn scalars_and_null_fields_are_read_as_by_kubectl() {
         "name: shop, annotations: , creationTimestamp: null",
     );
     assert_eq!(names(&(empty + "spec: {}")), ["shop"]);
-    refused(&stream("description: no"), 6, "spec.description", "quotes");
+    refused(
+        &stream("description: false"),
+        6,
+        "spec.description",
+        "quotes",
+    );
     refused(&stream("replicas: .inf"), 6, "", "not a finite number");
+}
+
+#[test]
+fn strings_that_kubectl_would_misread_are_kept_with_a_note() {
+    let spec = "description: no\nsubjects: [007]\nmetadata: {a: on}";
+    same(
+        spec,
+        "description: 'no'\nsubjects: ['007']\nmetadata: {a: 'on'}",
+    );
+    assert!(notes(stream(spec)).starts_with("6:16: kubectl reads no as false"));
+    assert_eq!(names(&(ACCOUNT.replace("shop", "y") + "spec: {}")), ["y"]);
 }
 
 #[test]
@@ -159,7 +175,7 @@ fn merge_keys_and_duplicates_follow_kubectl() {
     }
     refused(&stream("<<: 1"), 6, "", "takes a mapping");
     refused(&stream("<<:\n  replicas: 9"), 7, "spec.replicas", "maximum");
-    refused(&stream("").repeat(2), 7, "", "separate objects with a ---");
+    refused(&stream("").repeat(2), 6, "", "separate objects with a ---");
 }
 
 #[test]
