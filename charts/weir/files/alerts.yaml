@@ -1,4 +1,5 @@
-# Alert rules on the metrics of brokers and of the operator. Checked by promtool; e2e/kubernetes makes them fire.
+# Prometheus alerts for brokers and the operator. Tested by e2e/kubernetes/monitoring.
+# Runbook links are relative to the repository root; the chart prefixes them with monitoring.prometheusRule.runbookBaseUrl.
 groups:
   - name: weir-brokers
     rules:
@@ -7,10 +8,11 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: Broker {{ $labels.pod }} is not healthy
-          description: Its health check fails. Its page /healthz and its log say why.
+          summary: Broker {{ $labels.pod }} is unhealthy
+          description: Its health check is failing. See /healthz?details=true on its monitoring port, and its log.
+          runbook_url: docs/troubleshooting.md#weirbrokerunhealthy
       - alert: WeirNoQuorum
-        # Told by each replica: a majority that knows no leader means that nothing can be written.
+        # Each replica reports separately. Fires when at least half of them have no leader.
         expr: |
           (count by (namespace, cluster, account, stream) (weir_raft_has_leader == 0))
           >= (count by (namespace, cluster, account, stream) (weir_raft_has_leader)) / 2
@@ -18,29 +20,31 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Stream {{ $labels.stream }} of account {{ $labels.account }} has no leader
-          description: >-
-            Too few of its replicas reach each other, so that it accepts no messages. _meta_ is the group that assigns streams to
-            servers. Bring the missing brokers back.
+          description: The Raft group has lost quorum and cannot accept writes (_meta_ is the meta group). Restore the missing brokers or their network.
+          runbook_url: docs/troubleshooting.md#weirnoquorum
       - alert: WeirReplicaLag
         expr: max by (namespace, cluster, account, stream, replica) (weir_raft_replica_lag_entries) > 10000
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Replica {{ $labels.replica }} of stream {{ $labels.stream }} is {{ $value }} entries behind
-          description: If the leader is lost now, fewer replicas can take over. Look at the replica's disk and network.
+          summary: Replica {{ $labels.replica }} of stream {{ $labels.stream }} is {{ $value }} log entries behind
+          description: Fewer replicas are available for failover. Check the lagging broker's disk and network.
+          runbook_url: docs/troubleshooting.md#weirreplicalag
       - alert: WeirStoreNearlyFull
         expr: weir_jetstream_stored_bytes / (weir_jetstream_limit_bytes > 0) > 0.85
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Broker {{ $labels.pod }} has used {{ $value | humanizePercentage }} of what it offers in {{ $labels.storage }}
-          description: At 100 % publishes are refused. Lower the limits of streams, or raise the cluster's store and its volumes.
+          summary: Broker {{ $labels.pod }} has used {{ $value | humanizePercentage }} of its JetStream {{ $labels.storage }} storage limit
+          description: Publishes are rejected at 100%. Lower stream limits, or raise the Cluster's storage.size, jetstream.fileStore or jetstream.memoryStore.
+          runbook_url: docs/troubleshooting.md#weirstorenearlyfull
       - alert: WeirDiskFull
         expr: weir_wal_full == 1
         labels: {severity: critical}
         annotations:
           summary: The disk of broker {{ $labels.pod }} is full
-          description: It confirms nothing until there is space again. Grow the volume; it goes on by itself.
+          description: The broker cannot acknowledge writes. Expand its PVC; writes resume automatically.
+          runbook_url: docs/troubleshooting.md#weirdiskfull
       - alert: WeirVolumeNearlyFull
         expr: |
           kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"data-.+"} / kubelet_volume_stats_capacity_bytes < 0.15
@@ -48,20 +52,23 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Volume {{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} left
-          description: Raise the storage of the Cluster; volumes grow where their storage class allows it.
+          summary: PVC {{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} free space
+          description: Raise the Cluster's storage.size. The StorageClass must allow volume expansion.
+          runbook_url: docs/troubleshooting.md#weirvolumenearlyfull
       - alert: WeirCertificateExpiry
         expr: weir_tls_certificate_not_after_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: The {{ $labels.listener }} certificate of broker {{ $labels.pod }} ends in {{ $value | humanizeDuration }}
-          description: Clients, or other brokers, will refuse it then. Renew the Secret that the Cluster names; brokers take it without a restart.
+          summary: The {{ $labels.listener }} TLS certificate of broker {{ $labels.pod }} expires in {{ $value | humanizeDuration }}
+          description: TLS handshakes will fail after expiry. Renew the certificate in its Secret; brokers reload it without a restart.
+          runbook_url: docs/troubleshooting.md#weircertificateexpiry
       - alert: WeirSlowConsumers
         expr: increase(weir_slow_consumers_total[10m]) > 0
         labels: {severity: info}
         annotations:
-          summary: Broker {{ $labels.pod }} ended connections whose readers were too slow
-          description: The metrics weir_account_slow_consumers_total say in which account.
+          summary: Broker {{ $labels.pod }} disconnected slow consumers
+          description: Clients did not read their messages fast enough. weir_account_slow_consumers_total shows the account.
+          runbook_url: docs/troubleshooting.md#weirslowconsumers
       - alert: WeirRouteDown
         # Every broker of a cluster has a route to every other one.
         expr: |
@@ -70,8 +77,9 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: Broker {{ $labels.pod }} does not reach every other broker
-          description: Look at the network between the pods of the cluster and at the brokers' logs.
+          summary: Broker {{ $labels.pod }} is missing a route to another broker
+          description: Check the network between the Cluster's pods on port 6222, and the brokers' logs.
+          runbook_url: docs/troubleshooting.md#weirroutedown
   - name: weir-operator
     rules:
       - alert: WeirOperatorAbsent
@@ -79,12 +87,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: No replica of Weir's operator works
-          description: Brokers go on, but no change is carried out and no failed one is replaced with care. Look at the operator's log.
+          summary: The Weir operator has no leader
+          description: Brokers keep serving, but resources are not reconciled. Check the operator's pods and logs.
+          runbook_url: docs/troubleshooting.md#weiroperatorabsent
       - alert: WeirReconciliationsFail
         expr: |
           sum by (kind) (increase(weir_operator_reconciliations_total{result="error"}[15m])) > 10
         labels: {severity: warning}
         annotations:
-          summary: The operator fails to carry out resources of kind {{ $labels.kind }}
-          description: The conditions and Events of those that are not Ready say why.
+          summary: Reconciliation of {{ $labels.kind }} resources is failing
+          description: Check the conditions and Events of the resources that are not Ready.
+          runbook_url: docs/troubleshooting.md#weirreconciliationsfail

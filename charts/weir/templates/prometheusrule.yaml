@@ -7,6 +7,10 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "weir.labels" $ | nindent 4 }}
     {{- with .labels }}{{- toYaml . | nindent 4 }}{{- end }}
-spec: {{- $.Files.Get "files/alerts.yaml" | nindent 2 }}
+{{- $rules := $.Files.Get "files/alerts.yaml" }}
+{{- with .runbookBaseUrl }}
+{{- $rules = replace "runbook_url: " (printf "runbook_url: %s/" (trimSuffix "/" .)) $rules }}
+{{- end }}
+spec: {{- $rules | nindent 2 }}
 {{- end }}
 {{- end }}

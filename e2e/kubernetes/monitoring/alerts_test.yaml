@@ -97,3 +97,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="WeirOperatorAbsent"}', value: 1}
           - {labels: '{alertname="WeirReconciliationsFail", kind="Stream"}', value: 1}
+  - name: a notification names the broker and links to the runbook
+    interval: 15s
+    input_series:
+      - {series: 'weir_wal_full{pod="c-0"}', values: "1x4"}
+    alert_rule_test:
+      - alertname: WeirDiskFull
+        eval_time: 30s
+        exp_alerts:
+          - exp_labels: {severity: critical, pod: c-0}
+            exp_annotations:
+              summary: The disk of broker c-0 is full
+              description: The broker cannot acknowledge writes. Expand its PVC; writes resume automatically.
+              runbook_url: docs/troubleshooting.md#weirdiskfull
