@@ -17,6 +17,7 @@ mod leaving;
 mod limits;
 mod messages;
 mod moving;
+mod reference;
 mod refusals;
 mod restart;
 mod rolling;

@@ -1,0 +1,434 @@
+# The source of docs/reference/config.md. The test in config.rs compares its option names with what weir-server accepts.
+#
+# Each option is `name, alias...: [type, default, meaning]`, with `ignored` or `unsupported` as a fourth item where that applies.
+# `{Title}` in a type refers to another block of this file. Sections without `block: true` make up the top level.
+# `needs` is what a block must contain before the broker looks at its other keys.
+
+- title: Server
+  options:
+    listen: [address, "", "Host and port for clients, in place of `host` and `port`."]
+    host, net: [string, "`0.0.0.0`", Address on which clients connect.]
+    port: [port, "`4222`", Port on which clients connect.]
+    client_advertise: [string, "", "`HOST` or `HOST:PORT` that clients are told in place of the listening address."]
+    server_name: [string, the server ID, "Unique name, without spaces. Required in a JetStream cluster."]
+    server_tags: [strings, "", Tags for the placement of streams.]
+    server_metadata: [map of strings, "", Key-value pairs shown in monitoring.]
+    pid_file, pidfile: [path, "", File to write the process ID to.]
+    ports_file_dir: [path, "", Directory for a file that lists the listening ports.]
+    no_header_support: [boolean, "`false`", Disable message headers.]
+    proxy_protocol: [boolean, "`false`", Accept the PROXY protocol header on client connections.]
+    no_fast_producer_stall: [boolean, "`false`", Drop messages for a slow subscriber instead of stalling the publisher.]
+    disable_sublist_cache, no_sublist_cache: [boolean, "`false`", Disable the cache of subscription matches.]
+    mappings, maps: ["map from subject to subject or list of {Mapping destination}", "", Subject mappings of the global account.]
+    jetstream: ["boolean or {JetStream}", "`false`", "Persistence. `enabled` and `disabled` are accepted as booleans."]
+    store_dir, storedir: [path, "", "Same as `store_dir` in `jetstream`. Set only one of them."]
+    cluster: ["{Cluster}", "", Routes to the other servers of a cluster.]
+    websocket, ws: ["{WebSocket}", "", Listener for WebSocket clients.]
+    gateway: [block, "", Gateways between clusters., unsupported]
+    leafnodes, leaf: [block, "", Leafnode connections., unsupported]
+    mqtt: [block, "", Listener for MQTT clients., unsupported]
+    default_js_domain: [map of strings, "", JetStream domain of each account's leafnode traffic., ignored]
+    feature_flags: [map of booleans, "", Feature flags of nats-server., ignored]
+
+- title: Connection limits
+  options:
+    max_connections, max_conn: [integer, "`65536`", Maximum client connections. Zero or less refuses every client.]
+    max_subscriptions, max_subs: [integer, unlimited, Maximum subscriptions per connection.]
+    max_subscription_tokens, max_sub_tokens: [integer, unlimited, "Maximum tokens in the subject of a subscription, from 1 to 255."]
+    max_control_line: [integer, "`4096`", Maximum bytes in a protocol line.]
+    max_payload: [integer, "`1MB`", "Maximum bytes in a message, at most `max_pending`. `-1` means unlimited."]
+    max_pending: [integer, "`64MB`", Bytes buffered for a client before it is closed as a slow consumer.]
+    ping_interval: [duration, '`"2m"`', Interval between pings to a client.]
+    ping_max: [integer, "`2`", Unanswered pings before a connection is closed as stale.]
+    write_deadline: [duration, '`"10s"`', How long a write to a connection may block.]
+    write_timeout: [string, "`default`", "Action at the write deadline: `close` or `retry`. `default` closes clients."]
+    lame_duck_duration: [duration, '`"2m"`', Time over which lame duck mode closes clients. At least 30 s.]
+    lame_duck_grace_period: [duration, '`"10s"`', "Delay before lame duck mode closes the first client. Less than `lame_duck_duration`."]
+
+- title: Monitoring and logging
+  options:
+    http: [address, "", Host and port of the HTTP monitoring endpoint.]
+    http_port, monitor_port: [port, "", Port of the HTTP monitoring endpoint.]
+    https: [address, "", "Host and port of the HTTPS monitoring endpoint, which uses the certificate of `tls`."]
+    https_port: [port, "", Port of the HTTPS monitoring endpoint.]
+    http_base_path: [string, "", Prefix of all monitoring paths.]
+    max_closed_clients: [integer, "`10000`", "Closed connections kept for `/connz`."]
+    prof_port: [port, "", Port of the profiling endpoint.]
+    prof_block_rate: [integer, "", Sampling rate of Go's block profile., ignored]
+    debug: [boolean, "`false`", Log debug messages.]
+    trace: [boolean, "`false`", Log protocol traffic.]
+    trace_verbose: [boolean, "`false`", "Log protocol traffic, including that of the system account."]
+    trace_headers: [boolean, "`false`", Log protocol traffic with headers but without payloads.]
+    max_traced_msg_len: [integer, unlimited, Bytes of each message shown in traces.]
+    logtime: [boolean, "`true`", Put a timestamp on each log line.]
+    logtime_utc: [boolean, "`false`", Use UTC for timestamps.]
+    log_file, logfile: [path, standard error, File to log to.]
+    logfile_size_limit, log_size_limit: [integer, no rotation, Size in bytes at which the log file is rotated.]
+    logfile_max_num, log_max_num: [integer, unlimited, Number of log files to keep.]
+    syslog: [boolean, "`false`", Log to the local syslog.]
+    remote_syslog: [string, "", "Log to the syslog server at this `udp://`, `tcp://` or `unix://` URL."]
+    connect_error_reports: [integer, "`3600`", Log every Nth failed attempt to connect a route.]
+    reconnect_error_reports: [integer, "`1`", Log every Nth failed attempt to reconnect a route.]
+
+- title: Security
+  options:
+    authorization: ["{Authorization}", "", Authentication of clients in the global account.]
+    accounts: ["map from name to {Account}, or list of names", "", Accounts. Not allowed in operator mode.]
+    no_auth_user: [string, "", User for clients that present no credentials. Not allowed in operator mode.]
+    system_account, system: [string, "`$SYS`", Name or public key of the system account.]
+    no_system_account, no_system, no_sys_acc: [boolean, "`false`", Do not create the default system account.]
+    operator, operators, root, roots, root_operator, root_operators: [strings, "", "Trusted operator JWTs, or files that hold them. Enables operator mode."]
+    trusted_keys, trusted: [strings, "", "Trusted operator public keys, in place of `operator`."]
+    resolver, account_resolver, accounts_resolver: ["string or {Resolver}", "", "Source of account JWTs: `MEMORY`, `URL(...)` or a block."]
+    resolver_preload: [map of strings, "", "Account JWTs to load at startup, by account public key."]
+    resolver_pinned_accounts: [strings, all, Public keys of the only accounts whose users may connect.]
+    resolver_tls: ["{TLS}", "", TLS for requests to a URL resolver.]
+    default_sentinel: [string, "", User JWT for clients that present none. Operator mode only.]
+    tls: ["{TLS}", "", TLS for client connections.]
+    allow_non_tls: [boolean, "`false`", "Accept plaintext clients although `tls` is set."]
+    ocsp: ["boolean or {OCSP stapling}", "`true`", "OCSP stapling. `true` is mode `auto`, `false` is mode `never`."]
+    ocsp_cache: ["boolean or {OCSP cache}", "`true`", "Cache of OCSP responses for `ocsp_peer`."]
+    proxies: ["{Proxies}", "", Trusted proxies.]
+
+- title: JetStream
+  block: true
+  options:
+    enabled, enable: [boolean, "`true`", Whether JetStream runs.]
+    store_dir, storedir, store: [path, "`$TMPDIR/nats`", "Data is kept in its subdirectory `jetstream`."]
+    max_memory_store, max_mem_store, max_mem: [size, 75% of the memory limit, Bytes that memory streams may reserve.]
+    max_file_store, max_file: [size, 75% of the free disk space, Bytes that file streams may reserve.]
+    sync_interval, sync: ["duration or `always`", "`always`", "When the write-ahead log is fsynced. With an interval, a power failure can lose acknowledged messages."]
+    strict: [boolean, "`true`", Reject API requests with unknown fields.]
+    domain: [string, "", JetStream domain of this server.]
+    unique_tag: [string, "", "Tag prefix, such as `az:`, in which the servers of a stream's replicas must differ."]
+    encryption_key, key, ek: [string, "", Key for encryption at rest.]
+    prev_encryption_key, prev_key, prev_ek: [string, "", "Previous encryption key, during a key rotation."]
+    cipher: [string, "`chacha`", "Cipher for encryption at rest: `chacha` (or `chachapoly`) or `aes`."]
+    archive: ["{Archive}", "", Tiered storage of old messages. Weir only.]
+    max_rtt: [duration, '`"375ms"`', Longest round-trip time between servers. A higher value slows failover. Weir only.]
+    max_feature_level: [integer, the newest, "Highest feature level to activate, so that a rollback stays possible. Weir only."]
+    limits: ["{JetStream limits}", "", Limits on streams and consumers.]
+    max_buffered_msgs: [integer, "`100000`", Publishes that may be queued for a stream.]
+    max_buffered_size: [size, "`128MB`", Bytes of publishes that may be queued for a stream.]
+    request_queue_limit: [integer, "`10000`", API requests that may be queued.]
+    info_queue_limit: [integer, "", "Separate queue limit for info requests. `request_queue_limit` covers all requests.", ignored]
+    extension_hint: [string, "", Whether a leafnode extends a JetStream domain., ignored]
+    max_outstanding_catchup: [size, "", Bytes in flight to replicas that are catching up., ignored]
+    max_concurrent_io: [integer, "", "Concurrent disk operations, from 4 to 8192.", ignored]
+    meta_compact: [integer, "", Entries after which the meta log is compacted., ignored]
+    meta_compact_size: [size, "", Bytes after which the meta log is compacted., ignored]
+    meta_compact_sync: [boolean, "", Compact the meta log synchronously., ignored]
+    tpm: [block, "", Keep the encryption key in a TPM., unsupported]
+
+- title: JetStream limits
+  block: true
+  options:
+    max_ack_pending: [integer, unlimited, "Highest `max_ack_pending` of a consumer."]
+    max_request_batch: [integer, unlimited, Largest batch of a pull request.]
+    max_ha_assets: [integer, unlimited, Replicated streams on this server.]
+    default_max_consumers: [integer, "`1000`", Consumers of a stream that sets no limit itself. Negative means unlimited.]
+    duplicate_window: [duration, unlimited, Longest duplicate window of a stream.]
+    batch: ["{Batch limits}", "", Limits on atomic and fast batch publishing.]
+
+- title: Batch limits
+  block: true
+  options:
+    max_inflight_per_stream: [integer, "50 atomic, 1000 fast", Open batches per stream.]
+    max_inflight_total: [integer, "1000 atomic, 50000 fast", Open batches on this server.]
+    max_msgs: [integer, "`1000`", Messages in an atomic batch. Capped at 100000.]
+    timeout: [duration, '`"10s"`', Idle time after which a batch is abandoned.]
+
+- title: Archive
+  block: true
+  options:
+    url: [string, required, "`s3://bucket/prefix` or `file:///directory`."]
+    after: [duration, '`"24h"`', A segment is archived when its newest message is this old.]
+    max_cache: [size, "`1GB`", Disk space for segments that were fetched back.]
+    endpoint: [string, Amazon S3, URL of an S3-compatible service.]
+    region: [string, from the environment, S3 region.]
+    access_key_id: [string, from the environment, "S3 access key. Requires `secret_access_key`."]
+    secret_access_key: [string, from the environment, S3 secret key.]
+
+- title: Cluster
+  block: true
+  options:
+    name: [string, "", "Cluster name, without spaces. Required with JetStream."]
+    listen: [address, "", "Host and port for routes, in place of `host` and `port`."]
+    host, net: [string, "`0.0.0.0`", Address on which routes are accepted.]
+    port: [port, "", Port on which routes are accepted. Without one the server is standalone.]
+    routes: [list of strings, "", "URLs of other servers, such as `nats://host:6222`."]
+    advertise, cluster_advertise: [string, "", "`HOST` or `HOST:PORT` that other servers are told in place of the listening address."]
+    no_advertise: [boolean, "`false`", Do not tell clients the addresses of servers.]
+    authorization: ["{Cluster authorization}", "", Credentials that routes must present.]
+    permissions: ["{Permissions}", "", "Subjects that routes `import` and `export`. `allow_responses` is not allowed."]
+    tls: ["{TLS}", "", TLS for routes.]
+    connect_retries: [integer, "`19`", Retries for a server that was discovered rather than configured.]
+    connect_backoff: [boolean, "`false`", Back off up to 30 s between attempts instead of 1 s.]
+    pool_size: [integer, "`3`", Route connections to each server. Negative disables pooling.]
+    accounts: [strings, "", Accounts that get a dedicated route connection.]
+    compression: ["boolean, string or {Compression}", "`accept`", "Compression of routes. A string is a `mode`; `true` is `s2_fast`."]
+    ping_interval: [duration, '`"30s"`', Interval between pings on a route. Capped at 30 s.]
+    ping_max: [integer, as for clients, Unanswered pings before a route is closed.]
+    write_deadline: [duration, as for clients, How long a write to a route may block.]
+    write_timeout: [string, "`default`", "Action at the write deadline: `close` or `retry`. `default` retries."]
+
+- title: Cluster authorization
+  block: true
+  options:
+    user, username: [string, "", User name of routes.]
+    password, pass: [string, "", Password of routes.]
+    timeout: [seconds, "`5`", Time for a route to authenticate.]
+    permissions, default_permissions, default_permission: ["{Permissions}", "", "Deprecated; use `permissions` in `cluster`."]
+    proxy_required: [boolean, "", Does not apply to routes., ignored]
+    users: [list, "", Routes have a single user., unsupported]
+    token: [string, "", Routes cannot use tokens., unsupported]
+    auth_callout, auth_hook: [block, "", Routes cannot use callouts., unsupported]
+
+- title: Compression
+  block: true
+  options:
+    mode: [string, "`accept`", "`off`, `accept` (follow the peer), `s2_fast`, `s2_better`, `s2_best` or `s2_auto`."]
+    rtt_thresholds, thresholds, rtts, rtt: [list of durations, '`["10ms", "50ms", "100ms"]`', "Up to four ascending round-trip times at which `s2_auto` moves to the next level."]
+
+- title: WebSocket
+  block: true
+  options:
+    listen: [address, "", "Host and port, in place of `host` and `port`."]
+    host, net: [string, as for clients, Address on which WebSocket clients connect.]
+    port: [port, "", Port on which WebSocket clients connect. Without one there is no listener.]
+    advertise: [string, "", "`HOST` or `HOST:PORT` that clients are told in place of the listening address."]
+    tls: ["{TLS}", "", "Required unless `no_tls` is set."]
+    no_tls: [boolean, "`false`", "Serve plaintext, for example behind a proxy that terminates TLS."]
+    handshake_timeout: [seconds, "`10`", Time for the TLS handshake and the HTTP upgrade.]
+    compression, compress: [boolean, "`false`", Offer per-message deflate.]
+    headers: [map of strings, "", HTTP headers added to the upgrade response.]
+    ping_interval: [duration, as for clients, Interval between pings.]
+    same_origin: [boolean, "`false`", "Require that the `Origin` header matches the request's host."]
+    allowed_origins, allowed_origin, allow_origins, allow_origin, origins, origin: [strings, all, "Accepted values of the `Origin` header."]
+    authorization, authentication: ["{WebSocket authorization}", "", Credentials in place of the top-level ones.]
+    no_auth_user: [string, "", User for WebSocket clients that present no credentials.]
+    jwt_cookie: [string, "", Cookie that holds the user JWT. Operator mode only.]
+    user_cookie: [string, "", Cookie that holds the user name.]
+    pass_cookie: [string, "", Cookie that holds the password.]
+    token_cookie: [string, "", Cookie that holds the token.]
+
+- title: WebSocket authorization
+  block: true
+  options:
+    user, username: [string, "", "User name. Not allowed together with `users` lists."]
+    password, pass: [string, "", Password.]
+    token: [string, "", "Token. Not allowed together with `users` lists."]
+    timeout: [seconds, as for clients, Time for a client to authenticate.]
+
+- title: TLS
+  block: true
+  options:
+    cert_file: [path, "", Certificate chain in PEM format.]
+    key_file: [path, "", Private key in PEM format.]
+    certs, certificates: ["list of {Certificate}", "", "Several certificates, selected by SNI, in place of `cert_file`."]
+    ca_file: [path, the system's CAs, CA certificates that verify peers.]
+    verify: [boolean, "`false`", Require and verify client certificates.]
+    verify_and_map: [boolean, "`false`", "Like `verify`, and identify the user by the certificate."]
+    verify_cert_and_check_known_urls: [boolean, "`false`", "Like `verify`, and require that the certificate names the host of a configured route. Only in `cluster`."]
+    insecure: [boolean, "`false`", Do not verify the certificate on outgoing connections.]
+    pinned_certs: [list of strings, "", Hex SHA-256 hashes of the only public keys that peers may have.]
+    ocsp_peer: ["boolean or {OCSP peer verification}", "`false`", Check the certificates of peers for revocation.]
+    min_version: [string, '`"1.2"`', 'Lowest TLS version: `"1.2"` or `"1.3"`.']
+    cipher_suites: [list of strings, all supported, TLS 1.2 cipher suites. Those that Weir lacks are left out with a warning.]
+    allow_insecure_cipher_suites: [boolean, "`false`", "Accept the names of insecure suites in `cipher_suites`. Weir does not implement them."]
+    curve_preferences: [list of strings, those of rustls, "Key exchange groups, such as `X25519MLKEM768` or `CurveP256`."]
+    timeout: [seconds, "`2`", Time for the handshake.]
+    handshake_first, first, immediate: ["boolean, duration or `auto`", "`false`", "Handshake before sending `INFO`. With a duration (`auto` is 50 ms), fall back to `INFO` first after that time."]
+    connection_rate_limit: [integer, unlimited, Handshakes per second.]
+    cert_store: [string, "", Windows certificate store., unsupported]
+    cert_match_by: [string, "", Field by which to search the Windows certificate store., unsupported]
+    cert_match: [string, "", Certificate to find in the Windows certificate store., unsupported]
+    cert_match_skip_invalid: [boolean, "", Skip invalid certificates in the Windows certificate store., unsupported]
+    ca_certs_match: [strings, "", CAs to find in the Windows certificate store., unsupported]
+
+- title: Certificate
+  block: true
+  options:
+    cert_file: [path, required, Certificate chain in PEM format.]
+    key_file: [path, required, Private key in PEM format.]
+
+- title: OCSP stapling
+  block: true
+  options:
+    mode: [string, "`auto`", "`auto` and `must` staple for Must-Staple certificates, `always` for all, `never` for none. With `must` and `always` the server stops if its certificate is revoked."]
+    urls: [list of strings, from the certificate, OCSP responders to ask.]
+    url: [string, from the certificate, A single OCSP responder.]
+
+- title: OCSP peer verification
+  block: true
+  options:
+    verify: [boolean, "`false`", Enable the check.]
+    allowed_clockskew: [seconds, "`30`", Tolerated clock skew in the validity period of a response.]
+    ca_timeout: [seconds, "`2`", Time to wait for a responder.]
+    cache_ttl_when_next_update_unset: [seconds, "`3600`", Lifetime of a response that has no next update time.]
+    warn_only: [boolean, "`false`", Log failed checks but accept the peer.]
+    unknown_is_good: [boolean, "`false`", "Accept the status `unknown`."]
+    allow_when_ca_unreachable: [boolean, "`false`", Accept the peer if no responder answers.]
+
+- title: OCSP cache
+  block: true
+  options:
+    type: [string, "`local`", "`local` or `none`."]
+    local_store: [path, "`_rc_`", Directory of the cache.]
+    preserve_revoked: [boolean, "`false`", Keep revocations after their responses expire.]
+    save_interval: [seconds, "`300`", Interval at which the cache is saved. At least 1 s.]
+
+- title: Authorization
+  block: true
+  options:
+    user, username: [string, "", "Name of the only user. Not allowed together with `users` or `token`."]
+    password, pass: [string, "", "Password of that user, in plaintext or as a bcrypt hash."]
+    token: [string, "", "Token for all clients, in plaintext or as a bcrypt hash."]
+    users: ["list of {User}", "", Users of the global account.]
+    default_permissions, default_permission, permissions: ["{Permissions}", "", Permissions of users that have none of their own.]
+    timeout: [seconds, "`2`, or the TLS timeout plus 1", Time for a client to authenticate.]
+    auth_callout, auth_hook: ["{Auth callout}", "", Delegate authentication to a service.]
+    proxy_required: [boolean, "`false`", Accept only clients that come through a trusted proxy.]
+
+- title: Auth callout
+  block: true
+  options:
+    issuer: [string, required, Public account key that signs the service's responses.]
+    auth_users, users: [list of strings, required, "Users that bypass the callout, such as the service itself."]
+    account, acc: [string, "`$G`", Account in which the service runs.]
+    xkey, key: [string, "", Public curve key for which requests are encrypted.]
+    allowed_accounts: [list of strings, all, Accounts whose users are delegated to the service.]
+
+- title: User
+  block: true
+  options:
+    user, username: [string, "", "User name, unique across accounts. Required unless `nkey` is set."]
+    password, pass: [string, "", "Password, in plaintext or as a bcrypt hash."]
+    nkey: [string, "", "Public user key, in place of name and password."]
+    permissions, permission, authorization: ["{Permissions}", the default permissions, What the user may publish and subscribe to.]
+    allowed_connection_types, connection_types, clients: [strings, all, "Allowed connection types, such as `STANDARD` and `WEBSOCKET`."]
+    proxy_required: [boolean, "`false`", The user must come through a trusted proxy.]
+
+- title: Permissions
+  block: true
+  options:
+    publish, pub, import: ["strings or {Subject permission}", all, Subjects that may be published to.]
+    subscribe, sub, export: ["strings or {Subject permission}", all, 'Subjects that may be subscribed to. `"SUBJECT QUEUE"` applies to one queue group.']
+    allow_responses, publish_allow_responses: ["boolean or {Response permission}", "`false`", "Allow replies to received requests. All other publishing must then be listed in `allow`."]
+
+- title: Subject permission
+  block: true
+  options:
+    allow: [strings, all, Allowed subjects. An empty list allows all.]
+    deny: [strings, "", "Denied subjects. Takes precedence over `allow`."]
+
+- title: Response permission
+  block: true
+  options:
+    max, max_msgs, max_messages, max_responses: [integer, "`1`", Replies per request. Negative means unlimited.]
+    expires, expiration, ttl: [duration, '`"2m"`', Time in which to reply. Negative means unlimited.]
+
+- title: Account
+  block: true
+  options:
+    users: ["list of {User}", "", Users of the account.]
+    nkey: [string, "", Public key of the account.]
+    default_permissions: ["{Permissions}", "", Permissions of users that have none of their own.]
+    limits: ["{Account limits}", "", Limits on the account's connections.]
+    jetstream: ["boolean or {Account JetStream limits}", "`false`", "Enable JetStream for the account. `enabled` and `disabled` are accepted as booleans."]
+    exports: ["list of {Export}", "", Subjects offered to other accounts.]
+    imports: ["list of {Import}", "", Subjects taken from other accounts.]
+    mappings, maps: ["map from subject to subject or list of {Mapping destination}", "", Subject mappings.]
+    msg_trace, trace_dest: ["string or {Message tracing}", "", "Subject that receives the traces of messages with a `traceparent` header."]
+
+- title: Account limits
+  block: true
+  options:
+    max_connections, max_conn: [integer, unlimited, Maximum client connections.]
+    max_subscriptions, max_subs: [integer, unlimited, Maximum subscriptions per connection.]
+    max_payload, max_pay: [integer, the server's limit, Maximum bytes in a message.]
+    max_leafnodes, max_leafs: [integer, "", Maximum leafnode connections., ignored]
+
+- title: Account JetStream limits
+  block: true
+  options:
+    max_memory, max_mem, memory, mem: [integer, unlimited, Quota for memory streams in bytes.]
+    max_file, max_store, max_disk, store, disk: [integer, unlimited, Quota for file streams in bytes.]
+    max_streams, streams: [integer, unlimited, Maximum streams.]
+    max_consumers, consumers: [integer, unlimited, Maximum consumers per stream.]
+    max_ack_pending: [integer, unlimited, "Highest `max_ack_pending` of a consumer."]
+    memory_max_stream_bytes, mem_max_stream_bytes: [integer, unlimited, "Highest `max_bytes` of a memory stream."]
+    disk_max_stream_bytes, store_max_stream_bytes: [integer, unlimited, "Highest `max_bytes` of a file stream."]
+    max_bytes_required, max_stream_bytes, max_bytes: [boolean, "`false`", "Streams must set `max_bytes`."]
+    cluster_traffic: [string, "", "Account that carries replication: `system` or `owner`. Weir replicates over dedicated connections.", ignored]
+
+- title: Export
+  block: true
+  needs: "STREAM: a"
+  options:
+    stream: [string, "", "Subject whose messages are exported. Set either `stream` or `service`."]
+    service: [string, "", Subject on which other accounts may send requests.]
+    accounts: [list of strings, all, Accounts that may import it.]
+    account_token_position: [integer, "", "Position, from 1, of the `*` in the subject that must be the importing account."]
+    response_type, response: [string, "`singleton`", "`singleton`, `stream` or `chunked`. Services only."]
+    response_threshold, threshold, response_max_time, response_time: [duration, '`"2m"`', Time in which the service may respond. Services only.]
+    latency: ["string or {Latency tracking}", "", Subject that receives latency measurements. Services only.]
+    allow_trace: [boolean, "`false`", Let message traces continue into this account. Services only.]
+
+- title: Latency tracking
+  block: true
+  options:
+    subject: [string, required, Subject that receives the measurements.]
+    sampling: ["percentage or `headers`", "`100`", "Share of requests to measure, or only those with a tracing header."]
+
+- title: Import
+  block: true
+  needs: "STREAM: {account: A, subject: a}"
+  options:
+    stream: ["{Import source}", "", "Stream export to import. Set either `stream` or `service`."]
+    service: ["{Import source}", "", Service export to import.]
+    to: [string, the exported subject, Subject in this account.]
+    prefix: [string, "", "Prefix for the subjects of a stream import, in place of `to`."]
+    share: [boolean, "`false`", Share details of the requesting client with the service's account.]
+    allow_trace: [boolean, "`false`", Let message traces continue into this account. Streams only.]
+
+- title: Import source
+  block: true
+  options:
+    account: [string, required, Exporting account.]
+    subject: [string, required, Exported subject.]
+
+- title: Mapping destination
+  block: true
+  options:
+    destination, dest: [string, required, "Subject to map to. It may use functions such as `{{wildcard(1)}}`."]
+    weight: [percentage, required, Share of messages. The weights of a mapping add up to at most 100 per cluster.]
+    cluster: [string, all, Cluster in which this destination applies.]
+
+- title: Message tracing
+  block: true
+  options:
+    dest: [string, "", Subject that receives the traces.]
+    sampling: [percentage, "`100`", Share of messages to trace.]
+
+- title: Resolver
+  block: true
+  options:
+    type: [string, required, "`full`, `cache` or `memory`."]
+    dir: [path, "", "Directory of the account JWTs. Required for `full` and `cache`."]
+    limit: [integer, "unlimited; `1000` for `cache`", Maximum number of JWTs.]
+    allow_delete: [boolean, "`false`", "Allow accounts to be deleted. `full` only."]
+    hard_delete: [boolean, "`false`", "Remove the file of a deleted account instead of renaming it. Requires `allow_delete`."]
+    interval: [duration, '`"1m"`', "Interval at which servers synchronize their JWTs. `full` only."]
+    ttl: [duration, unlimited, "How long a JWT is cached. `cache` only."]
+    timeout: [duration, '`"1.9s"`', Time for a lookup at other servers.]
+
+- title: Proxies
+  block: true
+  options:
+    trusted: ["list of {Trusted proxy}", "", Proxies whose signatures are accepted.]
+
+- title: Trusted proxy
+  block: true
+  options:
+    key, public_key: [string, "", Public nkey of the proxy.]
