@@ -6,8 +6,8 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /weir
 COPY . .
-RUN cargo build --release --locked -p weir-server -p weir-operator
-RUN images/rootfs /rootfs target/release/weir-server target/release/weir-operator
+RUN release/compile weir-server weir-operator
+RUN images/rootfs /rootfs target/dist/weir-server target/dist/weir-operator
 
 FROM scratch
 COPY --from=build /rootfs/ /
