@@ -15,7 +15,10 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     # The builder of images/Dockerfile. Its glibc, 2.36, is the oldest that the programs then run with.
-    container: rust:1.95-bookworm
+    container:
+      image: rust:1.95-bookworm
+      # release/check waits until the API server's process is gone, so orphans must be reaped.
+      options: --init
     timeout-minutes: 120
     permissions:
       contents: read
