@@ -38,6 +38,11 @@ pub trait Machine: Send + Sync + 'static {
     /// stopped accepting before the command reached the log. May come from any task, at any time.
     fn refused(&self, _command: Bytes) {}
 
+    /// Whether followers may apply commands a few milliseconds later, which saves a busy group half of its messages.
+    fn may_lag_on_followers(&self) -> bool {
+        false
+    }
+
     /// Makes everything applied so far durable, atomically together with `seal`.
     ///
     /// The seal is opaque: it names the last applied position. When this returns `Ok`, the log up

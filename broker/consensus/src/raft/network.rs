@@ -1,5 +1,6 @@
 //! The asking side: openraft's clients, on top of the server's transport.
 
+mod commits;
 mod snapshot;
 
 use std::sync::Arc;
@@ -39,6 +40,8 @@ pub(crate) struct Network {
     pub timing: Timing,
     pub limits: Limits,
     pub blocking: Blocking,
+    /// See [`crate::Machine::may_lag_on_followers`].
+    pub coalesces_commits: bool,
     /// Numbers the snapshot transfers of this replica.
     pub transfers: Arc<AtomicU64>,
     /// See [`Limits::snapshot_window`].
@@ -80,6 +83,7 @@ impl RaftNetworkFactory<Types> for Network {
 
 /// How long a peer may take to store entries before they are sent again.
 const APPEND_TIMEOUT: Duration = Duration::from_millis(2400);
+
 impl Peer {
     /// Sends a request. It is on its way when this returns, not when the future is first polled, so
     /// requests keep the order of the calls.
@@ -159,7 +163,10 @@ impl RaftNetworkV2<Types> for Peer {
         let window = self.network.limits.append_window.max(1);
         let this = &*self;
         let timeout = this.append_timeout();
-        let answers = input
+        let coalesces = self.network.coalesces_commits;
+        let is_notice =
+            move |rpc: &AppendEntriesRequest<Types>| coalesces && rpc.entries.is_empty();
+        let answers = commits::coalesce(input, is_notice)
             .map(move |rpc| {
                 let (prev, last) = range(&rpc);
                 let answer = this.call(

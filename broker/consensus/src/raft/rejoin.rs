@@ -2,7 +2,7 @@
 //!
 //! It may have acknowledged entries and granted votes that it does not know of any more, so it says
 //! nothing until the leader has committed that it is no member: from then on no majority needs it,
-//! and every vote it ever gave was for a term that is over (see ARCHITECTURE.md, "A damaged log").
+//! and every vote it ever gave was for a term that is over (see docs/internals/replication.md, "Replica recovery").
 //! Only then does it drop what is left of its log and wait to be added like a new replica. What its
 //! machine has stored was committed, and stays.
 

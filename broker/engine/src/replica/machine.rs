@@ -89,6 +89,11 @@ impl Machine for Replica {
         self.applied.notify_waiters();
     }
 
+    /// Clients are served by the leader.
+    fn may_lag_on_followers(&self) -> bool {
+        true
+    }
+
     fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError> {
         // Nobody else changes the state until the end, but while the device is waited for it can be read.
         let state = self.state.upgradable_read();

@@ -122,6 +122,7 @@ async fn run_raft(
         timing: options.timing.clone(),
         limits: options.limits.clone(),
         blocking: options.blocking,
+        coalesces_commits: state.may_lag_on_followers(),
         snapshot_window,
         transfers: Arc::new(AtomicU64::new(0)),
     };
