@@ -318,6 +318,23 @@ fn on_small_disk(program: &Path, store_dir: &Path, bytes: u64) -> Command {
     command
 }
 
+/// Whether [`Setup::disk_bytes`] can be used. Some systems allow only root the namespaces that it takes; it says so then.
+pub fn has_small_disks() -> bool {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let mut attempt = on_small_disk(Path::new("true"), &dir.path().join("store"), 4096);
+    let is_allowed = rustix::process::getuid().is_root()
+        || attempt
+            .as_std_mut()
+            .output()
+            .is_ok_and(|it| it.status.success());
+    if !is_allowed {
+        // Past the test harness, which shows nothing of a test that passes.
+        let note = b"skipped a test: it needs root or user namespaces to mount a small disk\n";
+        std::io::Write::write_all(&mut std::io::stderr(), note).ok();
+    }
+    is_allowed
+}
+
 /// Starts a server in a network namespace.
 fn in_network(program: &Path, file: &str) -> Command {
     let mut command = Command::new("nsenter");

@@ -21,7 +21,7 @@ mod system;
 pub mod upgrade;
 mod wait;
 
-pub use broker::{Broker, Home, Setup, connect};
+pub use broker::{Broker, Home, Setup, connect, has_small_disks};
 pub use cluster::{Cluster, cluster_info};
 pub use disk::Disk;
 pub use isolation::isolate;

@@ -43,6 +43,9 @@ async fn says_full(system: &async_nats::Client) -> Result<bool, String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_refuses_publishes_until_there_is_room() {
+    if !e2e::has_small_disks() {
+        return;
+    }
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let mut setup = Setup::alone("solo", files.path());
     setup.disk_bytes = Some(DISK_BYTES);

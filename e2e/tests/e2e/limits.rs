@@ -87,6 +87,9 @@ async fn cluster_with(dir: &Path, options: &str) -> Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_64_mb_volume_fills_and_is_usable_after_a_purge() {
+    if !e2e::has_small_disks() {
+        return;
+    }
     let dir = tempfile::tempdir().expect("a directory");
     let broker = Broker::start(Setup {
         disk_bytes: Some(64_000_000),
