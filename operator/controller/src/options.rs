@@ -60,7 +60,7 @@ pub struct Options {
     #[arg(
         long,
         value_name = "IMAGE",
-        default_value = concat!("ghcr.io/weir-dev/weir:", env!("CARGO_PKG_VERSION"))
+        default_value = concat!("weir:", env!("CARGO_PKG_VERSION"))
     )]
     pub broker_image: String,
     /// Maximum concurrent reconciliations per kind.
