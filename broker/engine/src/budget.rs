@@ -32,7 +32,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    fn new(limit: u64) -> Arc<Budget> {
+    pub fn new(limit: u64) -> Arc<Budget> {
         Arc::new(Budget {
             limit,
             used: AtomicU64::new(0),
@@ -50,6 +50,11 @@ impl Budget {
     /// Whether the use is an eighth beyond the limit. Until then, what helps to lower it is still allowed.
     pub fn is_overdrawn(&self) -> bool {
         self.used() / 9 >= self.limit / 8
+    }
+
+    /// Whether less than an eighth is left. What can wait should, so that publishes are the last to be refused.
+    pub fn is_short(&self) -> bool {
+        self.used() / 7 >= self.limit / 8
     }
 
     pub fn is_exhausted(&self) -> bool {
@@ -91,9 +96,11 @@ impl Holding {
     /// Reports what is held, whether it fits or not.
     pub fn set(&self, bytes: u64) {
         let before = self.bytes.swap(bytes, Relaxed);
-        self.budget
-            .used
-            .fetch_add(bytes.wrapping_sub(before), Relaxed);
+        if bytes != before {
+            self.budget
+                .used
+                .fetch_add(bytes.wrapping_sub(before), Relaxed);
+        }
     }
 }
 

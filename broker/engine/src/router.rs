@@ -8,6 +8,7 @@ mod executions;
 mod gets;
 mod job;
 pub(crate) mod lookup;
+mod parking;
 mod proposed;
 pub(crate) mod publishes;
 pub(crate) mod pulls;
@@ -38,8 +39,6 @@ pub use stream::StreamRoutes;
 const RETRY: Duration = Duration::from_millis(10);
 /// How long a leader may take to say whether it takes something.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Most bytes of all API requests that wait for a leader.
-const PARKED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Most requests that wait for the interest in their replies.
 const AWAITING_INTEREST_MAX: usize = 16 * 1024;
 
@@ -47,7 +46,7 @@ pub struct Router {
     cluster: Arc<Cluster>,
     /// API requests for this server's workers.
     pub queue: RequestQueue,
-    parked: Arc<Semaphore>,
+    parking: Arc<parking::Parking>,
     awaiting_interest: Arc<Semaphore>,
     executions: executions::Executions,
     pub proposed: proposed::Proposed,
@@ -61,7 +60,7 @@ impl Router {
                 cluster.env.memory.queues.limit(),
             ),
             cluster,
-            parked: Arc::new(Semaphore::new(PARKED_BYTES_MAX)),
+            parking: parking::Parking::new(),
             awaiting_interest: Arc::new(Semaphore::new(AWAITING_INTEREST_MAX)),
             executions: executions::Executions::default(),
             proposed: proposed::Proposed::default(),

@@ -14,7 +14,7 @@ use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::meta::Assignment;
 
-/// Requests that wait to be refused. More are not answered.
+/// Requests that wait to be refused. More are refused at once.
 pub const MAX_WAITING: usize = 1024;
 /// Whoever does answer after all, because only this server has lost sight of it, is heard first.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -65,9 +65,15 @@ fn absent(cluster: &Arc<Cluster>, account: &str, stream: &str) -> Option<Assignm
 
 /// Answers a request that only servers could answer that are away.
 pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    let waiting = api.refusals.clone().try_acquire_owned();
-    let (Some(stream), Ok(waits)) = (absent(api, &job.account, request.stream), waiting) else {
+    let Some(stream) = absent(api, &job.account, request.stream) else {
         return Outcome::Silent;
+    };
+    let error = match request.verb {
+        Verb::ConsumerInfo => ApiError::CONSUMER_OFFLINE,
+        _ => ApiError::STREAM_OFFLINE,
+    };
+    let Ok(waits) = api.refusals.clone().try_acquire_owned() else {
+        return error.into();
     };
     let (verb, reply, own) = (request.verb, job.reply_to(), api.clone());
     api.spawn(async move {
@@ -77,10 +83,6 @@ pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Out
         if absent(&own, &account, &name).is_none() {
             return;
         }
-        let error = match verb {
-            Verb::ConsumerInfo => ApiError::CONSUMER_OFFLINE,
-            _ => ApiError::STREAM_OFFLINE,
-        };
         own.accounts.count_request(&account, true);
         let response = api::refuse(verb.response_name(), &error);
         answer(own.env(), Some(reply), response);

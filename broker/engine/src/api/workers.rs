@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use jetstream::api::ApiRequest;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
@@ -16,6 +15,7 @@ use tokio::task::yield_now;
 use super::{Api, Job, serve};
 use crate::budget::Holding;
 use crate::meta::StreamKey;
+use crate::router::lookup;
 
 /// Requests of one lane that are handled at the same time. They begin in their order.
 const BEGUN_MAX: usize = 64;
@@ -55,14 +55,7 @@ async fn dispatch(api: Arc<Api>) {
 
 /// Returns a request that its lane has no space for.
 fn enqueue(api: &Arc<Api>, lanes: &Lanes, job: Job) -> Option<Job> {
-    let stream = ApiRequest::parse(&job.subject)?.stream;
-    let exists = api
-        .meta()
-        .read(|meta| meta.stream(&job.account, stream).is_some());
-    let key = (
-        job.account.clone(),
-        if exists { stream } else { "" }.to_owned(),
-    );
+    let key = lookup::stream_of(api, &job)?;
     let mut all = lanes.lock();
     let lane = all.entry(key).or_insert_with_key(|key| {
         let arrived = Arc::<Notify>::default();

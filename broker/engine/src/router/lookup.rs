@@ -7,8 +7,10 @@ use consensus::{Group, NodeId};
 use jetstream::api::{ApiRequest, Verb};
 use tokio::time::Instant;
 
+use super::Job;
 use crate::cluster::Cluster;
 use crate::leader::LocalStream;
+use crate::meta::StreamKey;
 
 /// How much later a request may come to one server than to another.
 const SKEW: Duration = Duration::from_secs(1);
@@ -20,6 +22,16 @@ pub fn stream_leader(replica: &LocalStream) -> Option<NodeId> {
     replica
         .leader()
         .filter(|leader| replica.is_leader() || *leader != replica.env.node())
+}
+
+/// The existing stream that a request names, or else its account with an empty name. Requests are queued by this.
+pub fn stream_of(cluster: &Cluster, job: &Job) -> Option<StreamKey> {
+    let stream = ApiRequest::parse(&job.subject)?.stream;
+    let exists = cluster
+        .meta
+        .read(|meta| meta.stream(&job.account, stream).is_some());
+    let name = if exists { stream } else { "" };
+    Some((job.account.clone(), name.to_owned()))
 }
 
 /// Whether a request may be answered by the next leader. Who is asked to let another one lead is not.

@@ -11,21 +11,19 @@ use bytes::Bytes;
 use consensus::NodeId;
 use jetstream::ApiError;
 use jetstream::api::{self, ApiRequest};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::lookup::{
     answering, has_just_led, is_answered_here, is_for_stream, is_read, may_wait,
-    recent_predecessors, taken,
+    recent_predecessors, stream_of, taken,
 };
+use super::parking::Permit;
 use super::{Job, Router, offer, reply, retry};
 use crate::bus::Outgoing;
 use crate::peer::{ForwardedRequest, Question};
 
 /// How long a request waits: a little less than clients do, so that nothing is done for those that gave up.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// What each parked request counts at least, so that there are not too many.
-const MIN_BYTES: usize = 8 * 1024;
 /// No failover is quicker than this.
 const FAILOVER_MIN: Duration = Duration::from_millis(50);
 
@@ -62,6 +60,8 @@ impl Router {
             .waits_until
             .get_or_insert(Instant::now() + PATIENCE);
         let Some(permit) = self.reserve(&job).filter(|_| Instant::now() < deadline) else {
+            // Without space to wait it is overdue at once.
+            job.routing.waits_until = Some(deadline.min(Instant::now()));
             return Some(job);
         };
         let router = self.clone();
@@ -72,9 +72,9 @@ impl Router {
         None
     }
 
-    fn reserve(&self, job: &Job) -> Option<OwnedSemaphorePermit> {
-        let permits = u32::try_from(job.size().max(MIN_BYTES)).ok()?;
-        self.parked.clone().try_acquire_many_owned(permits).ok()
+    fn reserve(&self, job: &Job) -> Option<Permit> {
+        let stream = stream_of(&self.cluster, job)?;
+        self.parking.reserve(stream, job.size())
     }
 
     /// Who answers the request after a pause; nobody if the deadline comes first.

@@ -417,3 +417,34 @@ fn a_request_for_a_stream_without_quorum_gets_an_error() {
         assert_eq!(answer["error"]["err_code"], 10008);
     });
 }
+
+#[test]
+fn a_flood_of_requests_for_a_stream_without_quorum_is_answered_in_full() {
+    play(async |cluster| {
+        let mut client = stream(cluster, json!({})).await;
+        let pair = json!({"name": "PAIR", "subjects": ["pair"], "num_replicas": 2});
+        api(&mut client, "STREAM.CREATE.PAIR", pair).await;
+        cluster
+            .crash(cluster.leader_of("PAIR").expect("a leader"))
+            .await;
+        sleep(Duration::from_secs(10)).await;
+        let broker = client.broker().expect("two are left");
+        let mut inboxes = Vec::new();
+        for _ in 0..3000 {
+            let inbox = client.inbox(broker);
+            let purge = Outgoing {
+                reply: Some(inbox.subject.clone().into()),
+                ..Outgoing::new("$JS.API.STREAM.PURGE.PAIR", "")
+            };
+            client.publish(broker, &purge);
+            inboxes.push(inbox);
+        }
+        api(&mut client, "STREAM.INFO.S", json!({})).await;
+        let deadline = Instant::now() + Duration::from_secs(10);
+        for mut inbox in inboxes {
+            let answer = inbox.next(deadline).await.expect("an answer");
+            let answer: Value = serde_json::from_slice(&answer.payload).unwrap();
+            assert_eq!(answer["error"]["err_code"], 10008);
+        }
+    });
+}
