@@ -10,7 +10,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
     time::{Instant, SystemTime},
 };
@@ -107,6 +107,8 @@ pub(crate) struct Connection {
     pub rtt_us: AtomicU64,
     /// Subscriptions a route's server has told this one about.
     pub remote_interest: AtomicUsize,
+    /// A route whose server has stopped answering, although the connection stands.
+    pub is_unresponsive: AtomicBool,
     pub facts: Mutex<Facts>,
 }
 
@@ -179,6 +181,7 @@ impl Connection {
             pings_out: AtomicU32::new(0),
             rtt_us: AtomicU64::new(0),
             remote_interest: AtomicUsize::new(0),
+            is_unresponsive: AtomicBool::new(false),
             facts: Mutex::new(Facts {
                 tls: new.tls,
                 nonce: new.nonce,

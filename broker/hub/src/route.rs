@@ -275,6 +275,20 @@ impl Hub {
         self.announce_to_routes();
     }
 
+    /// Says whether another server answers. The servers' own queue groups prefer those that do.
+    pub fn set_responsive(&self, server_id: &str, is_responsive: bool) {
+        let table = self.routes.table.lock();
+        for route in table
+            .peers
+            .get(server_id)
+            .into_iter()
+            .flat_map(Peer::routes)
+        {
+            let flag = &route.connection.is_unresponsive;
+            flag.store(!is_responsive, Ordering::Relaxed);
+        }
+    }
+
     /// The cluster this server is a member of, as it is configured now.
     pub fn cluster(&self) -> Option<Arc<ClusterOptions>> {
         self.routes.options()

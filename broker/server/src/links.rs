@@ -158,7 +158,7 @@ impl Links {
                     peers.forget(node);
                 }
                 engine.peer_changed(node, true);
-                self.listen_to(node, engine, peers);
+                self.listen_to(node, &event.server_id, engine, peers);
             }
             _ => {
                 let Some(node) = self.places.write().go(&event.server_id) else {
@@ -190,14 +190,15 @@ impl Links {
     }
 
     /// JetStream is also told when a server falls silent behind a route that stands.
-    fn listen_to(&self, node: NodeId, engine: &Engine, peers: &Peers) {
+    fn listen_to(&self, node: NodeId, server_id: &str, engine: &Engine, peers: &Peers) {
         let (peers, others) = (peers.clone(), peers.clone());
         let ask = Arc::new(move |limit| {
             let answer = peers.ping(node, limit);
             Box::pin(async move { answer.await.is_ok() }) as BoxFuture<'static, bool>
         });
-        let engine = engine.clone();
+        let (engine, hub, server_id) = (engine.clone(), self.hub.clone(), server_id.to_owned());
         let tell = Box::new(move |is_up| {
+            hub.set_responsive(&server_id, is_up);
             others.reconnect(node);
             engine.peer_changed(node, is_up);
         });

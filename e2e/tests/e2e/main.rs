@@ -10,6 +10,7 @@ mod damage;
 mod forming;
 mod full_disk;
 mod handover;
+mod hangs;
 mod histories;
 mod isolation;
 mod kills;

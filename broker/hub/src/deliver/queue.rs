@@ -3,7 +3,10 @@
 //! Each one in the cluster is as likely to as any other, on whatever server it is. Other servers choose among their own
 //! members themselves, so here they count as many times as they have some.
 
-use std::{cell::RefCell, sync::Arc};
+use std::{
+    cell::RefCell,
+    sync::{Arc, atomic::Ordering},
+};
 
 use subject::QueueMatch;
 
@@ -102,7 +105,7 @@ fn servers<'a>(
     message: &Message<'_>,
     queue: &'a QueueMatch<Sub>,
 ) -> impl Iterator<Item = (&'a Arc<Connection>, u64)> {
-    queue
+    let all = queue
         .remote
         .iter()
         .filter_map(move |sub| match &sub.target {
@@ -110,7 +113,13 @@ fn servers<'a>(
                 Some((route, u64::from(sub.weight)))
             }
             _ => None,
-        })
+        });
+    // A leader that hangs stays a member until its route times out, long after another has been elected.
+    let answers =
+        |(route, _): &(&Arc<Connection>, u64)| !route.is_unresponsive.load(Ordering::Relaxed);
+    let is_selective =
+        queue.name[..] == *RESERVED_QUEUE && all.clone().any(|server| answers(&server));
+    all.filter(move |server| !is_selective || answers(server))
 }
 
 /// A number below `bound`, which is not 0. Spreads load; not for secrets.
