@@ -41,6 +41,10 @@ impl Transform {
         if destination.len() > DESTINATION_BYTES_MAX {
             return Err(TransformError::TooLong);
         }
+        // Only spaces may stand between the arguments of a function.
+        if destination.contains(['\t', '\n', '\x0c', '\r']) {
+            return Err(TransformError::BadSubject);
+        }
         let transform = Transform::stored(source, destination)?;
         match transform
             .destination
@@ -198,6 +202,7 @@ mod tests {
             ("foo.>", "bar"),
             ("foo", "{{a b"),
             ("foo", "bar.{{a\r\nb}"),
+            ("*", "bar.{{wildcard(\r\n1)}}"),
             ("foo.*", "{{wildcard(1)}} b"),
             ("foo", &"a".repeat(DESTINATION_BYTES_MAX + 1)),
             ("foo", "bar.>"),
