@@ -307,6 +307,13 @@ impl Replica {
         self.memory.set(self.read(StreamMachine::memory_bytes));
     }
 
+    /// Frees the read buffers and files that were not used since the last call, unless the stream is busy.
+    pub fn release_idle_buffers(&self) {
+        if let Some(mut state) = self.state.try_write() {
+            state.machine.store_mut().relax();
+        }
+    }
+
     /// Disk space that the next checkpoints would free, besides the log.
     pub fn reclaimable_bytes(&self) -> u64 {
         let pages = self.directory.pages.count();

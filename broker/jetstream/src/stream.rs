@@ -230,6 +230,7 @@ impl StreamMachine {
             + self.dedupe.memory_bytes()
             + self.ttls.len() as u64 * TTL_BYTES
             + self.consumers.len() as u64 * CONSUMER_BYTES
+            + self.consumers.pending() as u64 * crate::consumer::State::PENDING_BYTES
     }
 
     /// Index of the last command applied, 0 if there was none.

@@ -13,6 +13,7 @@ mod block;
 mod cursor;
 mod entries;
 mod query;
+mod seq_list;
 mod seq_set;
 mod subjects;
 #[cfg(test)]
@@ -22,6 +23,7 @@ mod walk;
 
 pub(crate) use block::{Block, Entry};
 pub(crate) use cursor::Cursor;
+pub use seq_list::SeqList;
 use seq_set::SeqSet;
 pub(crate) use subjects::{Subjects, UNKNOWN_SUBJECT};
 

@@ -32,6 +32,7 @@ pub use file::{
     Repacked, SegmentCopy, Upload, Uploaded, Uploading, is_repacked,
 };
 pub use filters::Filters;
+pub use index::SeqList;
 pub use journal::{Change, Journal};
 pub use memory::MemoryStore;
 pub use message::{

@@ -111,7 +111,7 @@ pub trait MessageStore: Archival + Send + Sync {
     fn subject_count(&self, subject: &[u8]) -> u64;
 
     /// The subjects that match, with their number of messages, sorted by name.
-    fn subjects(&self, filters: &Filters) -> Vec<(Bytes, u64)>;
+    fn subjects(&self, filters: &Filters) -> Vec<(&[u8], u64)>;
 
     /// The first sequence at or after `from_seq` whose subject matches.
     fn next_matching(&self, filters: &Filters, from_seq: u64) -> Option<u64>;

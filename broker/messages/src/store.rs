@@ -582,7 +582,7 @@ impl<R: Records> MessageStore for Store<R> {
             .map_or(0, |seqs| seqs.len())
     }
 
-    fn subjects(&self, filters: &Filters) -> Vec<(Bytes, u64)> {
+    fn subjects(&self, filters: &Filters) -> Vec<(&[u8], u64)> {
         self.index.subjects_matching(filters)
     }
 

@@ -205,3 +205,30 @@ async fn a_broker_stays_within_its_memory_limit() {
     let peak = peak_memory_bytes(&broker);
     assert!(peak < 256 * MIB, "{peak}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicated_streams_are_refused_before_they_exhaust_the_memory() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut setups = Cluster::setups(3, dir.path());
+    for setup in &mut setups {
+        setup.memory_bytes = Some(32 * MIB);
+    }
+    let cluster = Cluster::start_with(setups).await;
+    let context = cluster.jetstream().await;
+    create_stream(&context, &config(3, stream::StorageType::File)).await;
+    let mut created = 1;
+    let refusal = until("a stream is refused", async || {
+        let name = format!("S{created}");
+        match context.create_stream(stream_config(&name, 3)).await {
+            Err(error) if error.to_string().contains("10028") => Ok(error),
+            other => {
+                created += usize::from(other.is_ok());
+                Err(format!("{created} streams, {:?}", other.err()))
+            }
+        }
+    })
+    .await;
+    // 12 MiB for state, and 256 KiB for each.
+    assert!((40..=50).contains(&created), "{created}: {refusal}");
+    assert_eq!(fill(&context, MIB).await, (MIB, String::new()));
+}

@@ -131,6 +131,19 @@ pub fn check_tier(api: &Arc<Api>, account: &str, config: &StreamConfig) -> Resul
     }
 }
 
+/// Whether the buffers of one more stream fit beside the state. In a cluster this server stands for all of them.
+fn has_memory_for_stream(api: &Api) -> bool {
+    /// Measured on idle streams that were written to. Most of it is the Raft group.
+    const REPLICATED_BYTES: u64 = 256 << 10;
+    const STANDALONE_BYTES: u64 = 48 << 10;
+    let each = match api.env().is_clustered() {
+        true => REPLICATED_BYTES,
+        false => STANDALONE_BYTES,
+    };
+    let state = &api.env().memory.state;
+    (api.replica_count() as u64 * each) < state.limit().saturating_sub(state.used())
+}
+
 /// Whether the account may have this stream, new or in place of `old`.
 pub fn check_room_for_stream(
     api: &Arc<Api>,
@@ -152,6 +165,9 @@ pub fn check_room_for_stream(
     // A stream that changes its tier is not counted as a new one there.
     if old.is_none() && exceeds(others.streams as u128 + 1, limits.max_streams) {
         return Err(ApiError::MAXIMUM_STREAMS_LIMIT);
+    }
+    if old.is_none() && !has_memory_for_stream(api) {
+        return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
     }
     let old = old.filter(|old| allowance.counts_together(replicas_of(old), replicas));
     if limits.max_consumers > 0 && config.max_consumers > limits.max_consumers {

@@ -20,6 +20,10 @@ impl Cluster {
         self.registry.read().by_key.values().cloned().collect()
     }
 
+    pub fn replica_count(&self) -> usize {
+        self.registry.read().by_key.len()
+    }
+
     pub fn replica(&self, account: &str, stream: &str) -> Option<Arc<LocalStream>> {
         let key = (account.to_owned(), stream.to_owned());
         self.registry.read().by_key.get(&key).cloned()

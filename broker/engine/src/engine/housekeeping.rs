@@ -20,6 +20,10 @@ pub(super) async fn run(engine: Engine) {
         usage.look(&engine);
         if tick == TICKS_PER_CONFORMING {
             conform(&engine);
+            engine
+                .replicas()
+                .iter()
+                .for_each(|replica| replica.release_idle_buffers());
         }
         if tick.is_multiple_of(TICKS_PER_SECOND) {
             stalls.look(&engine);

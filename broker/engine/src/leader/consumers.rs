@@ -25,6 +25,7 @@ use jetstream::timestamp::Timestamp;
 use messages::Filters;
 
 use super::interest::InterestWatch;
+use crate::budget::Holding;
 use crate::bus::Outgoing;
 use crate::leader::pacing::Pacer;
 use crate::replica::Replica;
@@ -117,6 +118,8 @@ struct Consumer {
     filters: Filters,
     subscription: Subscription,
     pacer: Pacer,
+    /// What the delivery holds of the server's budget for state.
+    memory: Holding,
     deadline_ns: Option<i64>,
     /// Its entry in `inactivity_checks`.
     inactivity_check_ns: Option<i64>,

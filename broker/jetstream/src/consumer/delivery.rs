@@ -17,11 +17,10 @@ mod push;
 mod redelivery;
 mod upkeep;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use messages::{Error, StoredMessage};
+use messages::{Error, SeqList, StoredMessage};
 
 use super::ack::{AckPrefix, AckToken};
 use super::action::Action;
@@ -44,6 +43,9 @@ pub use upkeep::News;
 pub const MAX_RUN_MESSAGES: usize = 256;
 /// Bytes after which one call stops sending.
 pub const MAX_RUN_BYTES: u64 = 256 * 1024;
+
+/// Estimated memory of an unacknowledged message in the working copy, with its deadline.
+const PENDING_BYTES: u64 = State::PENDING_BYTES + 32;
 
 /// What a delivery is made of.
 pub struct Setup<'a> {
@@ -88,11 +90,12 @@ pub struct Delivery {
     /// New messages are looked for from here.
     next_seq: u64,
     /// Newest messages of their subjects that come before everything else.
-    skip_list: VecDeque<u64>,
+    skip_list: SeqList,
     /// Matching messages not yet delivered.
     num_pending: u64,
     /// It starts at a sequence that the stream has not reached, so not all new messages count.
     starts_beyond_end: bool,
+    is_short_of_memory: bool,
     redelivery: Redelivery,
     mode: Mode,
     pace: Pace,
@@ -124,9 +127,10 @@ impl Delivery {
             ack_prefix: AckPrefix::new(stream, consumer),
             progress: Progress::default(),
             next_seq: state.next_seq(),
-            skip_list: VecDeque::new(),
+            skip_list: SeqList::default(),
             num_pending: 0,
             starts_beyond_end: false,
+            is_short_of_memory: false,
             redelivery: Redelivery::new(&config, &state),
             mode,
             pace: Pace::new(&config, max_message_bytes, source.last_seq()),
@@ -164,6 +168,16 @@ impl Delivery {
 
     pub fn has_progress(&self) -> bool {
         !self.progress.is_empty()
+    }
+
+    /// An estimate of the memory that grows with what it has to deliver and what is unacknowledged.
+    pub fn memory_bytes(&self) -> u64 {
+        self.skip_list.memory_bytes() + self.state.pending().len() as u64 * PENDING_BYTES
+    }
+
+    /// While the server is short of memory, few messages may be unacknowledged whatever the configuration allows.
+    pub fn set_short_of_memory(&mut self, is_short: bool) {
+        self.is_short_of_memory = is_short;
     }
 
     /// Tells a push consumer whether somebody listens on its deliver subject.

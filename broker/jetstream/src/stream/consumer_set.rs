@@ -7,7 +7,7 @@ use messages::Filters;
 use subject::FilterIndex;
 
 use crate::config::StreamConfig;
-use crate::consumer::{AckPolicy, ConsumerConfig, State};
+use crate::consumer::{ConsumerConfig, Progress, State};
 use crate::registry::Registry;
 
 /// A consumer as every replica knows it.
@@ -53,6 +53,8 @@ pub struct ConsumerSet {
     by_replicas: BTreeMap<(i64, bool), BTreeSet<u32>>,
     /// The last one found to need a message. It is the likeliest to need the next, too.
     slowest: u32,
+    /// Unacknowledged messages of all consumers.
+    pending: usize,
 }
 
 fn replica_class(config: &ConsumerConfig) -> (i64, bool) {
@@ -143,14 +145,27 @@ impl ConsumerSet {
         found.is_some()
     }
 
-    pub(super) fn state_mut(&mut self, name: &str) -> Option<(&mut State, AckPolicy)> {
-        let (_, consumer) = self.all.get_mut(self.all.id(name)?)?;
-        Some((&mut consumer.state, consumer.config.ack_policy))
+    /// Unacknowledged messages of all consumers.
+    pub(super) fn pending(&self) -> usize {
+        self.pending
+    }
+
+    /// [`State::apply`] for the consumer of this name, if there is one.
+    pub(super) fn apply(&mut self, name: &str, progress: &Progress, done: &mut Vec<u64>) {
+        let Some((_, consumer)) = self.all.id(name).and_then(|id| self.all.get_mut(id)) else {
+            return;
+        };
+        self.pending -= consumer.state.pending().len();
+        consumer
+            .state
+            .apply(progress, consumer.config.ack_policy, done);
+        self.pending += consumer.state.pending().len();
     }
 
     /// Adds a consumer, or replaces the one of this name.
     pub(super) fn insert(&mut self, name: String, consumer: Consumer) {
         self.remove(&name);
+        self.pending += consumer.state.pending().len();
         let id = self.all.insert(name, consumer);
         let Some((
             _,
@@ -179,6 +194,7 @@ impl ConsumerSet {
             .filters
             .each()
             .for_each(|filter| self.by_filter.remove(filter, id));
+        self.pending -= consumer.state.pending().len();
         self.copying.remove(&id);
         self.direct -= usize::from(consumer.config.direct);
         self.by_replicas

@@ -152,9 +152,7 @@ impl StreamMachine {
             let former = is_reset
                 .then(|| self.consumers.get(consumer).cloned())
                 .flatten();
-            if let Some((state, policy)) = self.consumers.state_mut(consumer) {
-                state.apply(progress, policy, &mut done);
-            }
+            self.consumers.apply(consumer, progress, &mut done);
             for seq in done.drain(..) {
                 self.remove_if_done(seq, changes)?;
             }

@@ -107,10 +107,10 @@ impl StreamMachine {
         // Each of the other subjects has a message.
         let longest = state.messages - state.num_subjects + 1;
         if let Some(keep) = limit(self.config.max_msgs_per_subject).filter(|keep| *keep < longest) {
-            for (subject, count) in self.store.subjects(&Filters::everything()) {
-                if count > keep {
-                    self.trim_subject(&subject, changes)?;
-                }
+            let subjects = self.store.subjects(&Filters::everything()).into_iter();
+            let too_long = subjects.filter(|(_, count)| *count > keep);
+            for subject in Vec::from_iter(too_long.map(|(subject, _)| subject.to_vec())) {
+                self.trim_subject(&subject, changes)?;
             }
         }
         self.trim_stream(changes)

@@ -143,9 +143,7 @@ impl StreamMachine {
         for &(ref name, first_seq) in &told {
             let mut progress = Progress::default();
             progress.push(Fact::Purged { first_seq });
-            if let Some((state, policy)) = self.consumers.state_mut(name) {
-                state.apply(&progress, policy, &mut Vec::new());
-            }
+            self.consumers.apply(name, &progress, &mut Vec::new());
         }
         if !told.is_empty() {
             effects.push(Effect::ConsumersPurged(told));

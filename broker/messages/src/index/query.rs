@@ -1,6 +1,5 @@
 //! The questions consumers ask, answered for any set of filters.
 
-use bytes::Bytes;
 use subject::work;
 
 use super::Index;
@@ -146,10 +145,10 @@ impl<D> Index<D> {
         seqs
     }
 
-    pub(crate) fn subjects_matching(&self, filters: &Filters) -> Vec<(Bytes, u64)> {
+    pub(crate) fn subjects_matching(&self, filters: &Filters) -> Vec<(&[u8], u64)> {
         let mut subjects: Vec<_> = self
             .nodes(filters, 0)
-            .map(|node| (Bytes::copy_from_slice(&node.name), node.seqs.len()))
+            .map(|node| (&*node.name, node.seqs.len()))
             .collect();
         subjects.sort_unstable();
         subjects

@@ -57,6 +57,16 @@ impl SeqSet {
         self.len() == 0
     }
 
+    /// What its chunks take. Visits all of them.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        let SeqSet::Large(large) = self else { return 0 };
+        let listed = large.chunks.iter().map(|chunk| match &chunk.offsets {
+            Offsets::Run { .. } => 0,
+            Offsets::List(offsets) => offsets.capacity() * size_of::<u32>(),
+        });
+        (large.chunks.capacity() * size_of::<Chunk>() + listed.sum::<usize>()) as u64
+    }
+
     pub(crate) fn first(&self) -> Option<u64> {
         match self {
             SeqSet::Small(list) => list.first().copied(),

@@ -1,5 +1,3 @@
-use bytes::Bytes;
-
 use crate::{Erase, Error, Filters, MessageStore, Purge, ReadLimits, State};
 
 use super::{filters, for_each_store, put};
@@ -123,7 +121,7 @@ fn knows_its_subjects() {
             (3, 0)
         );
         assert_eq!((store.first_for(b"x"), store.last_for(b"x")), (None, None));
-        let of = |name: &'static str, count| (Bytes::from_static(name.as_bytes()), count);
+        let of = |name: &'static str, count| (name.as_bytes(), count);
         let all = store.subjects(&Filters::everything());
         assert_eq!(all, [of("a", 3), of("b.1", 1), of("b.2", 2)]);
         assert_eq!(

@@ -12,6 +12,7 @@ use jetstream::consumer::{Action, Delivery, Setup};
 use messages::{Filters, MessageStore};
 
 use super::{Consumer, Consumers};
+use crate::budget::Holding;
 use crate::leader::pacing::Pacer;
 use crate::replica::Replica;
 
@@ -52,6 +53,7 @@ impl Consumers {
                     filters,
                     subscription,
                     pacer,
+                    memory,
                     ..
                 },
             ) = this.all.get_mut(id)?;
@@ -76,7 +78,9 @@ impl Consumers {
                 // It causes no actions: removals that concern unacknowledged messages were read when they were drained.
                 delivery.catch_up(&news, &source, &mut Vec::new());
             }
+            delivery.set_short_of_memory(replica.env.memory.state.is_short());
             let result = work(delivery, &source);
+            memory.set(delivery.memory_bytes());
             this.feed.set_interest(
                 subscription,
                 delivery.is_wanted(),
@@ -117,6 +121,7 @@ impl Consumers {
             consumer
                 .delivery
                 .catch_up(&news, &unattended(store, &consumer.filters), &mut actions);
+            consumer.memory.set(consumer.delivery.memory_bytes());
             if consumer.delivery.has_progress() {
                 self.ready.push(id);
             }
@@ -196,6 +201,7 @@ impl Consumers {
                     filters,
                     paused_until,
                     pacer: Pacer::default(),
+                    memory: Holding::new(&replica.env.memory.state),
                     deadline_ns: None,
                     inactivity_check_ns: None,
                     is_expiring: false,
@@ -203,6 +209,7 @@ impl Consumers {
                 }
             }
         };
+        consumer.memory.set(consumer.delivery.memory_bytes());
         self.feed.set_interest(
             &mut consumer.subscription,
             false,

@@ -13,6 +13,9 @@ pub(super) const MAX_RUN_SKIPS: usize = 1024;
 /// A stretch of messages that do not match is reported to the log from this length on.
 const SKIP_REPORT_DISTANCE: u64 = 1024;
 
+/// The default `max_ack_pending`, which also holds for consumers with a higher one while the server is short of memory.
+pub(super) const ACK_PENDING_WHEN_SHORT: usize = 1000;
+
 /// Why nothing can be sent now.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
@@ -79,7 +82,7 @@ impl Delivery {
     }
 
     pub(super) fn next_new(&mut self, source: &dyn MessageSource) -> Option<u64> {
-        if let Some(&stream_seq) = self.skip_list.front() {
+        if let Some(stream_seq) = self.skip_list.front() {
             return Some(stream_seq);
         }
         let until = self.state.last_per_subject_until();
@@ -88,11 +91,8 @@ impl Delivery {
 
     /// The next new message moves past `stream_seq`, which was delivered or is gone.
     pub(super) fn pass(&mut self, stream_seq: u64) {
-        if self.skip_list.front() == Some(&stream_seq) {
+        if self.skip_list.front() == Some(stream_seq) {
             self.skip_list.pop_front();
-            if self.skip_list.is_empty() {
-                self.skip_list.shrink_to_fit();
-            }
         }
         self.next_seq = self.next_seq.max(stream_seq + 1);
     }
@@ -113,8 +113,9 @@ impl Delivery {
 
     /// Whether too many messages are unacknowledged to send new ones.
     pub(super) fn is_stalled(&self) -> bool {
-        let limit = self.config.max_ack_pending;
-        limit > 0 && self.state.pending().len() as u64 >= limit.unsigned_abs()
+        let (limit, pending) = (self.config.max_ack_pending, self.state.pending().len());
+        limit > 0 && pending as u64 >= limit.unsigned_abs()
+            || self.is_short_of_memory && pending >= ACK_PENDING_WHEN_SHORT
     }
 
     /// Whether a message delivered this often may not be delivered again.

@@ -1,8 +1,9 @@
 //! How a delivery keeps up with changes of the stream and of its configuration.
 
-use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+
+use messages::SeqList;
 
 use crate::consumer::action::{Action, Advisory};
 use crate::consumer::config::ConsumerConfig;
@@ -39,10 +40,7 @@ impl Delivery {
             for &seq in news.removed {
                 match seq < self.next_seq {
                     true => self.forget(seq, out),
-                    false => {
-                        undelivered +=
-                            u64::from(seq > until || self.skip_list.binary_search(&seq).is_ok())
-                    }
+                    false => undelivered += u64::from(seq > until || self.skip_list.contains(seq)),
                 }
             }
         }
@@ -143,22 +141,29 @@ impl Delivery {
     /// Finds the messages that come first where each subject begins with its newest one.
     pub(super) fn list_newest(&mut self, source: &dyn MessageSource) {
         let until = self.state.last_per_subject_until();
-        self.skip_list = match self.next_seq <= until {
-            true => source.last_per_subject(until).into(),
-            false => VecDeque::new(),
+        let newest = match self.next_seq <= until {
+            true => source.last_per_subject(until),
+            false => Vec::new(),
         };
-        self.recount(source);
+        self.skip_list = newest
+            .into_iter()
+            .filter(|seq| *seq >= self.next_seq)
+            .collect();
+        self.count_pending(source);
     }
 
     /// Computes anew what is left to deliver. No older message takes the place of a newest one that is gone.
     fn recount(&mut self, source: &dyn MessageSource) {
-        let next_seq = self.next_seq;
-        self.skip_list
-            .retain(|&seq| seq >= next_seq && source.contains(seq));
-        let until = self.state.last_per_subject_until();
+        let is_left = |seq: &u64| *seq >= self.next_seq && source.contains(*seq);
+        self.skip_list = SeqList::from_iter(self.skip_list.iter().filter(is_left));
+        self.count_pending(source);
+    }
+
+    fn count_pending(&mut self, source: &dyn MessageSource) {
+        let (next_seq, until) = (self.next_seq, self.state.last_per_subject_until());
         self.starts_beyond_end = next_seq.max(until + 1) > source.last_seq() + 1;
         let later = source.count_matching(next_seq.max(until + 1));
-        self.num_pending = self.skip_list.len() as u64 + later;
+        self.num_pending = self.skip_list.len() + later;
     }
 
     /// Ends the wait for the ack of a message that left the stream.

@@ -338,3 +338,25 @@ fn many_acks_in_any_order_leave_no_deadlines() {
     bench.commit();
     assert_eq!(bench.done.len(), 2000);
 }
+
+#[test]
+fn few_messages_stay_unacknowledged_while_memory_is_short() {
+    let config = ConsumerConfig {
+        max_ack_pending: -1,
+        ..explicit()
+    };
+    let mut bench = Bench::new(config, 3000);
+    bench.delivery.set_short_of_memory(true);
+    bench.pull("3000", "r");
+    assert_eq!(bench.delivery.state().pending().len(), 1000);
+    assert_eq!(
+        bench.ack("1.1.1", "", "").len(),
+        1,
+        "an ack makes space for one more"
+    );
+    let bytes = bench.delivery.memory_bytes();
+    bench.delivery.set_short_of_memory(false);
+    bench.run();
+    assert_eq!(bench.delivery.state().pending().len(), 2999);
+    assert!(bench.delivery.memory_bytes() > 2 * bytes);
+}
