@@ -378,7 +378,8 @@ impl Loader<'_> {
     /// The id of a subject of the sidecar, which gets one when its first message is found.
     fn subject_id(&mut self, ids: &mut [u32], names: &[&[u8]], place: usize) -> u32 {
         if ids[place] == UNKNOWN_SUBJECT {
-            ids[place] = self.index.subjects.intern(names[place]);
+            let previous = ids[place.saturating_sub(1)];
+            ids[place] = self.index.subjects.intern_after(previous, names[place]);
         }
         ids[place]
     }

@@ -184,6 +184,22 @@ impl Subjects {
         }
     }
 
+    /// [`Subjects::intern`], but first tries the nodes that were added after `previous`, which may be any number. Subjects
+    /// often recur in the order in which they first came, and those nodes are in the cache then.
+    pub(crate) fn intern_after(&mut self, previous: u32, name: &[u8]) -> u32 {
+        let is_named = |id: &u32| {
+            let page = self.pages.get(*id as usize / PAGE_NODES);
+            let node = page.and_then(|page| page.get(*id as usize % PAGE_NODES));
+            node.is_some_and(|node| !node.seqs.is_empty() && *node.name == *name)
+        };
+        // A new subject adds two nodes at most.
+        let found = [1, 2]
+            .map(|step| previous.saturating_add(step))
+            .into_iter()
+            .find(is_named);
+        found.unwrap_or_else(|| self.intern(name))
+    }
+
     /// Records consecutive messages behind all others.
     #[inline]
     pub(super) fn record_append(&mut self, id: u32, seqs: Range<u64>) {

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use crate::Filters;
 
-use super::Index;
+use super::{Index, UNKNOWN_SUBJECT};
 
 const SUBJECTS: &[&str] = &[
     "a", "b", "a.1", "a.2", "a.2.x", "b.1", "b.2", "b.3", "c.1.x", "c.2.x", "c.3.y", "d.e.f.g",
@@ -320,4 +320,19 @@ fn a_literal_behind_a_star_costs_what_it_matches_once_it_was_searched() {
         ]
     };
     assert_eq!(costs(1000), costs(10_000));
+}
+
+#[test]
+fn a_hint_never_changes_the_id_of_a_subject() {
+    let mut index: Index<()> = Index::new();
+    index.open_block(1, ());
+    for (seq, subject) in (1..).zip(SUBJECTS) {
+        index.append(seq, subject.as_bytes(), 10);
+    }
+    for subject in SUBJECTS.iter().map(|subject| subject.as_bytes()) {
+        let id = index.subjects.intern(subject);
+        for hint in (0..40).chain([UNKNOWN_SUBJECT, u32::MAX]) {
+            assert_eq!(index.subjects.intern_after(hint, subject), id);
+        }
+    }
 }
