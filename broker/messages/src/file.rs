@@ -191,6 +191,9 @@ impl FileRecords {
             block.data.written + self.tail.len_bytes() as u32,
             block.end_offset
         );
+        let framed_end = block.data.frames.as_ref().map(|frames| frames.end);
+        let end = framed_end.unwrap_or(block.data.written.into());
+        block.data.checkpointed_bytes.get_or_insert(end);
         let bytes = self.tail.concatenated();
         match self.fs.clone().keys() {
             None => self
@@ -217,6 +220,22 @@ impl FileRecords {
         self.tail.clear(block.entries.len());
         self.retry_at_bytes = self.options.write_size_bytes;
         Ok(())
+    }
+
+    /// Frees what no manifest names of a dropped segment. The rest goes after the next checkpoint, which needs space itself.
+    fn truncate_to_checkpoint(&self, block: &Block<Segment>) {
+        let Some(len) = block
+            .data
+            .checkpointed_bytes
+            .filter(|_| block.data.is_created)
+        else {
+            return;
+        };
+        let path = self.dir.join(SegmentName::of(block).segment_file());
+        let file = self.fs.open(&path, OpenMode::Write);
+        if let Err(error) = file.and_then(|file| file.set_len(len)) {
+            tracing::warn!(%error, path = %path.display(), "cannot truncate a dropped segment");
+        }
     }
 
     /// Follows a record that the tail just took.
@@ -396,6 +415,9 @@ impl Records for FileRecords {
     }
 
     fn drop_block(&mut self, block: Block<Segment>) {
+        if self.is_full {
+            self.truncate_to_checkpoint(&block);
+        }
         let seqs = block.base_seq..=block.last_seq();
         self.damaged.get_mut().retain(|seq| !seqs.contains(seq));
         self.given_up.get_mut().retain(|seq| !seqs.contains(seq));

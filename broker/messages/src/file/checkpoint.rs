@@ -145,6 +145,12 @@ impl FileRecords {
             Err(Error::SyncFailed) => self.sync_failed = true,
             Err(_) => {}
         }
+        // After any other error the manifest may have become durable all the same.
+        if !matches!(done.outcome, Err(Error::Full)) {
+            for block in &mut index.blocks {
+                block.data.checkpointed_bytes = None;
+            }
+        }
         done.outcome?;
         self.names_changed = !done.new_sidecars.is_empty();
         for block in index.blocks.iter_mut().filter(|b| b.data.is_created) {

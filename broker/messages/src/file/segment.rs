@@ -19,6 +19,8 @@ pub struct Segment {
     pub(super) frames: Option<Frames>,
     pub(super) is_created: bool,
     pub(super) is_synced: bool,
+    /// The length of the file at the last checkpoint, if it has been written to since.
+    pub(super) checkpointed_bytes: Option<u64>,
     /// Takes no more records.
     pub(super) is_finished: bool,
     pub(super) index: IndexPlace,

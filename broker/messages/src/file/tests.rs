@@ -188,3 +188,28 @@ fn a_checkpoint_counts_once_the_device_has_it_and_keeps_nobody_from_reading() {
         assert_eq!(open(&fs).seal().as_deref(), Some(expected.as_bytes()));
     }
 }
+
+/// The checkpoint that would delete the purged segments needs space itself.
+#[test]
+fn a_purge_frees_a_device_that_has_no_space_for_a_checkpoint() {
+    for crashes in [false, true] {
+        let fs = SimFs::new(7);
+        let mut store = open(&fs);
+        put(&mut store, 1, "a");
+        store.checkpoint(b"one").expect("durable");
+        fs.set_capacity_bytes(Some(4000));
+        (2..=200).for_each(|seq| put(&mut store, seq, "a"));
+        // Not a byte is left.
+        fs.set_capacity_bytes(Some(3900));
+        assert!(matches!(store.checkpoint(b"two"), Err(Error::Full)));
+        assert_eq!(store.compact(201).expect("purged"), 200);
+        if !crashes {
+            store.checkpoint(b"two").expect("there is space again");
+        }
+        drop(store);
+        fs.crash();
+        let store = open(&fs);
+        assert_eq!(store.get(1).expect("readable").is_some(), crashes);
+        assert_eq!(store.state().last_seq, if crashes { 1 } else { 200 });
+    }
+}
