@@ -427,7 +427,9 @@ fn a_flood_of_requests_for_a_stream_without_quorum_is_answered_in_full() {
         cluster
             .crash(cluster.leader_of("PAIR").expect("a leader"))
             .await;
-        sleep(Duration::from_secs(10)).await;
+        // The first refusal shows that the loss of quorum is known.
+        let refusal = client.api("STREAM.PURGE.PAIR", &json!({}), PATIENCE).await;
+        assert_eq!(refusal.expect("an answer")["error"]["err_code"], 10008);
         let broker = client.broker().expect("two are left");
         let mut inboxes = Vec::new();
         for _ in 0..3000 {
