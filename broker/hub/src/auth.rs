@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
 use identity::{Login, authenticator::ConnectionKind};
+use routing::connection::PeerTls;
 use wire::ConnectOptions;
 
 /// Decides who a connection is. Called once per CONNECT, never per message.
@@ -18,6 +19,11 @@ pub trait Authenticator: Send + Sync + 'static {
 
     /// INFO carries a nonce for nkey and JWT signatures.
     fn nonce_required(&self) -> bool;
+
+    /// Makes an account known that no user has logged in to, for a leafnode remote. Returns whether it exists.
+    fn load_account<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async { true })
+    }
 
     /// May take its time (a password hash, a lookup): the connection waits, the thread does not
     /// unless the future blocks it.
@@ -37,16 +43,6 @@ pub struct ConnectRequest {
     pub tls: Option<PeerTls>,
     /// Who the connection is already, when its rights are looked at again.
     pub login: Option<Login>,
-}
-
-/// Facts about a finished TLS handshake.
-#[derive(Clone, Debug)]
-pub struct PeerTls {
-    /// `1.2` or `1.3`.
-    pub version: &'static str,
-    pub cipher: String,
-    /// The client's certificates in DER, its own first; empty when it sent none.
-    pub certificates: Vec<Vec<u8>>,
 }
 
 /// Why a login was refused. The client is told the error line and nothing more.

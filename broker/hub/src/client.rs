@@ -10,6 +10,15 @@ mod reply;
 use std::sync::{Arc, atomic::Ordering};
 
 use identity::Permissions;
+use routing::{
+    account::Account,
+    connection::Connection,
+    deliver::{self, Followed, Message, Unseen},
+    delivery::{Origin, OriginKind},
+    protocol_log, reserved,
+    subscription::{NewSub, Sub, Target},
+    trace,
+};
 use subject::{MatchCache, Matches};
 use wire::{
     CloseReason, ConnectOptions, Error, Field,
@@ -21,25 +30,16 @@ use wire::{
 use self::login::Refusal;
 pub(crate) use self::login::max_payload;
 use crate::{
-    account::Account,
-    closed::Remains,
-    connection::Connection,
-    deliver::{self, Followed, Message, Unseen},
-    delivery::{Origin, OriginKind},
     drive::{Next, Protocol},
     hub::Hub,
     info::Door,
-    protocol_log, reserved,
+    snapshot::Remains,
     snapshot::snapshot,
-    subscription::{NewSub, Sub, Target},
-    trace,
     watch::ClientEvent,
 };
 
 /// Recent matches one publisher remembers.
 const MATCHES_CACHED: usize = 256;
-/// The queue group nobody but the server may join.
-pub(crate) const RESERVED_QUEUE: &[u8] = b"_sys_";
 /// Room for a short control message.
 const SHORT_BYTES: usize = 256;
 
@@ -314,6 +314,7 @@ impl Session {
                 connection: self.connection.id,
             },
             way: None,
+            relayed: None,
         };
         if let Some(elsewhere) = &elsewhere {
             self.publish_mapped(&message, elsewhere, followed);
@@ -446,7 +447,8 @@ impl Session {
         sid: &[u8],
     ) -> Result<(), Error> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        if queue == Some(RESERVED_QUEUE) || !self.permissions.can_subscribe(subject, queue) {
+        if queue == Some(reserved::SYSTEM_QUEUE) || !self.permissions.can_subscribe(subject, queue)
+        {
             return Err(Error::SubscribeDenied {
                 subject: text(subject),
                 queue: queue.map(text),

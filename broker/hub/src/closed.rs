@@ -8,51 +8,27 @@ use std::{
     time::SystemTime,
 };
 
+use routing::{connection::Connection, delivery::OriginKind, protocol_log};
 use wire::CloseReason;
 
 use crate::{
-    connection::Connection,
-    delivery::OriginKind,
     hub::Hub,
-    protocol_log,
-    snapshot::{ConnectionSnapshot, SubscriptionSnapshot, snapshot, subscriptions, token},
+    snapshot::{ConnectionSnapshot, Remains, snapshot},
     watch::ClientEvent,
 };
-
-/// Subscriptions that are remembered of each closed connection.
-const MAX_REMEMBERED: usize = 32;
-
-/// What is kept of a closed connection beside its numbers.
-#[derive(Clone, Debug, Default)]
-pub struct Remains {
-    /// The first of its subscriptions; [`ConnectionSnapshot::subscriptions`] counts all.
-    pub subscriptions: Vec<SubscriptionSnapshot>,
-    /// The token it showed, unless that lets in whoever has it.
-    pub token: Option<String>,
-    count: usize,
-}
-
-impl Remains {
-    /// Must be taken before the connection's subscriptions are ended.
-    pub(crate) fn of(connection: &Connection) -> Remains {
-        Remains {
-            subscriptions: subscriptions(connection, MAX_REMEMBERED),
-            token: token(connection),
-            count: connection.subs.lock().len(),
-        }
-    }
-}
 
 /// A count for each kind of connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ByKind {
     pub clients: u64,
     pub routes: u64,
+    pub leafs: u64,
+    pub gateways: u64,
 }
 
 impl ByKind {
     pub fn total(self) -> u64 {
-        self.clients + self.routes
+        self.clients + self.routes + self.leafs + self.gateways
     }
 }
 
@@ -73,12 +49,16 @@ pub(crate) struct PastTotals {
 pub(crate) struct PastByKind {
     clients: AtomicU64,
     routes: AtomicU64,
+    leafs: AtomicU64,
+    gateways: AtomicU64,
 }
 
 impl PastByKind {
     fn count(&self, kind: OriginKind) {
         let counter = match kind {
             OriginKind::Route => &self.routes,
+            OriginKind::Leaf => &self.leafs,
+            OriginKind::Gateway => &self.gateways,
             OriginKind::Client | OriginKind::System => &self.clients,
         };
         counter.fetch_add(1, Ordering::Relaxed);
@@ -88,6 +68,8 @@ impl PastByKind {
         ByKind {
             clients: self.clients.load(Ordering::Relaxed),
             routes: self.routes.load(Ordering::Relaxed),
+            leafs: self.leafs.load(Ordering::Relaxed),
+            gateways: self.gateways.load(Ordering::Relaxed),
         }
     }
 }

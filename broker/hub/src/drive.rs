@@ -14,6 +14,12 @@ use std::{
 };
 
 use bytes::BufMut;
+use routing::{
+    batch::{self, Lag},
+    connection::{Connection, NewConnection, Socket, wish},
+    outbound::Writer,
+    protocol_log,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWrite, Interest},
     net::TcpStream,
@@ -22,13 +28,9 @@ use tokio::{
 use wire::{CloseReason, ConnectOptions};
 
 use crate::{
-    batch::{self, Lag},
-    connection::{Connection, wish},
     hub::Hub,
     linger::{self, Guest},
     mishap::Mishaps,
-    outbound::Writer,
-    protocol_log,
     transport::Transport,
 };
 
@@ -91,9 +93,42 @@ enum Turn {
     End,
 }
 
+/// A socket without a transport, which publishers write to themselves.
+struct Plain(TcpStream);
+
+impl Socket for Plain {
+    fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.try_write(bytes)
+    }
+}
+
+/// A new connection with what its task reads from: the plain socket or a transport.
+pub(crate) struct Endpoint {
+    pub connection: Arc<Connection>,
+    socket: Option<Arc<Plain>>,
+    transport: Option<Transport>,
+}
+
+impl Endpoint {
+    pub fn new(
+        mut new: NewConnection,
+        socket: Option<TcpStream>,
+        transport: Option<Transport>,
+    ) -> Endpoint {
+        let socket = socket.map(|socket| Arc::new(Plain(socket)));
+        new.socket = socket.clone().map(|socket| socket as Arc<dyn Socket>);
+        Endpoint {
+            connection: Connection::new(new),
+            socket,
+            transport,
+        }
+    }
+}
+
 pub(crate) struct Driver<P> {
     connection: Arc<Connection>,
     protocol: P,
+    socket: Option<Arc<Plain>>,
     transport: Option<Transport>,
     /// The beginning of an operation whose rest has not arrived.
     leftover: Vec<u8>,
@@ -106,16 +141,12 @@ pub(crate) struct Driver<P> {
 }
 
 impl<P: Protocol> Driver<P> {
-    pub fn new(
-        connection: Arc<Connection>,
-        protocol: P,
-        transport: Option<Transport>,
-        hub: &Hub,
-    ) -> Driver<P> {
+    pub fn new(endpoint: Endpoint, protocol: P, hub: &Hub) -> Driver<P> {
         Driver {
-            connection,
+            connection: endpoint.connection,
             protocol,
-            transport,
+            socket: endpoint.socket,
+            transport: endpoint.transport,
             leftover: Vec::new(),
             needed: 0,
             unread: false,
@@ -142,7 +173,8 @@ impl<P: Protocol> Driver<P> {
         mishaps.contain(|| batch::run(|| self.protocol.end()));
         // Everything is written. The system goes on with it, even if this process ends now.
         drop(self.guest);
-        let socket = self.connection.take_socket();
+        self.connection.release_socket();
+        let socket = self.socket.and_then(Arc::into_inner).map(|plain| plain.0);
         if !is_gone(self.connection.close_reason()) {
             // Apart, so that a connection that lives needs no room for it.
             let end = Box::pin(hang_up(socket, self.transport));
@@ -268,8 +300,9 @@ impl<P: Protocol> Driver<P> {
         }
         while self.connection.is_blocked() {
             let ready = self
-                .connection
-                .with_socket(|socket| socket.poll_write_ready(cx));
+                .socket
+                .as_ref()
+                .map(|socket| socket.0.poll_write_ready(cx));
             match ready {
                 Some(Poll::Ready(ready)) => ready?,
                 Some(Poll::Pending) | None => return Ok(()),
@@ -290,7 +323,7 @@ impl<P: Protocol> Driver<P> {
             scratch.reserve(READ_BYTES);
             let mut room = scratch.limit(READ_BYTES);
             ready!(read_some(
-                &self.connection,
+                self.socket.as_deref(),
                 &mut self.transport,
                 &mut room,
                 cx
@@ -305,7 +338,7 @@ impl<P: Protocol> Driver<P> {
         self.leftover.reserve_exact(missing);
         let mut room = (&mut self.leftover).limit(missing);
         ready!(read_some(
-            &self.connection,
+            self.socket.as_deref(),
             &mut self.transport,
             &mut room,
             cx
@@ -417,7 +450,7 @@ async fn unless_closed(
 
 /// Reads at least one byte. The end of the stream is an error here.
 fn read_some(
-    connection: &Connection,
+    socket: Option<&Plain>,
     transport: &mut Option<Transport>,
     room: &mut impl BufMut,
     cx: &mut Context<'_>,
@@ -431,7 +464,7 @@ fn read_some(
         });
     }
     loop {
-        let outcome = connection.with_socket(|socket| {
+        let outcome = socket.map(|Plain(socket)| {
             ready!(socket.poll_read_ready(cx))?;
             Poll::Ready(read_ready(socket, room))
         });

@@ -1,40 +1,11 @@
 //! How many clients accounts have on the other servers of the cluster: an account's limit counts all.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-};
+use std::sync::{Arc, atomic::Ordering};
 
-use parking_lot::Mutex;
+use routing::account::Account;
 use wire::CloseReason;
 
-use crate::{account::Account, hub::Hub, reload::send_away};
-
-/// The clients of one account on other servers.
-#[derive(Default)]
-pub(crate) struct Elsewhere {
-    total: AtomicUsize,
-    /// By server id.
-    clients: Mutex<BTreeMap<String, usize>>,
-}
-
-impl Elsewhere {
-    pub fn total(&self) -> usize {
-        self.total.load(Ordering::Relaxed)
-    }
-
-    fn set(&self, server_id: &str, count: usize) {
-        let mut clients = self.clients.lock();
-        match count {
-            0 => drop(clients.remove(server_id)),
-            _ => drop(clients.insert(server_id.to_owned(), count)),
-        }
-        self.total.store(clients.values().sum(), Ordering::Relaxed);
-    }
-}
+use crate::{hub::Hub, reload::send_away};
 
 impl Hub {
     /// Another server of the cluster has so many clients of an account. If they are too many together,

@@ -11,6 +11,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use routing::connection::PeerTls;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -23,7 +24,7 @@ use tokio_rustls::{
     },
 };
 
-use crate::{auth::PeerTls, linger};
+use crate::linger;
 
 /// Bytes read from a socket at once.
 const READ_BYTES: usize = 128 * 1024;

@@ -4,12 +4,14 @@ use std::sync::{Arc, atomic::Ordering};
 
 use identity::authenticator::ConnectionKind;
 use rand::Rng;
+use routing::{
+    batch,
+    connection::{Connection, traits},
+};
 use wire::ServerInfo;
 
 use crate::{
-    batch,
     client::max_payload,
-    connection::{Connection, traits},
     hub::{Hub, Phase},
     route::split,
 };

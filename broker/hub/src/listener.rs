@@ -10,6 +10,12 @@ use std::{
     time::Duration,
 };
 
+use routing::{
+    batch,
+    connection::{Connection, NewConnection, traits},
+    delivery::OriginKind,
+    protocol_log,
+};
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},
@@ -18,17 +24,14 @@ use tokio::{
 use wire::{CloseReason, Error, ServerInfo, encode};
 
 use crate::{
-    batch,
     client::Session,
-    connection::{Connection, NewConnection, traits},
-    delivery::OriginKind,
-    drive::Driver,
+    drive::{Driver, Endpoint},
     encrypted::Encrypted,
     hub::{Hub, Phase},
     info::{self, Door},
     linger,
     options::{HandshakeFirst, TlsOptions},
-    protocol_log, proxied, sweeper,
+    proxied, sweeper,
     transport::Transport,
     websocket::Greeted,
 };
@@ -123,16 +126,18 @@ impl Hub {
                 transport = Some(Transport::WebSocket(greeted.websocket));
             }
         }
-        let connection = Connection::new(NewConnection {
+        let new = NewConnection {
             pool: self.outbound.clone(),
             id: greeting.cid,
             kind: OriginKind::Client,
             peer: greeting.peer,
-            socket,
+            socket: None,
             max_pending: self.limits().max_pending,
             tls: facts,
             nonce: greeting.nonce.into(),
-        });
+        };
+        let endpoint = Endpoint::new(new, socket, transport);
+        let connection = endpoint.connection.clone();
         connection.set_trait(traits::WEBSOCKET, cookies.is_some());
         {
             let mut facts = connection.facts.lock();
@@ -169,7 +174,7 @@ impl Hub {
             protocol_log::name(&connection)
         );
         let session = Session::new(self.clone(), connection.clone());
-        Driver::new(connection, session, transport, self)
+        Driver::new(endpoint, session, self)
     }
 
     /// Time for CONNECT when authentication is required.

@@ -3,9 +3,10 @@
 
 use std::{fmt::Display, net::SocketAddr};
 
+use routing::{claimed::Claimed, connection::Connection, protocol_log};
 use wire::Error;
 
-use crate::{claimed::Claimed, connection::Connection, hub::Hub, protocol_log};
+use crate::hub::Hub;
 
 /// Lines a second. Clients that try again and again must not fill the disk.
 const LINES_PER_SECOND: u64 = 100;

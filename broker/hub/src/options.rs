@@ -4,11 +4,12 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use identity::Permissions;
+pub use routing::outbound::WriteTimeout;
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 pub use wire::route::compression::Mode as Compression;
 
-use crate::websocket::WebSocketOptions;
+use crate::{gateway::GatewayOptions, leaf::LeafOptions, websocket::WebSocketOptions};
 
 /// Everything a hub needs to know before its first connection.
 #[derive(Clone)]
@@ -22,6 +23,10 @@ pub struct Options {
     pub cluster: Option<ClusterOptions>,
     /// The listener for WebSocket clients; `None` = there is none.
     pub websocket: Option<WebSocketOptions>,
+    /// Its remotes are dialled once [`crate::Hub::set_leafnodes`] is called.
+    pub leafnodes: LeafOptions,
+    /// `None` = not part of a super-cluster. Its remotes are dialled once [`crate::Hub::serve_gateways`] is called.
+    pub gateway: Option<GatewayOptions>,
     /// The account whose users see the servers themselves, `$SYS` unless configured.
     pub system_account: String,
     /// Publishers do not remember who got their last messages.
@@ -37,6 +42,8 @@ impl Default for Options {
             tls: None,
             cluster: None,
             websocket: None,
+            leafnodes: LeafOptions::default(),
+            gateway: None,
             system_account: "$SYS".to_owned(),
             no_match_cache: false,
         }
@@ -160,15 +167,6 @@ impl Default for Limits {
     }
 }
 
-/// What the write deadline is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriteTimeout {
-    /// All that is written at once has to be taken in time.
-    Close,
-    /// Something has to be taken in time.
-    Retry,
-}
-
 /// TLS on the client port.
 #[derive(Clone)]
 pub struct TlsOptions {
@@ -192,6 +190,26 @@ pub enum HandshakeFirst {
     Yes,
     /// Wait this long for a handshake, then fall back to INFO first.
     Auto(Duration),
+}
+
+/// How long a leafnode or gateway link may be silent or stuck. What is `None` is the same as for clients.
+#[derive(Clone, Copy, Debug)]
+pub struct LinkTimeouts {
+    pub ping_interval: Option<Duration>,
+    pub ping_max: Option<u32>,
+    pub write_deadline: Option<Duration>,
+    pub write_timeout: WriteTimeout,
+}
+
+impl Default for LinkTimeouts {
+    fn default() -> LinkTimeouts {
+        LinkTimeouts {
+            ping_interval: None,
+            ping_max: None,
+            write_deadline: None,
+            write_timeout: WriteTimeout::Retry,
+        }
+    }
 }
 
 /// Judges a server by the certificates that it showed, in DER.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use identity::authenticator::ConnectionKind;
+use routing::connection::{Connection, wish};
 use wire::{CloseReason, Error, encode};
 
 use crate::{
-    connection::{Connection, wish},
     hub::Hub,
     info::Door,
     options::{Advertised, ClusterOptions, JetStreamInfo, Limits, TlsOptions},
@@ -93,9 +93,9 @@ impl Hub {
         if !self.routes.set_options(cluster) {
             return;
         }
-        self.renew_mappings();
-        let gossip = self.routes.gossip();
-        gossip.set_permissions(permissions, &self.accounts());
+        self.adopt_cluster_name();
+        self.mesh()
+            .set_route_permissions(permissions, &self.accounts());
         for route in self.routes.connections() {
             route.wish(wish::REAUTHENTICATE);
         }

@@ -10,22 +10,17 @@
 //! - [`table`]: the servers there are routes to, and which connections count.
 //! - [`pool`]: which connection carries which account.
 //! - [`session`]: the protocol of one connection.
-//! - [`gossip`]: how interest is told; [`interest`]: what becomes of that of others.
 //! - [`handshake`]: what is said before a connection is a route; [`dialling`]: who keeps trying;
 //!   [`further`]: the connections beside the first.
 //! - [`admission`]: who is let in.
-//! - [`message`]: how messages are written.
 //! - [`packed`]: compressed connections.
 //! - [`info`]: what servers say about themselves.
 
 mod admission;
 mod dialling;
 mod further;
-mod gossip;
 mod handshake;
 mod info;
-mod interest;
-mod message;
 mod packed;
 mod peer;
 mod pool;
@@ -43,6 +38,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
+use routing::{connection::Connection, delivery::WatchId, mesh::Mesh};
 use tokio::sync::watch;
 use wire::{CloseReason, SubjectPermission};
 
@@ -55,11 +51,8 @@ use self::{
     pool::Pool,
     table::{Peer, Route, Table},
 };
-pub(crate) use self::{gossip::Gossip, info::split, message::encode_message, packed::Packed};
-use crate::{
-    connection::Connection, delivery::WatchId, hub::Hub, options::ClusterOptions,
-    snapshot::RouteSnapshot,
-};
+pub(crate) use self::{info::split, packed::Packed};
+use crate::{hub::Hub, options::ClusterOptions, snapshot::RouteSnapshot};
 
 /// A route came up, went down, or its server said something new about itself.
 #[derive(Clone, Debug, PartialEq)]
@@ -80,7 +73,7 @@ pub type RouteWatcher = Arc<dyn Fn(&RouteEvent) + Send + Sync>;
 pub(crate) struct Routes {
     options: ArcSwapOption<ClusterOptions>,
     system_account: String,
-    gossip: Arc<Gossip>,
+    mesh: Arc<Mesh>,
     pub port: AtomicU64,
     table: Mutex<Table>,
     passwords: Passwords,
@@ -96,11 +89,14 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    pub fn new(options: Option<ClusterOptions>, system_account: &str) -> Arc<Routes> {
+    pub fn new(
+        options: Option<ClusterOptions>,
+        system_account: &str,
+        mesh: Arc<Mesh>,
+    ) -> Arc<Routes> {
         let port = options.as_ref().map_or(0, |options| options.port);
-        let permissions = options.as_ref().map(|options| options.permissions.clone());
         Arc::new(Routes {
-            gossip: Gossip::new(options.is_some(), permissions.unwrap_or_default()),
+            mesh,
             options: ArcSwapOption::from(options.map(Arc::new)),
             system_account: system_account.to_owned(),
             port: AtomicU64::new(u64::from(port)),
@@ -167,11 +163,7 @@ impl Routes {
     }
 
     pub fn is_clustered(&self) -> bool {
-        self.gossip.is_enabled()
-    }
-
-    pub fn gossip(&self) -> &Arc<Gossip> {
-        &self.gossip
+        self.mesh.is_clustered()
     }
 
     /// Every connection to another server.
@@ -245,13 +237,15 @@ impl Routes {
 impl Hub {
     /// Whether a server is of this cluster, the name of which may be found in that moment.
     fn is_member(&self, info: &PeerInfo) -> bool {
-        let name = |cluster: Option<Arc<ClusterOptions>>| cluster.map(|now| now.name.clone());
-        let before = name(self.cluster());
         let is_member = self.routes.is_member(info);
-        if name(self.cluster()) != before {
-            self.renew_mappings();
-        }
+        self.adopt_cluster_name();
         is_member
+    }
+
+    pub(crate) fn adopt_cluster_name(&self) {
+        if let Some(cluster) = self.cluster() {
+            self.set_cluster_name(&cluster.name);
+        }
     }
 
     /// Calls `watcher` for every route that is up, and whenever one comes up, goes down or its server says

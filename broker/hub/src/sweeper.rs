@@ -8,13 +8,15 @@ use std::{
     time::Duration,
 };
 
+use routing::{
+    batch,
+    connection::{Connection, traits},
+    delivery::OriginKind,
+};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use wire::{CloseReason, Error, encode};
 
 use crate::{
-    batch,
-    connection::{Connection, traits},
-    delivery::OriginKind,
     hub::{Hub, Phase},
     options::{ClusterOptions, Compression, Limits, WriteTimeout},
 };

@@ -12,7 +12,7 @@ use wire::CloseReason;
 use crate::{encrypted::Encrypted, route::Packed, websocket::WebSocket};
 
 /// A transport with a state of its own, which only the connection's task may touch. Plain sockets
-/// are in [`crate::connection::Connection`], where everybody can write to them.
+/// are in [`routing::connection::Connection`], where everybody can write to them.
 pub(crate) enum Transport {
     Tls(Box<Encrypted>),
     WebSocket(Box<WebSocket>),

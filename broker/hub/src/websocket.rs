@@ -18,7 +18,7 @@ use wire::CloseReason;
 
 use crate::route::AsyncStream;
 
-pub(crate) use listen::{CookieLogin, Greeted};
+pub(crate) use listen::Greeted;
 pub use listen::{Cookies, WebSocketOptions};
 
 /// Bytes read from the socket at once.

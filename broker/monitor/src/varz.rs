@@ -197,7 +197,8 @@ impl From<hub::ByKind> for ByKind {
         ByKind {
             clients: counts.clients,
             routes: counts.routes,
-            ..ByKind::default()
+            gateways: counts.gateways,
+            leafs: counts.leafs,
         }
     }
 }

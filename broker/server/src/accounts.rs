@@ -56,6 +56,7 @@ pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
                 max_connections: limit(account.limits.max_connections),
                 max_subscriptions: limit(account.limits.max_subscriptions),
                 max_payload: limit(account.limits.max_payload_bytes),
+                ..AccountLimits::default()
             },
         );
         let sharing = sharing::configured(account);

@@ -216,7 +216,7 @@ fn incoming<'a>(delivery: &Delivery<'a>, trace: Option<&'a Followed<'a>>) -> Inc
         payload: delivery.payload(),
         connection: match delivery.origin.kind {
             OriginKind::Client => delivery.origin.connection,
-            OriginKind::Route | OriginKind::System => 0,
+            OriginKind::Route | OriginKind::Leaf | OriginKind::Gateway | OriginKind::System => 0,
         },
         trace: trace.map(|trace| trace as &dyn Trace),
     }

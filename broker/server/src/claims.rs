@@ -63,6 +63,7 @@ impl Claims {
                 max_connections: limits.conn,
                 max_subscriptions: limits.subs,
                 max_payload: limits.payload,
+                ..AccountLimits::default()
             },
         );
         let sharing = sharing::claimed(claims);

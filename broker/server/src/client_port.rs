@@ -32,6 +32,8 @@ pub fn hub_options(
         limits: limits(options),
         tls: tls_options(options, known)?,
         cluster: routes::cluster_options(options)?,
+        leafnodes: hub::LeafOptions::default(),
+        gateway: None,
         websocket: websocket::hub_options(options, known)?,
         system_account: accounts::system_account(options),
         no_match_cache: options.disable_sublist_cache,

@@ -7,7 +7,7 @@ use serde::de::value::MapDeserializer;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::info::is_false;
+use crate::info::{is_false, is_zero};
 
 /// The body of `CONNECT`, of clients, routes and leaf nodes. Keys that are absent keep the values of
 /// [`ConnectOptions::default`].
@@ -86,6 +86,9 @@ pub struct ConnectOptions {
     pub isolate: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub compress_mode: String,
+    /// See [`crate::ServerInfo::weir_link`].
+    #[serde(skip_serializing_if = "is_zero")]
+    pub weir_link: u64,
 }
 
 /// Subjects that a peer may or may not import or export.
@@ -136,6 +139,7 @@ impl Default for ConnectOptions {
             deny_pub: Vec::new(),
             isolate: false,
             compress_mode: String::new(),
+            weir_link: 0,
         }
     }
 }

@@ -74,6 +74,9 @@ pub enum Error {
     WrongPortGateway,
     #[error("attempted to connect to wrong port")]
     WrongPort,
+    /// A server link is refused; the other server is told this text.
+    #[error("{text}")]
+    LinkRefused { text: String, reason: CloseReason },
     /// The client does not read fast enough. The client is not told.
     #[error("slow consumer")]
     SlowConsumer,
@@ -111,6 +114,8 @@ impl Error {
             Error::WrongPortRoute => "attempted to connect to route port",
             Error::WrongPortLeafNode => "attempted to connect to leaf node port",
             Error::WrongPortGateway => "attempted to connect to gateway port",
+            // It may quote what the other server sent.
+            Error::LinkRefused { text, .. } => return Some(text.replace(char::is_control, " ")),
             Error::WrongPort => "attempted to connect to wrong port",
             Error::PublishDenied { .. }
             | Error::ReplyDenied { .. }
@@ -187,6 +192,7 @@ impl Error {
             | Error::WrongPortLeafNode
             | Error::WrongPortGateway
             | Error::WrongPort => CloseReason::WrongPort,
+            Error::LinkRefused { reason, .. } => *reason,
             Error::SlowConsumer => CloseReason::SlowConsumerPendingBytes,
             Error::ConnectionThrottled
             | Error::InvalidSubject

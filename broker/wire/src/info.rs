@@ -106,6 +106,9 @@ pub struct ServerInfo {
     pub gateway_iom: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub leafnode_urls: Vec<String>,
+    /// The version of Weir's additions to the leafnode and gateway protocols; 0 for nats-server.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub weir_link: u64,
 }
 
 impl ServerInfo {
@@ -125,7 +128,7 @@ pub(crate) fn is_false(value: &bool) -> bool {
     !*value
 }
 
-fn is_zero(value: &u64) -> bool {
+pub(crate) fn is_zero(value: &u64) -> bool {
     *value == 0
 }
 

@@ -1,8 +1,9 @@
-//! The client and route protocols: parsing and encoding, without sockets.
+//! The client and server protocols: parsing and encoding, without sockets.
 //!
 //! - [`client`]: what clients send, parsed without copying.
 //! - [`encode`]: what the server sends to clients.
 //! - [`route`]: what servers of one cluster say to each other, both directions.
+//! - [`leaf`] and [`gateway`]: how those links differ from routes.
 //! - [`proxy`]: what a proxy says about the connection that it passes on.
 //! - [`Field`]: the only text that the encoders put on a control line.
 //! - [`headers`]: the header block of a message.
@@ -28,8 +29,10 @@ mod connect;
 pub mod encode;
 mod error;
 mod field;
+pub mod gateway;
 pub mod headers;
 mod info;
+pub mod leaf;
 mod lexer;
 pub mod proxy;
 pub mod route;

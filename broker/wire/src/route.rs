@@ -3,11 +3,13 @@
 //! A route may be dedicated to one account. The account is then not written on the line, and
 //! [`Limits::dedicated`] tells the parser so.
 //!
-//! Routes may be compressed: [`compression`] says whether and how much, [`block`] how it looks.
+//! Routes may be compressed: [`compression`] says whether and how much, [`block`] how it looks. Leafnode
+//! links use the stream format of [`s2`].
 
 pub mod block;
 pub mod compression;
 pub mod encode;
+pub mod s2;
 
 use crate::field::splits_into_fields;
 use crate::lexer::{self, Args, Gap, Step, Word};
@@ -145,7 +147,7 @@ impl<'a> Queues<'a> {
 }
 
 #[derive(Clone, Copy)]
-enum Verb {
+pub(crate) enum Verb {
     RMsg,
     HMsg,
     LMsg,
@@ -188,7 +190,33 @@ const WORDS: [Word<Verb>; 15] = [
 /// Parses the first operation of `buf`. Copies nothing and allocates nothing. An error ends the
 /// route.
 pub fn parse<'a>(buf: &'a [u8], limits: &Limits) -> Result<Parsed<'a>, Error> {
-    let line = match lexer::line(buf, &WORDS, limits.max_control_line)? {
+    parse_words(buf, &WORDS, limits)
+}
+
+/// On a leafnode link, `LMSG`, `LS+` and `LS-` are what the `R` verbs are on a dedicated route. nats-server also
+/// accepts those.
+pub(crate) const LEAF_WORDS: [Word<Verb>; 13] = [
+    word(b"LMSG", Verb::RMsg, Gap::Required),
+    word(b"HMSG", Verb::HMsg, Gap::Required),
+    word(b"LS+", Verb::RSub, Gap::Required),
+    word(b"LS-", Verb::RUnsub, Gap::Required),
+    word(b"PING", Verb::Ping, Gap::Ignored),
+    word(b"PONG", Verb::Pong, Gap::Ignored),
+    word(b"INFO", Verb::Info, Gap::Optional),
+    word(b"CONNECT", Verb::Connect, Gap::Optional),
+    word(b"+OK", Verb::Ok, Gap::Ignored),
+    word(b"-ERR", Verb::Err, Gap::Required),
+    word(b"RMSG", Verb::RMsg, Gap::Required),
+    word(b"RS+", Verb::RSub, Gap::Required),
+    word(b"RS-", Verb::RUnsub, Gap::Required),
+];
+
+pub(crate) fn parse_words<'a>(
+    buf: &'a [u8],
+    words: &[Word<Verb>],
+    limits: &Limits,
+) -> Result<Parsed<'a>, Error> {
+    let line = match lexer::line(buf, words, limits.max_control_line)? {
         Step::Ready(line) => line,
         Step::Incomplete { needed } => return Ok(Parsed::Incomplete { needed }),
     };

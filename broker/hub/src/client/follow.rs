@@ -1,13 +1,13 @@
-//! Messages that may ask to be followed; see [`crate::trace`].
+//! Messages that may ask to be followed; see [`routing::trace`].
 
-use wire::{Error, Field, client::Publish};
-
-use super::Session;
-use crate::{
+use routing::{
     deliver::{Message, Unseen},
     delivery::{Origin, OriginKind},
     trace::{Arrival, Wish, with_block},
 };
+use wire::{Error, Field, client::Publish};
+
+use super::Session;
 
 /// Why a message goes nowhere, in the words that its sender is told.
 pub(super) fn denied(subject: &[u8]) -> String {
@@ -91,9 +91,10 @@ impl Session {
                 connection: self.connection.id,
             },
             way: None,
+            relayed: None,
         };
         let arrival = Arrival {
-            hub: &self.hub,
+            router: &self.hub,
             connection: &self.connection,
             message: &message,
             size,

@@ -6,15 +6,17 @@ use std::{
 };
 
 use identity::Login;
+use routing::{
+    account::Account,
+    claimed::Claimed,
+    connection::{Connection, traits},
+};
 use serde::de::IgnoredAny;
 use wire::{ConnectOptions, Error};
 
 use super::{MATCHES_CACHED, Session};
 use crate::{
-    account::Account,
     auth::{AuthFailure, ConnectRequest},
-    claimed::Claimed,
-    connection::{Connection, traits},
     info::Door,
     options::Limits,
 };
@@ -280,7 +282,7 @@ pub(super) enum Refusal {
     Silent,
 }
 
-fn allowed(permissions: &identity::Permissions, sub: &crate::subscription::Sub) -> bool {
+fn allowed(permissions: &identity::Permissions, sub: &routing::subscription::Sub) -> bool {
     permissions.can_subscribe(sub.subject(), sub.queue())
 }
 

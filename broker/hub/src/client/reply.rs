@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use routing::{reserved, trace::Trace};
 use wire::Error;
 
 use super::Session;
-use crate::{reserved, trace::Trace};
 
 impl Session {
     pub(super) fn is_for_servers(&self, subject: &[u8]) -> bool {

@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures::{StreamExt, stream::FuturesUnordered};
+use routing::connection::{Connection, traits};
 use tokio::{
     sync::watch,
     task::{self, JoinSet},
@@ -26,7 +27,6 @@ use super::{
     table::Dialling,
 };
 use crate::{
-    connection::{Connection, traits},
     hub::{Hub, Phase},
     options::{ClusterOptions, RouteUrl},
 };

@@ -2,6 +2,7 @@
 
 use std::{io, net::SocketAddr, sync::Arc};
 
+use routing::connection::Connection;
 use tokio::sync::watch;
 use wire::CloseReason;
 
@@ -10,7 +11,7 @@ use super::{
     handshake::{self, Opened},
     pool::{Pool, Share},
 };
-use crate::{connection::Connection, hub::Hub};
+use crate::hub::Hub;
 
 /// Where a server that there is a route to was reached.
 #[derive(Clone)]

@@ -2,6 +2,10 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use routing::{
+    connection::{Connection, NewConnection, traits},
+    delivery::OriginKind,
+};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -18,9 +22,7 @@ use super::{
     session::{Role, RouteSession},
 };
 use crate::{
-    connection::{Connection, NewConnection, traits},
-    delivery::OriginKind,
-    drive::Driver,
+    drive::{Driver, Endpoint},
     encrypted::Encrypted,
     hub::{Hub, Phase},
     listener::learn_port,
@@ -262,22 +264,23 @@ impl Hub {
                 (None, Some(transport), [first_line, early].concat())
             }
         };
-        let connection = Connection::new(NewConnection {
+        let new = NewConnection {
             pool: self.outbound.clone(),
             id: self.next_id(),
             kind: OriginKind::Route,
             peer,
-            socket,
+            socket: None,
             max_pending: self
                 .routes
                 .options()
                 .map_or(0, |cluster| cluster.max_pending),
             tls: encrypted,
             nonce: Box::default(),
-        });
+        };
+        let endpoint = Endpoint::new(new, socket, transport);
+        let connection = endpoint.connection.clone();
         let session = RouteSession::new(self.clone(), connection.clone(), role, level);
-        let driver =
-            Driver::new(connection.clone(), session, transport, self).with_leftover(leftover);
+        let driver = Driver::new(endpoint, session, self).with_leftover(leftover);
         (connection, driver)
     }
 

@@ -10,13 +10,13 @@ use std::{
 };
 
 use identity::SubjectRules;
+use routing::batch;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wire::{ServerInfo, SubjectPermission};
 
 use super::pool::{Pool, Share};
 use crate::{
-    batch,
     hub::{Hub, Phase},
     info::Door,
     options::ClusterOptions,
@@ -50,6 +50,8 @@ pub(super) struct PeerInfo {
     /// What its permissions allow; `None` = everything.
     pub import: Option<SubjectPermission>,
     pub export: Option<SubjectPermission>,
+    /// It understands interest and messages that name a leafnode's site.
+    pub knows_sites: bool,
     /// The connections it wants.
     pub pool: Pool,
     /// What the connection carries, said by the server that dialled.
@@ -109,6 +111,7 @@ impl PeerInfo {
             compression: info.compression,
             import: info.import,
             export: info.export,
+            knows_sites: info.lnoc,
             pool: own.pool,
             share: own.share.unwrap_or_default(),
         })
@@ -195,6 +198,7 @@ impl Hub {
             own.address = advertise.map_or(String::new(), |address| with_port(address, port));
         }
         info.port = port;
+        info.lnoc = true;
         info.ldm = self.phase() >= Phase::LameDuck;
         if !info.ldm {
             info.connect_urls = self.own_client_urls();

@@ -136,15 +136,10 @@ impl Share {
     }
 }
 
-/// What an account's connection is found by (FNV-1a).
-pub(super) fn hash(account: &str) -> u32 {
-    account.bytes().fold(0x811c_9dc5, |hash, byte| {
-        (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use routing::account::name_hash as hash;
+
     use super::*;
 
     fn wanted(pool_size: u32, accounts: &[&str]) -> Pool {

@@ -1,39 +1,36 @@
 //! The protocol of one route.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, atomic::Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
-use subject::MatchCache;
+use routing::{
+    batch,
+    connection::{Connection, traits, wish},
+    link::{
+        Dialect, Link, filter::Filter, inbound::InboundByAccount,
+        subscriptions::RemoteSubscriptions,
+    },
+    policy::LinkKind,
+    protocol_log,
+    reply_routes::digest,
+};
 use wire::{
-    CloseReason, ConnectOptions, Error, Field, encode,
-    route::{self, Op, Parsed},
+    CloseReason, ConnectOptions, Error, encode,
+    route::{self, Interest, Op, Parsed},
 };
 
 use super::{
     info::{PeerInfo, info_line},
-    interest::RemoteInterest,
-    message::{passes, split_shown},
     packed::CurrentLevel,
     pool::Share,
     table::{Peer, Registration, Route},
 };
 use crate::{
-    account::Account,
-    batch,
-    connection::{Connection, traits, wish},
-    deliver::{self, Message, Unseen},
-    delivery::{Origin, OriginKind},
     drive::{Next, Protocol},
     hub::{Hub, Phase},
-    protocol_log, sharing,
-    subscription::Sub,
-    trace::{self, Arrival, Wish},
 };
 
-/// Recent matches remembered per account.
-const MATCHES_CACHED: usize = 1024;
+/// Interest that may arrive before the INFO with which the peer registers the route, in bytes.
+const EARLY_BYTES_MAX: usize = 16 << 20;
 
 /// Which side of a route this server is.
 #[derive(Clone, Debug)]
@@ -57,16 +54,13 @@ pub(super) struct RouteSession {
     level: Option<Arc<CurrentLevel>>,
     /// The other server and what the connection carries, once it is registered.
     peer: Option<(PeerInfo, Arc<Share>)>,
-    interest: RemoteInterest,
-    accounts: HashMap<Box<[u8]>, Known>,
+    /// Present once the route is registered.
+    link: Option<(Arc<Link>, RemoteSubscriptions)>,
+    /// Operations that overtook that.
+    early: Vec<u8>,
+    inbound: InboundByAccount,
     in_messages: u64,
     in_bytes: u64,
-}
-
-/// An account the other server has sent messages for.
-struct Known {
-    account: Arc<Account>,
-    cache: MatchCache<Sub>,
 }
 
 impl Protocol for RouteSession {
@@ -75,8 +69,9 @@ impl Protocol for RouteSession {
         let next = loop {
             match route::parse(&buf[done..], &self.limits) {
                 Ok(Parsed::Complete { op, consumed }) => {
+                    let bytes = &buf[done..done + consumed];
                     done += consumed;
-                    match self.operate(op) {
+                    match self.operate(op, bytes) {
                         Ok(None) => {}
                         Ok(Some(next)) => break next,
                         Err(error) => break self.fail(&error),
@@ -116,7 +111,9 @@ impl Protocol for RouteSession {
             return Err(Next::Close);
         }
         self.authorize().await?;
-        batch::run(|| self.interest.reconsider(&self.hub));
+        if let (Some((_, interest)), Some(cluster)) = (&mut self.link, self.hub.cluster()) {
+            batch::run(|| interest.set_permissions(cluster.permissions.clone()));
+        }
         Ok(())
     }
 
@@ -130,7 +127,9 @@ impl Protocol for RouteSession {
 
     fn end(&mut self) {
         self.connection.close(CloseReason::ClientClosed);
-        self.interest.end();
+        if let Some((_, mut interest)) = self.link.take() {
+            interest.clear();
+        }
         let Some((info, share)) = self.peer.take() else {
             return;
         };
@@ -168,8 +167,9 @@ impl RouteSession {
             role,
             level,
             peer: None,
-            interest: RemoteInterest::default(),
-            accounts: HashMap::new(),
+            link: None,
+            early: Vec::new(),
+            inbound: InboundByAccount::default(),
             in_messages: 0,
             in_bytes: 0,
         }
@@ -188,17 +188,25 @@ impl RouteSession {
         Ok(())
     }
 
-    fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
+    fn operate(&mut self, op: Op<'_>, bytes: &[u8]) -> Result<Option<Next>, Error> {
         match op {
-            // The other side's interest may overtake the INFO with which it registers the route.
             Op::Msg(_) | Op::Sub(_) | Op::Unsub(_) | Op::Invalid if !self.authorized => {
                 return Err(Error::AuthorizationViolation);
             }
-            Op::Msg(message) => self.message(&message),
-            Op::Sub(interest) => {
-                self.interest.add(&self.hub, &self.connection, &interest)?;
+            // The other side's interest may overtake the INFO with which it registers the route.
+            Op::Msg(_) | Op::Sub(_) | Op::Unsub(_) if self.link.is_none() => {
+                if self.early.len() > EARLY_BYTES_MAX {
+                    return Err(Error::Malformed { verb: "INFO" });
+                }
+                self.early.extend_from_slice(bytes);
             }
-            Op::Unsub(interest) => self.interest.remove(&self.connection, &interest),
+            Op::Msg(message) => self.message(&message),
+            Op::Sub(interest) => self.subscribe(&interest)?,
+            Op::Unsub(interest) => {
+                if let Some((_, subscriptions)) = &mut self.link {
+                    subscriptions.remove(&interest);
+                }
+            }
             Op::Ping => self.connection.send(0, encode::pong),
             Op::Pong => self.connection.note_pong(),
             Op::Connect(json) => return Ok(Some(Next::Login(connect(json)?))),
@@ -239,7 +247,10 @@ impl RouteSession {
             return Ok(());
         }
         match &self.peer {
-            None => self.register(info),
+            None => {
+                self.register(info);
+                self.replay_early()?;
+            }
             Some((known, _)) if known.server_id == info.server_id => self.update(info),
             Some(_) => return Err(Error::AuthorizationViolation),
         }
@@ -264,8 +275,21 @@ impl RouteSession {
                 (info.server_id.clone(), false, share)
             }
         };
+        let carried = share.clone();
+        let link = Arc::new(Link {
+            connection: self.connection.clone(),
+            kind: LinkKind::Route,
+            dialect: Dialect::Route {
+                carries: Box::new(move |account, hash| carried.carries(account, hash)),
+                knows_sites: info.knows_sites,
+            },
+            filter: Filter::default(),
+            has_headers: true,
+            reply_hash: digest(info.server_id.as_bytes()),
+        });
         let route = Route {
             connection: self.connection.clone(),
+            link: link.clone(),
             share: share.clone(),
             level: self.level.clone(),
         };
@@ -285,7 +309,7 @@ impl RouteSession {
             self.connection.close(CloseReason::DuplicateRoute);
             return;
         }
-        self.begin(&info, share);
+        self.begin(&info, share, link);
         if registration == Registration::New {
             let who = protocol_log::name(&self.connection);
             tracing::info!(server = %info.server_name, "{who} - Route connection created");
@@ -305,7 +329,7 @@ impl RouteSession {
             self.connection.close(CloseReason::DuplicateRoute);
             return;
         }
-        self.begin(&info, route.share.clone());
+        self.begin(&info, route.share.clone(), route.link.clone());
         if matches!(self.role, Role::Accepted) {
             // The other side registers it when it hears this.
             let json = self.hub.route_info();
@@ -315,7 +339,12 @@ impl RouteSession {
         self.tell_interest();
     }
 
-    fn begin(&mut self, info: &PeerInfo, share: Arc<Share>) {
+    fn begin(&mut self, info: &PeerInfo, share: Arc<Share>, link: Arc<Link>) {
+        let mut subscriptions = RemoteSubscriptions::new(link.clone());
+        if let Some(cluster) = self.hub.cluster() {
+            subscriptions.set_permissions(cluster.permissions.clone());
+        }
+        self.link = Some((link, subscriptions));
         self.connection.set_trait(traits::INTRODUCED, true);
         // A reload during the handshake did not see this connection.
         self.connection.wish(wish::REAUTHENTICATE);
@@ -328,10 +357,30 @@ impl RouteSession {
 
     /// Sends this server's whole interest, as far as the connection carries it.
     fn tell_interest(&self) {
-        if let Some((_, share)) = &self.peer {
-            let gossip = self.hub.routes.gossip();
-            gossip.tell_all(&self.connection, share, &self.hub.accounts());
+        if let Some((link, _)) = &self.link {
+            self.hub.mesh().announce_all(link, &self.hub.accounts());
         }
+    }
+
+    fn replay_early(&mut self) -> Result<(), Error> {
+        let early = std::mem::take(&mut self.early);
+        let mut rest = &early[..];
+        while self.link.is_some()
+            && let Parsed::Complete { op, consumed } = route::parse(rest, &self.limits)?
+        {
+            self.operate(op, &[])?;
+            rest = &rest[consumed..];
+        }
+        Ok(())
+    }
+
+    fn subscribe(&mut self, interest: &Interest<'_>) -> Result<(), Error> {
+        let name = std::str::from_utf8(interest.account.as_deref().unwrap_or_default());
+        let name = name.map_err(|_| Error::Malformed { verb: "RS+" })?;
+        if let Some((_, subscriptions)) = &mut self.link {
+            subscriptions.add(&self.hub.account(name), interest);
+        }
+        Ok(())
     }
 
     fn update(&mut self, info: PeerInfo) {
@@ -371,66 +420,8 @@ impl RouteSession {
     fn message(&mut self, message: &route::Message<'_>) {
         self.in_messages += 1;
         self.in_bytes += message.message.len() as u64;
-        let Some(name) = message.account.as_deref() else {
-            return;
-        };
-        if !self.accounts.contains_key(name) {
-            let Ok(text) = std::str::from_utf8(name) else {
-                return;
-            };
-            let Some(account) = self.hub.existing_account(text) else {
-                return;
-            };
-            let cache = self.hub.match_cache(&account, MATCHES_CACHED);
-            self.accounts.insert(name.into(), Known { account, cache });
-        }
-        let Some(Known { account, cache }) = self.accounts.get_mut(name) else {
-            return;
-        };
-        account.routed_in.add(1, message.message.len() as u64);
-        let (reply, shown) = message.reply.map_or((None, None), split_shown);
-        if let Some(reply) = reply.as_deref()
-            && sharing::is_measured(reply)
-        {
-            self.hub.begin_measure(account, reply);
-        }
-        let routed = Message {
-            account,
-            subject: message.subject,
-            shown,
-            reply,
-            header_len: message.header_len,
-            body: message.message,
-            origin: Origin {
-                kind: OriginKind::Route,
-                connection: self.connection.id,
-            },
-            way: None,
-        };
-        let matches = match cache.get(account.generation(), &message.subject) {
-            Some(matches) => matches,
-            None => account.with_list(|list| cache.fill(list, &message.subject)),
-        };
-        let queues = message.queues.iter().map(Field::as_bytes);
-        let passes = passes(message.origin);
-        if message.header_len == 0 || !trace::request::is_possible(message.headers(), account) {
-            return deliver::deliver_routed(&routed, matches, queues, passes, Unseen);
-        }
-        let arrival = Arrival {
-            hub: &self.hub,
-            connection: &self.connection,
-            message: &routed,
-            size: message.message.len(),
-        };
-        // The server where it was published has asked whether its sender may.
-        match arrival.wish(|_| true) {
-            Wish::Unseen | Wish::Untraced(_) => {
-                deliver::deliver_routed(&routed, matches, queues, passes, Unseen);
-            }
-            Wish::Followed(trace) => {
-                deliver::deliver_routed(&routed, matches, queues, passes, Some(&trace));
-            }
-            Wish::Dropped | Wish::Denied(_) => {}
+        if let Some((link, _)) = &self.link {
+            self.inbound.receive(&self.hub, link, message);
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use routing::link::Link;
 use tokio::sync::watch;
 use wire::CloseReason;
 
@@ -11,7 +12,7 @@ use super::{
     packed::CurrentLevel,
     pool::{Pool, Share},
 };
-use crate::connection::Connection;
+use routing::connection::Connection;
 
 #[derive(Default)]
 pub(super) struct Table {
@@ -34,6 +35,7 @@ pub(super) struct Dialling {
 #[derive(Clone)]
 pub(super) struct Route {
     pub connection: Arc<Connection>,
+    pub link: Arc<Link>,
     pub share: Arc<Share>,
     /// `None` = not compressed.
     pub level: Option<Arc<CurrentLevel>>,
@@ -85,7 +87,7 @@ impl Routes {
             }
             registration = Registration::Replaced;
         }
-        self.gossip.include(&peer.first);
+        self.mesh.add_listener(peer.first.link.clone());
         table.peers.insert(server_id, peer);
         drop(table);
         self.note_change();
@@ -95,7 +97,7 @@ impl Routes {
     /// Takes a route out again, and the server's other connections with it. `None` = it was replaced
     /// meanwhile.
     pub(super) fn unregister(&self, connection: &Arc<Connection>, server_id: &str) -> Option<Peer> {
-        self.gossip.forget(connection);
+        self.mesh.forget(connection);
         let mut table = self.table.lock();
         let current = table.peers.get(server_id)?;
         if !Arc::ptr_eq(&current.first.connection, connection) {
@@ -127,14 +129,14 @@ impl Routes {
             }
             !is_old
         });
-        self.gossip.include(route);
+        self.mesh.add_listener(route.link.clone());
         peer.others.push(route.clone());
         true
     }
 
     /// Takes out a further connection that has ended.
     pub(super) fn detach(&self, server_id: &str, connection: &Arc<Connection>) {
-        self.gossip.forget(connection);
+        self.mesh.forget(connection);
         if let Some(peer) = self.table.lock().peers.get_mut(server_id) {
             peer.others
                 .retain(|other| !Arc::ptr_eq(&other.connection, connection));
@@ -151,7 +153,7 @@ impl Routes {
     }
 
     fn end(&self, route: &Route, reason: CloseReason) {
-        self.gossip.forget(&route.connection);
+        self.mesh.forget(&route.connection);
         route.connection.close(reason);
     }
 

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use routing::{claimed::CookieLogin, connection::PeerTls};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -15,11 +16,9 @@ use websocket::{
     Origins, Refusal, Upgrade,
     upgrade::{self, Granted, Parsed},
 };
-use wire::ConnectOptions;
 
 use super::{Agreement, WebSocket};
 use crate::{
-    auth::PeerTls,
     drive::Driver,
     encrypted::Encrypted,
     hub::{Hub, Phase},
@@ -69,41 +68,16 @@ pub struct Cookies {
     pub token: Option<String>,
 }
 
-/// What the cookies of one client say.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct CookieLogin {
-    jwt: String,
-    user: String,
-    pass: String,
-    token: String,
-}
-
-impl CookieLogin {
-    fn new(names: &Cookies, upgrade: &Upgrade) -> CookieLogin {
-        let value = |name: &Option<String>| {
-            let found = name.as_deref().and_then(|name| upgrade.cookie(name));
-            found.unwrap_or_default().to_owned()
-        };
-        CookieLogin {
-            jwt: value(&names.jwt),
-            user: value(&names.user),
-            pass: value(&names.pass),
-            token: value(&names.token),
-        }
-    }
-
-    /// Says what the client did not say itself.
-    pub fn complete(&self, options: &mut ConnectOptions) {
-        for (option, cookie) in [
-            (&mut options.jwt, &self.jwt),
-            (&mut options.user, &self.user),
-            (&mut options.pass, &self.pass),
-            (&mut options.auth_token, &self.token),
-        ] {
-            if option.is_empty() {
-                option.clone_from(cookie);
-            }
-        }
+fn cookie_login(names: &Cookies, upgrade: &Upgrade) -> CookieLogin {
+    let value = |name: &Option<String>| {
+        let found = name.as_deref().and_then(|name| upgrade.cookie(name));
+        found.unwrap_or_default().to_owned()
+    };
+    CookieLogin {
+        jwt: value(&names.jwt),
+        user: value(&names.user),
+        pass: value(&names.pass),
+        token: value(&names.token),
     }
 }
 
@@ -234,7 +208,7 @@ async fn shake_hands(
     let greeted = Greeted {
         websocket: Box::new(WebSocket::new(stream, agreement, rest)),
         tls,
-        cookies: Box::new(CookieLogin::new(&options.cookies, &upgrade)),
+        cookies: Box::new(cookie_login(&options.cookies, &upgrade)),
     };
     Ok((greeted, forwarded_for))
 }

@@ -28,19 +28,41 @@ thread_local! {
 #[error("compressed block is corrupt")]
 pub struct Damaged;
 
+/// `None` if it would be no shorter.
+pub(super) fn compress(content: &[u8], level: Level) -> Option<Vec<u8>> {
+    let compressed = match level {
+        _ if content.len() < COMPRESSED_BYTES_MIN => return None,
+        Level::Uncompressed => return None,
+        Level::Fast => ENCODER.with_borrow_mut(|encoder| encoder.encode(content)),
+        Level::Better => ENCODER.with_borrow_mut(|encoder| encoder.encode_better(content)),
+        Level::Best => ENCODER.with_borrow_mut(|encoder| encoder.encode_best(content)),
+    };
+    (compressed.len() < content.len()).then_some(compressed)
+}
+
+pub(super) fn decompress(
+    packed: &[u8],
+    bytes_max: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), Damaged> {
+    let (size, _) = minlz::s2::decode_len(packed).map_err(|_| Damaged)?;
+    if size > bytes_max {
+        return Err(Damaged);
+    }
+    let start = out.len();
+    out.resize(start + size, 0);
+    let content = out.get_mut(start..).unwrap_or_default();
+    minlz::s2::decode_into(content, packed).map_err(|_| Damaged)?;
+    Ok(())
+}
+
 /// Appends one block with the beginning of `bytes` to `out`. Returns how many of them are in it.
 pub fn pack(bytes: &[u8], level: Level, out: &mut Vec<u8>) -> usize {
     let content = bytes.get(..CONTENT_BYTES).unwrap_or(bytes);
-    let compressed = match level {
-        _ if content.len() < COMPRESSED_BYTES_MIN => None,
-        Level::Uncompressed => None,
-        Level::Fast => Some(ENCODER.with_borrow_mut(|encoder| encoder.encode(content))),
-        Level::Better => Some(ENCODER.with_borrow_mut(|encoder| encoder.encode_better(content))),
-        Level::Best => Some(ENCODER.with_borrow_mut(|encoder| encoder.encode_best(content))),
-    };
+    let compressed = compress(content, level);
     let (kind, packed) = match &compressed {
-        Some(compressed) if compressed.len() < content.len() => (COMPRESSED, compressed.as_slice()),
-        _ => (PLAIN, content),
+        Some(compressed) => (COMPRESSED, compressed.as_slice()),
+        None => (PLAIN, content),
     };
     let [low, middle, high, ..] = (packed.len() as u32).to_le_bytes();
     out.reserve(HEAD_BYTES + packed.len());
@@ -69,15 +91,7 @@ pub fn unpack(bytes: &[u8], out: &mut Vec<u8>) -> Result<Option<usize>, Damaged>
     let start = out.len();
     match kind {
         PLAIN => out.extend_from_slice(packed),
-        COMPRESSED => {
-            let (size, _) = minlz::s2::decode_len(packed).map_err(|_| Damaged)?;
-            if size > READ_CONTENT_BYTES_MAX {
-                return Err(Damaged);
-            }
-            out.resize(start + size, 0);
-            let content = out.get_mut(start..).unwrap_or_default();
-            minlz::s2::decode_into(content, packed).map_err(|_| Damaged)?;
-        }
+        COMPRESSED => decompress(packed, READ_CONTENT_BYTES_MAX, out)?,
         _ => return Err(Damaged),
     }
     let content = out.get(start..).unwrap_or_default();

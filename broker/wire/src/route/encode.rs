@@ -75,6 +75,17 @@ where
         (None, 0) => b"RMSG",
         (None, _) => b"HMSG",
     });
+    msg_arguments(out, to, header_len, total_len);
+}
+
+pub(crate) fn msg_arguments<'a, Q>(
+    out: &mut Vec<u8>,
+    to: Address<'a, Q>,
+    header_len: usize,
+    total_len: usize,
+) where
+    Q: IntoIterator<Item = Field<'a>>,
+{
     address(out, to.origin, to.account, to.subject);
     let mut queues = to.queues.into_iter().peekable();
     if queues.peek().is_some() {
@@ -122,7 +133,7 @@ fn address(
     word(out, subject);
 }
 
-fn word(out: &mut Vec<u8>, word: Field<'_>) {
+pub(crate) fn word(out: &mut Vec<u8>, word: Field<'_>) {
     out.push(b' ');
     out.extend_from_slice(&word);
 }

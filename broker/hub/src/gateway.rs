@@ -1,0 +1,5 @@
+//! Gateways.
+
+mod options;
+
+pub use self::options::{GatewayOptions, GatewayRemote};

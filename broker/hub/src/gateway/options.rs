@@ -1,0 +1,67 @@
+//! The gateway listener and the other clusters of the super-cluster.
+
+use std::time::Duration;
+
+use crate::{
+    leaf::ClientTls,
+    options::{Admission, LinkTimeouts, RouteTls, RouteUrl},
+};
+
+#[derive(Clone)]
+pub struct GatewayOptions {
+    /// The name of this server's cluster. Fixed at the start, like the address.
+    pub name: String,
+    pub host: String,
+    /// `serve_gateways` replaces it with the listener's own when it is 0.
+    pub port: u16,
+    /// `host:port` told to other clusters in place of the listen address.
+    pub advertise: Option<String>,
+    /// What peers must give, and what this server gives where a URL has none. The password may be a bcrypt hash.
+    pub user: Option<(String, String)>,
+    pub tls: Option<RouteTls>,
+    /// Tells by their certificates which servers may connect, in place of user and password.
+    pub admits: Option<Admission>,
+    /// An entry with this cluster's own name is ignored.
+    pub remotes: Vec<GatewayRemote>,
+    /// Only the clusters in `remotes` are connected.
+    pub reject_unknown: bool,
+    /// Further attempts to reach a cluster that was only discovered.
+    pub connect_retries: u32,
+    /// The pause between attempts doubles up to 30 s.
+    pub connect_backoff: bool,
+    pub auth_timeout: Duration,
+    pub timeouts: LinkTimeouts,
+    /// The first failed attempt is logged, and then one of so many: before the first link, and after it.
+    pub connect_error_reports: u64,
+    pub reconnect_error_reports: u64,
+}
+
+impl GatewayOptions {
+    pub fn new(name: &str) -> GatewayOptions {
+        GatewayOptions {
+            name: name.to_owned(),
+            host: "0.0.0.0".to_owned(),
+            port: 0,
+            advertise: None,
+            user: None,
+            tls: None,
+            admits: None,
+            remotes: Vec::new(),
+            reject_unknown: false,
+            connect_retries: 0,
+            connect_backoff: false,
+            auth_timeout: Duration::from_secs(2),
+            timeouts: LinkTimeouts::default(),
+            connect_error_reports: 3600,
+            reconnect_error_reports: 1,
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct GatewayRemote {
+    pub name: String,
+    pub urls: Vec<RouteUrl>,
+    /// In place of the client side of [`GatewayOptions::tls`].
+    pub tls: Option<ClientTls>,
+}

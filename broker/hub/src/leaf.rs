@@ -1,0 +1,8 @@
+//! Leafnodes.
+
+mod options;
+
+pub use self::options::{
+    ClientTls, HttpProxy, LeafListener, LeafOptions, LeafRemote, LeafUrl, Proof, RemoteTerms,
+    Signer,
+};

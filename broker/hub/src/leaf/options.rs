@@ -1,0 +1,173 @@
+//! The leafnode listener and the remotes that this server connects to.
+
+use std::{io, sync::Arc, time::Duration};
+
+use tokio_rustls::rustls::ClientConfig;
+
+use crate::options::{Admission, Compression, LinkTimeouts, TlsOptions};
+
+#[derive(Clone)]
+pub struct LeafOptions {
+    /// Without it, leafnodes are not accepted over WebSocket either.
+    pub listener: Option<LeafListener>,
+    pub remotes: Vec<LeafRemote>,
+    /// Pause between attempts to reach a remote. Up to as much again is added at random after a failure.
+    pub reconnect: Duration,
+    /// No leafnode is told the interest of another.
+    pub isolate: bool,
+    pub timeouts: LinkTimeouts,
+    /// Accounts whose JetStream API crosses leafnode links without a domain prefix.
+    pub open_jetstream_accounts: Vec<String>,
+    /// The first failed attempt is logged, and then one of so many: before the first link, and after it.
+    pub connect_error_reports: u64,
+    pub reconnect_error_reports: u64,
+}
+
+impl Default for LeafOptions {
+    fn default() -> LeafOptions {
+        LeafOptions {
+            listener: None,
+            remotes: Vec::new(),
+            reconnect: Duration::from_secs(1),
+            isolate: false,
+            timeouts: LinkTimeouts::default(),
+            open_jetstream_accounts: Vec::new(),
+            connect_error_reports: 3600,
+            reconnect_error_reports: 1,
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct LeafListener {
+    pub host: String,
+    /// `serve_leafnodes` replaces it with the listener's own when it is 0.
+    pub port: u16,
+    /// `host:port` told to leafnodes in place of the listen address.
+    pub advertise: Option<String>,
+    pub no_advertise: bool,
+    pub tls: Option<TlsOptions>,
+    /// Judges the certificates of leafnodes that came with TLS, also again after a reload.
+    pub accepts: Option<Admission>,
+    pub auth_timeout: Duration,
+    pub compression: Compression,
+    /// Such as `2.10.0`.
+    pub min_version: Option<String>,
+}
+
+impl Default for LeafListener {
+    fn default() -> LeafListener {
+        LeafListener {
+            host: "0.0.0.0".to_owned(),
+            port: 0,
+            advertise: None,
+            no_advertise: false,
+            tls: None,
+            accepts: None,
+            auth_timeout: Duration::from_secs(2),
+            compression: Compression::Off,
+            min_version: None,
+        }
+    }
+}
+
+/// One hub to connect to.
+#[derive(Clone)]
+pub struct LeafRemote {
+    /// A reload that changes any of this reconnects. One that changes only the rest affects the next connection.
+    pub terms: RemoteTerms,
+    /// For servers that require TLS, and for all if `terms.requires_tls`.
+    pub tls: Option<ClientTls>,
+    pub proxy_tls: Option<ClientTls>,
+    pub signer: Option<Signer>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteTerms {
+    /// The local account that the link is bound to.
+    pub account: String,
+    /// All are WebSocket URLs, or none.
+    pub urls: Vec<LeafUrl>,
+    /// Tells apart remotes that differ only in their signer, such as the path of the credentials file.
+    pub identity: String,
+    pub no_randomize: bool,
+    pub ignore_discovered_servers: bool,
+    /// This server is the hub, although it dials.
+    pub is_hub: bool,
+    pub deny_imports: Vec<String>,
+    pub deny_exports: Vec<String>,
+    /// The remote is told no interest of this server's other leafnodes.
+    pub isolate: bool,
+    /// Asks the remote for the same.
+    pub request_isolation: bool,
+    pub compression: Compression,
+    pub websocket_compression: bool,
+    pub websocket_no_masking: bool,
+    pub requires_tls: bool,
+    pub tls_first: bool,
+    pub proxy: Option<HttpProxy>,
+    pub dial_timeout: Duration,
+    pub first_info_timeout: Duration,
+}
+
+impl RemoteTerms {
+    pub fn new(account: &str, urls: Vec<LeafUrl>) -> RemoteTerms {
+        RemoteTerms {
+            account: account.to_owned(),
+            urls,
+            identity: String::new(),
+            no_randomize: false,
+            ignore_discovered_servers: false,
+            is_hub: false,
+            deny_imports: Vec::new(),
+            deny_exports: Vec::new(),
+            isolate: false,
+            request_isolation: false,
+            compression: Compression::Off,
+            websocket_compression: false,
+            websocket_no_masking: false,
+            requires_tls: false,
+            tls_first: false,
+            proxy: None,
+            dial_timeout: Duration::from_secs(1),
+            first_info_timeout: Duration::from_secs(1),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeafUrl {
+    pub host: String,
+    pub port: u16,
+    /// User and password. Without a password the user is sent as a token, too.
+    pub user: Option<(String, Option<String>)>,
+    /// Present for `ws` and `wss`: the URL's path as it is written there, which may be empty.
+    pub websocket_path: Option<String>,
+}
+
+/// A proxy that is asked to `CONNECT`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpProxy {
+    pub host: String,
+    pub port: u16,
+    pub user: Option<(String, String)>,
+    pub timeout: Duration,
+}
+
+/// TLS towards a server that this one dials.
+#[derive(Clone)]
+pub struct ClientTls {
+    pub config: Arc<ClientConfig>,
+    pub timeout: Duration,
+}
+
+/// Answers the nonce of a hub. Called for every connection, so that rotated credentials take effect; it may block.
+pub type Signer = Arc<dyn Fn(&str) -> io::Result<Proof> + Send + Sync>;
+
+/// Fields of `CONNECT`.
+#[derive(Clone, Default)]
+pub struct Proof {
+    pub jwt: String,
+    pub nkey: String,
+    pub sig: String,
+}

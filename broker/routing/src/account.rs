@@ -1,0 +1,311 @@
+//! An account at run time: its interest index, its limits and its counters.
+
+mod index;
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering},
+    },
+};
+
+use arc_swap::ArcSwapOption;
+use parking_lot::{Mutex, RwLock};
+use subject::{Generation, Matches, Sublist};
+
+use self::index::Index;
+use crate::{
+    delivery::WatchId,
+    elsewhere::Elsewhere,
+    lookups::Caches,
+    mappings::Mappings,
+    mesh::Mesh,
+    policy::LinkKind,
+    reply_routes::ReplyRoutes,
+    sharing::{Begun, Links, Shadows, responses::Responses},
+    subscription::Sub,
+    trace::request::MessageTrace,
+    traffic::LinkTraffic,
+};
+
+/// No limit, in the fields of [`AccountLimits`].
+pub const UNLIMITED: i64 = -1;
+
+/// What an account's connections may do. Negative = no limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccountLimits {
+    /// In the whole cluster.
+    pub max_connections: i64,
+    /// Subscriptions of one connection.
+    pub max_subscriptions: i64,
+    /// Bytes of headers plus payload.
+    pub max_payload: i64,
+    /// Leafnode links of one server.
+    pub max_leafnodes: i64,
+}
+
+impl Default for AccountLimits {
+    fn default() -> AccountLimits {
+        AccountLimits {
+            max_connections: UNLIMITED,
+            max_subscriptions: UNLIMITED,
+            max_payload: UNLIMITED,
+            max_leafnodes: UNLIMITED,
+        }
+    }
+}
+
+/// Called when somebody may have started or stopped to be interested in a watched subject. Ask
+/// `Router::has_interest` for the present answer.
+pub type InterestWatcher = Arc<dyn Fn() + Send + Sync>;
+
+/// One account. Subjects of different accounts never meet.
+pub struct Account {
+    name: String,
+    index: RwLock<Index>,
+    generation: Generation,
+    name_hash: u32,
+    pub(crate) mesh: Arc<Mesh>,
+    pub(crate) reply_routes: ReplyRoutes,
+    /// When the last subscription was made, see [`crate::reply_routes::ticks`]; 0 without gateways.
+    pub(crate) last_subscribed: AtomicU32,
+    loop_marker: OnceLock<String>,
+    watches: Mutex<Watches>,
+    /// Removed, and kept because other servers' interest in it still lives here.
+    removed: AtomicBool,
+    limits: [AtomicI64; 4],
+    /// What people call it, where that is not its name.
+    tag: Mutex<Option<Box<str>>>,
+    /// Imports that are allowed.
+    pub links: Mutex<Links>,
+    pub shadows: Shadows,
+    pub mappings: Mappings,
+    pub message_trace: ArcSwapOption<MessageTrace>,
+    /// Answers to requests of other accounts, once there was one.
+    pub owed: OnceLock<Arc<Responses>>,
+    /// Requests that other servers measure, once there was one.
+    pub begun: OnceLock<Arc<Begun>>,
+    /// Clients on this server.
+    pub connections: AtomicUsize,
+    pub elsewhere: Elsewhere,
+    pub in_messages: AtomicU64,
+    pub in_bytes: AtomicU64,
+    /// What other servers sent and were sent.
+    link_traffic: [LinkTraffic; 3],
+    /// Counters of connections that are gone.
+    pub past_out_messages: AtomicU64,
+    pub past_out_bytes: AtomicU64,
+    pub slow_consumers: AtomicU64,
+    pub caches: Mutex<Caches>,
+    /// Matches for those who remember none.
+    pub uncached_matches: AtomicU64,
+}
+
+/// What spreads accounts over the connections of a route pool (FNV-1a).
+pub fn name_hash(account: &str) -> u32 {
+    account.bytes().fold(0x811c_9dc5, |hash, byte| {
+        (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
+    })
+}
+
+#[derive(Default)]
+struct Watches {
+    by_subject: HashMap<Vec<u8>, Vec<(WatchId, InterestWatcher)>>,
+    subjects: HashMap<WatchId, Vec<u8>>,
+}
+
+impl Account {
+    pub(crate) fn new(name: &str, mesh: Arc<Mesh>) -> Arc<Account> {
+        let index = Index::new(&mesh);
+        Arc::new(Account {
+            name: name.to_owned(),
+            generation: index.list.generation_handle(),
+            index: RwLock::new(index),
+            name_hash: name_hash(name),
+            mesh,
+            reply_routes: ReplyRoutes::default(),
+            last_subscribed: AtomicU32::new(0),
+            loop_marker: OnceLock::new(),
+            watches: Mutex::default(),
+            removed: AtomicBool::new(false),
+            limits: [UNLIMITED; 4].map(AtomicI64::new),
+            tag: Mutex::default(),
+            links: Mutex::default(),
+            shadows: Shadows::default(),
+            mappings: Mappings::default(),
+            message_trace: ArcSwapOption::empty(),
+            owed: OnceLock::new(),
+            begun: OnceLock::new(),
+            connections: AtomicUsize::new(0),
+            elsewhere: Elsewhere::default(),
+            in_messages: AtomicU64::new(0),
+            in_bytes: AtomicU64::new(0),
+            link_traffic: Default::default(),
+            past_out_messages: AtomicU64::new(0),
+            past_out_bytes: AtomicU64::new(0),
+            slow_consumers: AtomicU64::new(0),
+            caches: Mutex::default(),
+            uncached_matches: AtomicU64::new(0),
+        })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// What people call the account: the name in its claims, or else its name.
+    pub fn tag(&self) -> String {
+        let tag = self.tag.lock();
+        tag.as_deref().unwrap_or(&self.name).to_owned()
+    }
+
+    /// See [`Account::tag`]; an empty one is none.
+    pub fn set_tag(&self, tag: &str) {
+        *self.tag.lock() = (!tag.is_empty()).then(|| tag.into());
+    }
+
+    pub fn set_removed(&self, removed: bool) {
+        self.removed.store(removed, Ordering::Relaxed);
+    }
+
+    pub fn is_removed(&self) -> bool {
+        self.removed.load(Ordering::Relaxed)
+    }
+
+    pub fn limits(&self) -> AccountLimits {
+        let [connections, subscriptions, payload, leafnodes] = &self.limits;
+        AccountLimits {
+            max_connections: connections.load(Ordering::Relaxed),
+            max_subscriptions: subscriptions.load(Ordering::Relaxed),
+            max_payload: payload.load(Ordering::Relaxed),
+            max_leafnodes: leafnodes.load(Ordering::Relaxed),
+        }
+    }
+
+    pub fn set_limits(&self, limits: &AccountLimits) {
+        let [connections, subscriptions, payload, leafnodes] = &self.limits;
+        connections.store(limits.max_connections, Ordering::Relaxed);
+        subscriptions.store(limits.max_subscriptions, Ordering::Relaxed);
+        payload.store(limits.max_payload, Ordering::Relaxed);
+        leafnodes.store(limits.max_leafnodes, Ordering::Relaxed);
+    }
+
+    /// Changes whenever the answer to a match may have changed.
+    #[inline]
+    pub fn generation(&self) -> u64 {
+        self.generation.current()
+    }
+
+    #[inline]
+    pub fn link_traffic(&self, kind: LinkKind) -> &LinkTraffic {
+        let [routes, leafnodes, gateways] = &self.link_traffic;
+        match kind {
+            LinkKind::Route => routes,
+            LinkKind::Spoke | LinkKind::Hub => leafnodes,
+            LinkKind::Gateway => gateways,
+        }
+    }
+
+    /// The subject by which this server recognises its own interest when leafnode links form a loop.
+    pub fn loop_marker(&self) -> &str {
+        self.loop_marker.get_or_init(|| {
+            let id: [u8; 22] = crate::reply_routes::digest(&rand::random::<[u8; 32]>());
+            String::from_utf8_lossy(&[crate::reserved::LOOP_MARKER, &id].concat()).into_owned()
+        })
+    }
+
+    /// Makes every connection look up anew who is interested.
+    pub fn forget_matches(&self) {
+        self.index.write().list.invalidate();
+    }
+
+    /// How many subscriptions there are, with what other servers have told of theirs.
+    pub fn subscriptions(&self) -> usize {
+        self.index.read().list.len()
+    }
+
+    /// How many subscriptions were ever added and removed.
+    pub fn changes(&self) -> (u64, u64) {
+        let index = self.index.read();
+        (index.inserts, index.removes)
+    }
+
+    pub fn match_into(&self, subject: &[u8], out: &mut Matches<Sub>) {
+        self.uncached_matches.fetch_add(1, Ordering::Relaxed);
+        self.index.read().list.match_into(subject, out);
+    }
+
+    /// Runs `f` with the list, which does not change meanwhile.
+    pub fn with_list<R>(&self, f: impl FnOnce(&Sublist<Sub>) -> R) -> R {
+        f(&self.index.read().list)
+    }
+
+    pub fn has_interest(&self, subject: &[u8]) -> bool {
+        self.index.read().list.has_interest(subject)
+    }
+
+    pub fn has_literal_interest(&self, subject: &[u8]) -> bool {
+        self.index.read().list.has_literal_interest(subject)
+    }
+
+    /// Whether anybody subscribed to exactly this literal subject: in the queue group, or in none.
+    pub fn has_subscriber(&self, subject: &[u8], queue: Option<&[u8]>) -> bool {
+        let mut matches = Matches::default();
+        self.index.read().list.match_into(subject, &mut matches);
+        let is_meant = |sub: &Sub| sub.subject() == subject;
+        let Some(queue) = queue else {
+            return matches.plain().iter().any(is_meant);
+        };
+        let mut groups = matches.queues().iter();
+        groups
+            .find(|group| group.name == queue)
+            .is_some_and(|group| group.members.iter().chain(&group.remote).any(is_meant))
+    }
+
+    pub fn watch(&self, id: WatchId, subject: &[u8], watcher: InterestWatcher) {
+        let mut watches = self.watches.lock();
+        watches.subjects.insert(id, subject.to_vec());
+        watches
+            .by_subject
+            .entry(subject.to_vec())
+            .or_default()
+            .push((id, watcher));
+    }
+
+    pub fn unwatch(&self, id: WatchId) -> bool {
+        let mut watches = self.watches.lock();
+        let Some(subject) = watches.subjects.remove(&id) else {
+            return false;
+        };
+        if let Some(watchers) = watches.by_subject.get_mut(&subject) {
+            watchers.retain(|(watch, _)| *watch != id);
+            if watchers.is_empty() {
+                watches.by_subject.remove(&subject);
+            }
+        }
+        true
+    }
+
+    fn notify_watchers(&self, filter: &[u8]) {
+        let watches = self.watches.lock();
+        if watches.by_subject.is_empty() {
+            return;
+        }
+        let mut concerned: Vec<InterestWatcher> = Vec::new();
+        if subject::is_literal(filter) {
+            let found = watches.by_subject.get(filter).into_iter().flatten();
+            concerned.extend(found.map(|(_, watcher)| watcher.clone()));
+        } else {
+            for (subject, watchers) in &watches.by_subject {
+                if subject::matches(filter, subject) {
+                    concerned.extend(watchers.iter().map(|(_, watcher)| watcher.clone()));
+                }
+            }
+        }
+        drop(watches);
+        for watcher in concerned {
+            watcher();
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! Changes of an account's interest, and who is told about them.
+//!
+//! Links are told under the account's lock, so that each hears of changes in the order in which they happened.
+
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::{Arc, atomic::Ordering},
+};
+
+use subject::Sublist;
+
+use super::Account;
+use crate::{
+    interest::{Counts, Holder, Label},
+    link::{Link, Site},
+    mesh::Mesh,
+    reply_routes, reserved,
+    subscription::Sub,
+};
+
+pub(super) struct Index {
+    pub list: Sublist<Sub>,
+    /// By subject and queue.
+    counts: BTreeMap<Box<[u8]>, Counts>,
+    counted: Counted,
+    leaves: Vec<Arc<Link>>,
+    pub inserts: u64,
+    pub removes: u64,
+}
+
+/// Whose subscriptions are counted. A server pays only for those that some link could be told about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Counted {
+    Nobody,
+    Local,
+    All,
+}
+
+impl Counted {
+    fn includes(self, holder: Holder) -> bool {
+        match holder {
+            Holder::Local => self != Counted::Nobody,
+            Holder::Route | Holder::RoutedSpoke => self == Counted::All,
+            Holder::Ingress | Holder::Spoke | Holder::Hub | Holder::Gateway => true,
+        }
+    }
+}
+
+/// One change of the counts.
+struct Change<'a> {
+    subject: &'a [u8],
+    queue: Option<&'a [u8]>,
+    holder: Holder,
+    site: Option<&'a Site>,
+    weight: i64,
+}
+
+impl<'a> Change<'a> {
+    fn of(sub: &'a Sub, weight: i64) -> Option<Change<'a>> {
+        let (holder, site) = sub.holder()?;
+        Some(Change {
+            subject: sub.subject(),
+            queue: sub.queue(),
+            holder,
+            site,
+            weight,
+        })
+    }
+}
+
+impl Index {
+    pub fn new(mesh: &Mesh) -> Index {
+        Index {
+            list: Sublist::new(),
+            counts: BTreeMap::new(),
+            counted: match (mesh.has_gateways(), mesh.is_clustered) {
+                (true, _) => Counted::All,
+                (false, true) => Counted::Local,
+                (false, false) => Counted::Nobody,
+            },
+            leaves: Vec::new(),
+            inserts: 0,
+            removes: 0,
+        }
+    }
+
+    fn enter(&mut self, sub: &Sub) {
+        match sub.queue() {
+            Some(queue) if sub.remote().is_some() => {
+                self.list.insert_remote(sub.subject(), queue, sub.clone());
+            }
+            queue => self.list.insert(sub.subject(), queue, sub.clone()),
+        }
+        self.inserts += 1;
+    }
+
+    fn take_out(&mut self, sub: &Sub) -> bool {
+        let was_there = self.list.remove(sub.subject(), sub.queue(), sub);
+        self.removes += u64::from(was_there);
+        was_there
+    }
+
+    fn count_all(&mut self) {
+        let before = std::mem::replace(&mut self.counted, Counted::All);
+        if before == Counted::All {
+            return;
+        }
+        self.list.for_each(|subject, queue, sub| {
+            if let Some((holder, site)) =
+                sub.holder().filter(|(holder, _)| !before.includes(*holder))
+            {
+                let counts = self.counts.entry(key(subject, queue)).or_default();
+                counts.add(holder, site, i64::from(sub.weight));
+            }
+        });
+    }
+}
+
+impl Account {
+    pub fn insert(&self, sub: &Sub) {
+        if self.mesh.has_gateways()
+            && sub
+                .holder()
+                .is_some_and(|(holder, _)| holder != Holder::Gateway)
+        {
+            let now = reply_routes::ticks();
+            sub.since.store(now, Ordering::Relaxed);
+            self.last_subscribed.store(now, Ordering::Relaxed);
+        }
+        let mut index = self.index.write();
+        index.enter(sub);
+        self.count(&mut index, Change::of(sub, i64::from(sub.weight)));
+        drop(index);
+        self.cast_shadows(sub);
+        self.notify_watchers(sub.subject());
+    }
+
+    /// Returns whether the subscription was there.
+    pub fn remove(&self, sub: &Sub) -> bool {
+        let mut index = self.index.write();
+        if !index.take_out(sub) {
+            return false;
+        }
+        self.count(&mut index, Change::of(sub, -i64::from(sub.weight)));
+        drop(index);
+        self.drop_shadows(sub);
+        self.notify_watchers(sub.subject());
+        true
+    }
+
+    /// Replaces a remote subscription by one that differs in its weight alone, in one step.
+    pub(crate) fn replace(&self, old: &Sub, new: &Sub) {
+        let mut index = self.index.write();
+        index.take_out(old);
+        index.enter(new);
+        let difference = i64::from(new.weight) - i64::from(old.weight);
+        self.count(&mut index, Change::of(new, difference));
+        drop(index);
+        self.cast_shadows(new);
+        self.drop_shadows(old);
+    }
+
+    /// Counts a mapping, which is no subscription but needs leafnodes to send its messages.
+    pub(crate) fn count_ingress(&self, subject: &[u8], weight: i64) {
+        let change = Change {
+            subject,
+            queue: None,
+            holder: Holder::Ingress,
+            site: None,
+            weight,
+        };
+        self.count(&mut self.index.write(), Some(change));
+    }
+
+    fn count(&self, index: &mut Index, change: Option<Change<'_>>) {
+        let Some(change) = change.filter(|change| index.counted.includes(change.holder)) else {
+            return;
+        };
+        let mut entry = match index.counts.entry(key(change.subject, change.queue)) {
+            Entry::Occupied(entry) => entry,
+            Entry::Vacant(entry) => entry.insert_entry(Counts::default()),
+        };
+        let counts = entry.get_mut();
+        counts.add(change.holder, change.site, change.weight);
+        for link in self.mesh.listeners.read().iter() {
+            if self.is_carried_by(link) {
+                self.announce(link, counts, &change);
+            }
+        }
+        if change.queue.is_some() || !counts.is_widespread(change.holder) {
+            for link in &index.leaves {
+                self.announce(link, counts, &change);
+            }
+        }
+        if counts.is_empty() {
+            entry.remove();
+        }
+    }
+
+    fn announce(&self, link: &Link, counts: &Counts, change: &Change<'_>) {
+        let Some(label) = change.holder.label(change.site, link, change.subject) else {
+            return;
+        };
+        let now = counts.weight(link, label, change.subject);
+        if link.is_news(change.queue.is_some(), change.weight, now)
+            && self.mesh.may_announce(link, change.subject)
+        {
+            link.announce(&self.name, change.subject, change.queue, label, now);
+        }
+    }
+
+    pub(crate) fn is_carried_by(&self, link: &Link) -> bool {
+        link.carries(&self.name, self.name_hash)
+    }
+
+    /// Tells a link the present interest. `decide` says for each subject whether to announce it, withdraw it, or neither.
+    pub(crate) fn announce_all(&self, link: &Link, decide: impl Fn(&[u8]) -> Option<bool>) {
+        if self.is_carried_by(link) {
+            self.announce_counts(&self.index.read(), link, decide);
+        }
+    }
+
+    fn announce_counts(&self, index: &Index, link: &Link, decide: impl Fn(&[u8]) -> Option<bool>) {
+        for (key, counts) in &index.counts {
+            let (subject, queue) = split_key(key);
+            let Some(is_announced) = decide(subject) else {
+                continue;
+            };
+            counts.for_link(link, subject, |label, weight| {
+                link.announce(
+                    &self.name,
+                    subject,
+                    queue,
+                    label,
+                    weight * u64::from(is_announced),
+                );
+            });
+        }
+    }
+
+    /// Binds a leafnode link to this account and tells it the interest, unless the account has as many as it may.
+    pub fn attach_leaf(&self, link: &Arc<Link>) -> bool {
+        let max = usize::try_from(self.limits().max_leafnodes).unwrap_or(usize::MAX);
+        let mut index = self.index.write();
+        if index.leaves.len() >= max {
+            return false;
+        }
+        index.count_all();
+        index.leaves.push(link.clone());
+        let own = |subject: &[u8]| link.announce(&self.name, subject, None, Label::Plain, 1);
+        own(self.loop_marker().as_bytes());
+        if self.mesh.has_gateways() {
+            own(&[reserved::GATEWAY_REPLY, b">"].concat());
+        }
+        self.announce_counts(&index, link, |_| Some(true));
+        true
+    }
+
+    pub fn detach_leaf(&self, link: &Arc<Link>) {
+        let mut index = self.index.write();
+        index.leaves.retain(|known| !Arc::ptr_eq(known, link));
+    }
+
+    pub fn leaves(&self) -> Vec<Arc<Link>> {
+        self.index.read().leaves.clone()
+    }
+}
+
+/// Subject and queue in one piece: neither can contain a space.
+fn key(subject: &[u8], queue: Option<&[u8]>) -> Box<[u8]> {
+    match queue {
+        Some(queue) => [subject, queue].join(&b' ').into_boxed_slice(),
+        None => subject.into(),
+    }
+}
+
+fn split_key(key: &[u8]) -> (&[u8], Option<&[u8]>) {
+    match memchr::memchr(b' ', key) {
+        Some(space) => (&key[..space], Some(&key[space + 1..])),
+        None => (key, None),
+    }
+}

@@ -1,0 +1,391 @@
+//! The shared half of a connection: what other tasks may touch.
+//!
+//! A connection is driven by one task, which alone reads. Everybody writes: a message is appended
+//! to the target's queue under its lock and written to the target's socket by the publisher's own
+//! task, so that a delivery costs no wake-up. Only a full socket (or TLS, whose state cannot be
+//! shared) leaves the writing to the target's task.
+
+use std::{
+    io::ErrorKind,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering},
+    },
+    time::{Instant, SystemTime},
+};
+
+use futures::task::AtomicWaker;
+use identity::Login;
+use parking_lot::{Mutex, RwLock};
+use wire::{CloseReason, ConnectOptions};
+
+use crate::{
+    account::Account,
+    claimed::{Claimed, CookieLogin},
+    delivery::OriginKind,
+    outbound::{Outbound, Writer},
+    permission::ReplyGrants,
+    protocol_log,
+    subs::SubTable,
+    subscription::Sub,
+};
+
+/// Set in [`Connection::take_wishes`] for the connection's own task.
+pub mod wish {
+    /// Write what waits: only the task itself can (TLS).
+    pub const FLUSH: u8 = 1;
+    /// The user's rights may have changed: ask the authenticator again.
+    pub const REAUTHENTICATE: u8 = 2;
+    /// The server's limits may have changed: look at them again.
+    pub const REFRESH_LIMITS: u8 = 4;
+}
+
+/// Bits of [`Connection::set_trait`].
+pub mod traits {
+    /// Takes header blocks.
+    pub const HEADERS: u8 = 1;
+    /// Wants its own messages back.
+    pub const ECHO: u8 = 2;
+    /// May answer requests it is sent (`allow_responses`).
+    pub const REPLIES: u8 = 4;
+    /// Understands INFO at any time.
+    pub const ASYNC_INFO: u8 = 8;
+    /// Was sent its first ping.
+    pub const PINGED: u8 = 16;
+    /// A link whose server has said who it is, and was accepted.
+    pub const INTRODUCED: u8 = 32;
+    /// Came over WebSocket.
+    pub const WEBSOCKET: u8 = 64;
+    /// When it is far behind, it misses messages, and who publishes them does not wait.
+    pub const MISSES: u8 = 128;
+}
+
+/// Whether a connection takes messages.
+mod state {
+    pub const OPEN: u8 = 0;
+    /// So far behind that it misses some.
+    pub const FULL: u8 = 1;
+    pub const CLOSED: u8 = 2;
+}
+
+/// A socket that any thread may write to.
+pub trait Socket: Send + Sync {
+    /// Writes what fits without waiting; fails with [`ErrorKind::WouldBlock`] if nothing does.
+    fn try_write(&self, bytes: &[u8]) -> std::io::Result<usize>;
+}
+
+/// Facts about a finished TLS handshake.
+#[derive(Clone, Debug)]
+pub struct PeerTls {
+    /// `1.2` or `1.3`.
+    pub version: &'static str,
+    pub cipher: String,
+    /// The client's certificates in DER, its own first; empty when it sent none.
+    pub certificates: Vec<Vec<u8>>,
+}
+
+pub struct Connection {
+    pub id: u64,
+    pub kind: OriginKind,
+    pub peer: SocketAddr,
+    pub started: SystemTime,
+    pub started_at: Instant,
+    /// `None` for TLS, and after the connection ended: the descriptor must not live as long as the
+    /// last cached match that names this connection.
+    socket: RwLock<Option<Arc<dyn Socket>>>,
+    pub out: Mutex<Outbound>,
+    waker: AtomicWaker,
+    wishes: AtomicU8,
+    state: AtomicU8,
+    reason: Mutex<Option<CloseReason>>,
+    pub max_pending: usize,
+    /// What a deliverer must know about the receiver; see [`traits`].
+    traits: AtomicU8,
+    pub subs: Mutex<SubTable>,
+    pub replies: Mutex<Option<Box<ReplyGrants>>>,
+    pub in_messages: AtomicU64,
+    pub in_bytes: AtomicU64,
+    /// How often it had to wait because a reader of its messages was about to be cut off.
+    pub stalls: AtomicU64,
+    /// Milliseconds from `started_at` to the last thing the peer sent.
+    pub last_in_ms: AtomicU64,
+    /// Microseconds from `started_at` to the last ping sent to it.
+    pub last_ping_us: AtomicU64,
+    /// Milliseconds from `started_at` to the end of the present stage: without a login the auth
+    /// timeout, after it the login's expiry.
+    pub deadline_ms: AtomicU64,
+    pub pings_out: AtomicU32,
+    /// Round trip in microseconds; 0 = not measured.
+    pub rtt_us: AtomicU64,
+    /// Subscriptions a link's server has told this one about.
+    pub remote_interest: AtomicUsize,
+    /// A route whose server has stopped answering, although the connection stands.
+    pub is_unresponsive: AtomicBool,
+    pub facts: Mutex<Facts>,
+}
+
+/// What is rarely read: who is at the other end.
+#[derive(Default)]
+pub struct Facts {
+    pub name: Box<str>,
+    pub lang: Box<str>,
+    pub version: Box<str>,
+    /// Who it says it is; see `login` for who that is.
+    pub claimed: Claimed,
+    /// It sent a CONNECT.
+    pub introduced: bool,
+    /// The whole CONNECT, kept when it carried credentials: they may have to be checked again.
+    pub options: Option<Box<ConnectOptions>>,
+    pub login: Option<Box<Login>>,
+    pub account: Option<Arc<Account>>,
+    /// Its credentials are being verified.
+    pub is_logging_in: bool,
+    /// It was let into the account.
+    pub was_let_in: bool,
+    /// The account whose service refused it; empty if none did.
+    pub refused_by: Box<str>,
+    /// What that service has against it.
+    pub refused_for: Box<str>,
+    pub tls: Option<Box<PeerTls>>,
+    /// The TLS handshake came before the INFO line.
+    pub tls_first: bool,
+    pub nonce: Box<str>,
+    /// What the cookies of a WebSocket client say.
+    pub cookies: Option<Box<CookieLogin>>,
+}
+
+/// What a new connection is made of.
+pub struct NewConnection {
+    pub id: u64,
+    pub kind: OriginKind,
+    pub peer: SocketAddr,
+    pub socket: Option<Arc<dyn Socket>>,
+    pub pool: std::sync::Arc<crate::outbound::Pool>,
+    pub max_pending: usize,
+    pub tls: Option<Box<PeerTls>>,
+    pub nonce: Box<str>,
+}
+
+impl Connection {
+    pub fn new(new: NewConnection) -> Arc<Connection> {
+        Arc::new(Connection {
+            id: new.id,
+            kind: new.kind,
+            peer: new.peer,
+            started: SystemTime::now(),
+            started_at: Instant::now(),
+            socket: RwLock::new(new.socket),
+            out: Mutex::new(Outbound::new(new.pool)),
+            waker: AtomicWaker::new(),
+            wishes: AtomicU8::new(0),
+            state: AtomicU8::new(state::OPEN),
+            reason: Mutex::new(None),
+            max_pending: new.max_pending,
+            traits: AtomicU8::new(traits::ECHO),
+            subs: Mutex::default(),
+            replies: Mutex::new(None),
+            in_messages: AtomicU64::new(0),
+            in_bytes: AtomicU64::new(0),
+            stalls: AtomicU64::new(0),
+            last_in_ms: AtomicU64::new(0),
+            last_ping_us: AtomicU64::new(0),
+            deadline_ms: AtomicU64::new(u64::MAX),
+            pings_out: AtomicU32::new(0),
+            rtt_us: AtomicU64::new(0),
+            remote_interest: AtomicUsize::new(0),
+            is_unresponsive: AtomicBool::new(false),
+            facts: Mutex::new(Facts {
+                tls: new.tls,
+                nonce: new.nonce,
+                ..Facts::default()
+            }),
+        })
+    }
+
+    /// The certificates that the other side showed, in DER, its own first.
+    pub fn certificates(&self) -> Vec<Vec<u8>> {
+        let facts = self.facts.lock();
+        let tls = facts.tls.as_ref();
+        tls.map_or(Vec::new(), |tls| tls.certificates.clone())
+    }
+
+    pub fn age_ms(&self) -> u64 {
+        self.started_at.elapsed().as_millis() as u64
+    }
+
+    /// Unix time of the start.
+    pub fn started_unix_ms(&self) -> u64 {
+        let since_epoch = self.started.duration_since(SystemTime::UNIX_EPOCH);
+        since_epoch.map_or(0, |elapsed| elapsed.as_millis() as u64)
+    }
+
+    pub fn age_us(&self) -> u64 {
+        self.started_at.elapsed().as_micros() as u64
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.state.load(Ordering::Acquire) == state::CLOSED
+    }
+
+    /// Whether it is neither closed nor full.
+    pub fn is_open(&self) -> bool {
+        self.state.load(Ordering::Acquire) == state::OPEN
+    }
+
+    /// Notes whether it is too far behind for more messages.
+    pub fn set_full(&self, is_full: bool) {
+        let (from, to) = match is_full {
+            true => (state::OPEN, state::FULL),
+            false => (state::FULL, state::OPEN),
+        };
+        // One that is closed stays so.
+        let _ = self
+            .state
+            .compare_exchange(from, to, Ordering::AcqRel, Ordering::Relaxed);
+    }
+
+    pub fn set_trait(&self, bit: u8, on: bool) {
+        if on {
+            self.traits.fetch_or(bit, Ordering::Relaxed);
+        } else {
+            self.traits.fetch_and(!bit, Ordering::Relaxed);
+        }
+    }
+
+    pub fn has_trait(&self, bit: u8) -> bool {
+        self.traits.load(Ordering::Relaxed) & bit != 0
+    }
+
+    /// Takes an ended subscription out of the table.
+    pub fn forget(&self, sub: &Sub) {
+        let mut subs = self.subs.lock();
+        if subs.get(sub.sid()) == Some(sub) {
+            subs.remove(sub.sid());
+        }
+    }
+
+    /// The peer answered a ping.
+    pub fn note_pong(&self) {
+        if self.pings_out.swap(0, Ordering::Relaxed) > 0 {
+            let sent_us = self.last_ping_us.load(Ordering::Relaxed);
+            let rtt_us = self.age_us().saturating_sub(sent_us).max(1);
+            self.rtt_us.store(rtt_us, Ordering::Relaxed);
+        }
+    }
+
+    /// The peer's CONNECT answers the INFO it was sent at the start. A better measurement follows.
+    pub fn note_first_answer(&self) {
+        if self.rtt_us.load(Ordering::Relaxed) == 0 {
+            self.rtt_us.store(self.age_us().max(1), Ordering::Relaxed);
+        }
+    }
+
+    /// Asks the connection's task to end it. The first reason counts.
+    pub fn close(&self, reason: CloseReason) {
+        self.reason.lock().get_or_insert(reason);
+        self.state.store(state::CLOSED, Ordering::Release);
+        self.waker.wake();
+    }
+
+    pub fn close_reason(&self) -> CloseReason {
+        self.reason.lock().unwrap_or(CloseReason::ClientClosed)
+    }
+
+    /// Asks the connection's task for something; see [`wish`].
+    pub fn wish(&self, what: u8) {
+        self.wishes.fetch_or(what, Ordering::AcqRel);
+        self.waker.wake();
+    }
+
+    pub fn take_wishes(&self) -> u8 {
+        if self.wishes.load(Ordering::Relaxed) == 0 {
+            return 0;
+        }
+        self.wishes.swap(0, Ordering::AcqRel)
+    }
+
+    pub fn register(&self, waker: &std::task::Waker) {
+        self.waker.register(waker);
+    }
+
+    /// Lets go of the socket, so that its descriptor does not live as long as whoever holds this connection.
+    pub fn release_socket(&self) {
+        self.socket.write().take();
+    }
+
+    /// Writes what waits, as far as the socket takes it without waiting. Whatever cannot be
+    /// written here is left to the connection's own task.
+    pub fn flush(&self) {
+        let socket = self.socket.read();
+        let mut out = self.out.lock();
+        if matches!(out.writer, Writer::Writing | Writer::Blocked) {
+            return;
+        }
+        let Some(socket) = socket.as_ref() else {
+            let waiting = out.pending() > 0;
+            out.writer = Writer::Nobody;
+            drop(out);
+            if waiting {
+                self.wish(wish::FLUSH);
+            }
+            return;
+        };
+        while let Some(mut chunk) = out.take_for(Writer::Writing) {
+            drop(out);
+            if chunk.is_untouched() {
+                protocol_log::sent(self, chunk.rest());
+            }
+            let (written, result) = write_all_ready(&**socket, chunk.rest());
+            chunk.advance(written);
+            let blocked = matches!(&result, Err(error) if error.kind() == ErrorKind::WouldBlock);
+            out = self.out.lock();
+            out.put_back(
+                chunk,
+                written,
+                if blocked {
+                    Writer::Blocked
+                } else {
+                    Writer::Nobody
+                },
+            );
+            if blocked {
+                drop(out);
+                self.waker.wake();
+                return;
+            }
+            if result.is_err() {
+                out.clear();
+                drop(out);
+                self.close(CloseReason::WriteError);
+                return;
+            }
+        }
+    }
+
+    /// The connection's own task saw a full socket drain.
+    pub fn unblock(&self) {
+        let mut out = self.out.lock();
+        if out.writer == Writer::Blocked {
+            out.writer = Writer::Nobody;
+        }
+    }
+
+    pub fn is_blocked(&self) -> bool {
+        self.out.lock().writer == Writer::Blocked
+    }
+}
+
+/// Writes until everything is written or the socket is full.
+fn write_all_ready(socket: &dyn Socket, bytes: &[u8]) -> (usize, std::io::Result<()>) {
+    let mut written = 0;
+    while written < bytes.len() {
+        match socket.try_write(&bytes[written..]) {
+            Ok(0) => return (written, Err(ErrorKind::WriteZero.into())),
+            Ok(n) => written += n,
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return (written, Err(error)),
+        }
+    }
+    (written, Ok(()))
+}

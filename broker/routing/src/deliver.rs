@@ -1,0 +1,389 @@
+//! One message to everyone who wants it.
+//!
+//! - `deliver` (here): what becomes of each kind of interest.
+//! - [`queue`]: which member of a queue group it is.
+//! - [`hops`]: which links it is sent on.
+//! - [`reply`]: replies that name their way back across gateways.
+
+mod hops;
+mod queue;
+mod reply;
+
+use std::{cell::RefCell, sync::Arc, time::Instant};
+
+use subject::Matches;
+use wire::{Field, encode, route::Queues};
+
+use self::hops::{Hop, Hops};
+pub use self::reply::to_requester;
+use crate::{
+    account::Account,
+    backlog::{is_critical, settle},
+    batch,
+    connection::{Connection, traits},
+    delivery::{Delivery, Origin, OriginKind},
+    policy::{self, LinkKind, Source},
+    reply_routes::ReplyPrefix,
+    reserved,
+    sharing::{self, Way},
+    subscription::{Counted, Sub, Target},
+    trace::{Missed, Trace},
+};
+
+/// Room for verb, sizes and separators of one encoded message besides its variable parts.
+const LINE_OVERHEAD_BYTES: usize = 48;
+/// How often servers whose members of a queue group have left pass a message on to another one. Each time it takes that one's
+/// last member to leave in the same moment, so more would only help messages in a circle.
+pub const PASSES_MAX: u8 = 4;
+
+/// A message on its way through an account.
+#[derive(Clone, Copy)]
+pub struct Message<'a> {
+    pub account: &'a Arc<Account>,
+    /// Decides who gets it.
+    pub subject: Field<'a>,
+    /// What receivers are shown instead: the subject that a consumer's delivery was stored under.
+    pub shown: Option<Field<'a>>,
+    pub reply: Option<Field<'a>>,
+    pub header_len: usize,
+    /// Header block and payload.
+    pub body: &'a [u8],
+    pub origin: Origin,
+    /// By which services it has come from another account.
+    pub way: Option<&'a Way<'a>>,
+    /// Present if it came into this account over a link.
+    pub relayed: Option<&'a Relayed<'a>>,
+}
+
+/// What the server that sent a message has decided about it.
+#[derive(Clone, Copy)]
+pub struct Relayed<'a> {
+    pub from: LinkKind,
+    /// The [`crate::link::Site`] that it must not return to.
+    pub site: Option<&'a [u8]>,
+    /// What its reply subject was prefixed with.
+    pub reply_prefix: Option<ReplyPrefix>,
+    /// The queue groups that this server was chosen for; `None` is all.
+    pub queues: Option<Queues<'a>>,
+    /// How often a route passed it on because the last member of a queue group had left. If at all, plain subscriptions
+    /// have it already.
+    pub passes: u8,
+    /// Service imports apply to it.
+    pub uses_imports: bool,
+}
+
+impl Message<'_> {
+    #[inline]
+    pub fn source(&self) -> Source {
+        self.relayed
+            .map_or(Source::Local, |relayed| Source::Link(relayed.from))
+    }
+
+    #[inline]
+    fn is_for_queue(&self, name: &[u8]) -> bool {
+        let chosen = self.relayed.and_then(|relayed| relayed.queues);
+        chosen.is_none_or(|chosen| chosen.iter().any(|queue| *queue == *name))
+    }
+
+    #[inline]
+    pub fn is_from_consumer(&self) -> bool {
+        self.shown.is_some()
+            || self
+                .reply
+                .as_deref()
+                .is_some_and(reserved::is_consumer_reply)
+    }
+}
+
+/// Whether a message is followed on its way. Nearly none is: for the others this is [`Unseen`], with which everything
+/// about it is left out when the code is compiled.
+pub trait Followed: Copy {
+    fn trace(&self) -> Option<&Arc<Trace>>;
+}
+
+#[derive(Clone, Copy)]
+pub struct Unseen;
+
+impl Followed for Unseen {
+    #[inline(always)]
+    fn trace(&self) -> Option<&Arc<Trace>> {
+        None
+    }
+}
+
+impl Followed for Option<&Arc<Trace>> {
+    fn trace(&self) -> Option<&Arc<Trace>> {
+        *self
+    }
+}
+
+thread_local! {
+    static MATCHES: RefCell<Matches<Sub>> = RefCell::default();
+}
+
+/// Delivers to all plain subscriptions and to one member of each queue group of `matches`, as far as the [`policy`]
+/// lets a message from its source reach them. Returns whether anybody got it.
+#[inline]
+pub fn deliver<F: Followed>(message: &Message<'_>, matches: &Matches<Sub>, followed: F) -> bool {
+    if message.relayed.is_none()
+        && followed.trace().is_none()
+        && let Some(prefix) = message.account.reply_routes.get(&message.subject)
+    {
+        return reply::redirect(message, prefix);
+    }
+    fan_out(message, matches, followed)
+}
+
+fn fan_out<F: Followed>(message: &Message<'_>, matches: &Matches<Sub>, followed: F) -> bool {
+    let mut delivered = false;
+    let mut hops = Hops::new();
+    if message.relayed.is_none_or(|relayed| relayed.passes == 0) {
+        for sub in matches.plain() {
+            if let Target::Client(target) = &sub.target {
+                delivered |= to_client(message, sub, target, followed);
+            } else if let Some((remote, _)) = sub.remote() {
+                if policy::rule(message.source(), remote.link.kind).forwards {
+                    hops.extend(Hop::to(message, sub));
+                }
+            } else {
+                delivered |= to_local(message, sub, followed);
+            }
+        }
+    }
+    for queue in matches.queues() {
+        if message.is_for_queue(&queue.name) {
+            delivered |= queue::to_one(message, queue, &mut hops, followed);
+        }
+    }
+    if !hops.is_empty() {
+        delivered |= hops::send(message, &mut hops, followed);
+    }
+    delivered
+}
+
+/// [`deliver`] for publishers without a cache of matches.
+pub fn deliver_uncached<F: Followed>(message: &Message<'_>, followed: F) -> bool {
+    // Taken, not borrowed: a handler may publish from inside its delivery.
+    let mut matches = MATCHES.take();
+    message.account.match_into(&message.subject, &mut matches);
+    let delivered = deliver(message, &matches, followed);
+    matches.clear();
+    MATCHES.set(matches);
+    delivered
+}
+
+/// Gives the message to one subscription of this server.
+pub fn to_local<F: Followed>(message: &Message<'_>, sub: &Sub, followed: F) -> bool {
+    match &sub.target {
+        Target::Client(target) => to_client(message, sub, target, followed),
+        Target::Handler(_) => to_handler(message, sub, followed),
+        Target::Service(_) | Target::Shadow(_) => to_other_account(message, sub, followed.trace()),
+        Target::Link(_) => false,
+    }
+}
+
+/// Out of line: few accounts import anything.
+#[cold]
+fn to_other_account(message: &Message<'_>, sub: &Sub, trace: Option<&Arc<Trace>>) -> bool {
+    if sub.is_closed() {
+        return false;
+    }
+    match &sub.target {
+        Target::Service(link) => sharing::request(message, link, trace),
+        Target::Shadow(shadow) => sharing::to_importer(message, shadow, sub.subject(), trace),
+        Target::Client(_) | Target::Handler(_) | Target::Link(_) => false,
+    }
+}
+
+fn to_handler<F: Followed>(message: &Message<'_>, sub: &Sub, followed: F) -> bool {
+    let Target::Handler(handler) = &sub.target else {
+        return false;
+    };
+    let reply = message.reply.as_deref().unwrap_or_default();
+    if sub.is_closed() || (message.is_from_consumer() && !handler.reads_consumers()) {
+        return false;
+    }
+    let delivery = Delivery {
+        account: message.account,
+        subject: message.shown.unwrap_or(message.subject).as_bytes(),
+        routed: &message.subject,
+        reply,
+        body: message.body,
+        header_len: message.header_len,
+        origin: message.origin,
+        trace: followed.trace(),
+        way: message.way,
+    };
+    match followed.trace() {
+        Some(trace) if trace.is_rehearsal() => handler.rehearse(&delivery),
+        _ => handler.deliver(&delivery),
+    }
+    true
+}
+
+#[inline]
+fn to_client<F: Followed>(
+    message: &Message<'_>,
+    sub: &Sub,
+    target: &Arc<Connection>,
+    followed: F,
+) -> bool {
+    let takes = target.is_open() || takes_still(message, target);
+    if sub.is_closed() || !takes || !may_receive(message, sub, target) {
+        if let Some(trace) = followed.trace() {
+            trace.missed(target, sub, why_not(message, sub, target));
+        }
+        return false;
+    }
+    if let Some(trace) = followed.trace()
+        && trace.is_rehearsal()
+    {
+        trace.reached(target, sub);
+        return true;
+    }
+    let Some(sid) = sub.sid_field() else {
+        return false;
+    };
+    let with_headers = message.header_len > 0 && target.has_trait(traits::HEADERS);
+    let body = if with_headers {
+        message.body
+    } else {
+        &message.body[message.header_len..]
+    };
+    let mut out = target.out.lock();
+    let Some(counted) = sub.count_delivery() else {
+        drop(out);
+        if let Some(trace) = followed.trace() {
+            let why = match sub.is_closed() {
+                true => Missed::SubscriptionClosed,
+                false => Missed::LimitReached,
+            };
+            trace.missed(target, sub, why);
+        }
+        return false;
+    };
+    // Before the request is queued: another thread may flush it, and the response arrive, at once.
+    if let (Some(reply), true) = (message.reply, target.has_trait(traits::REPLIES)) {
+        target.grant_reply(&reply);
+    }
+    let size = line_size(message, sid.len()) + body.len();
+    out.append(size, |buf| {
+        let subject = message.shown.unwrap_or(message.subject);
+        if with_headers {
+            encode::hmsg(buf, subject, sid, message.reply, message.header_len, body);
+        } else {
+            encode::msg(buf, subject, sid, message.reply, body);
+        }
+    });
+    out.messages += 1;
+    out.bytes += body.len() as u64;
+    let promised = settle(&mut out, target);
+    drop(out);
+    if let Some(trace) = followed.trace() {
+        trace.reached(target, sub);
+    }
+    if promised {
+        batch::promise(target);
+    }
+    if counted == Counted::Last {
+        finish(message.account, sub, target);
+    }
+    true
+}
+
+/// Whether a connection that is not simply open takes a message. One that is too far behind does not where its publisher
+/// could only wait for it.
+#[cold]
+fn takes_still(message: &Message<'_>, target: &Connection) -> bool {
+    if target.is_closed() {
+        return false;
+    }
+    let is_full = target.has_trait(traits::MISSES) && is_critical(&target.out.lock(), target);
+    target.set_full(is_full);
+    !is_full || message.origin.kind != OriginKind::Client
+}
+
+/// `echo`, and denied subjects inside a wildcard subscription.
+#[inline(always)]
+fn may_receive(message: &Message<'_>, sub: &Sub, target: &Connection) -> bool {
+    if message.origin.connection == target.id
+        && message.origin.kind == OriginKind::Client
+        && !target.has_trait(traits::ECHO)
+    {
+        return false;
+    }
+    !sub.denies_delivery(&message.subject, message.shown.as_deref())
+}
+
+/// Why [`to_client`] does not deliver, for who follows the message.
+fn why_not(message: &Message<'_>, sub: &Sub, target: &Connection) -> Missed {
+    if sub.denies(&message.subject) {
+        Missed::Denied
+    } else if sub.is_closed() {
+        Missed::SubscriptionClosed
+    } else if target.is_closed() {
+        Missed::ClientClosed
+    } else if !target.is_open() {
+        Missed::Behind
+    } else {
+        Missed::NoEcho
+    }
+}
+
+/// The subscription has had all the messages it asked for.
+#[cold]
+fn finish(account: &Account, sub: &Sub, target: &Connection) {
+    if sub.close() {
+        target.forget(sub);
+        account.remove(sub);
+    }
+}
+
+fn line_size(message: &Message<'_>, sid: usize) -> usize {
+    LINE_OVERHEAD_BYTES
+        + message.subject.len()
+        + message.shown.map_or(0, |shown| shown.len())
+        + message.reply.map_or(0, |reply| reply.len())
+        + sid
+}
+
+impl Connection {
+    /// Appends control bytes (`+OK`, `PONG`, `-ERR`, `INFO` …) behind what already waits.
+    pub fn send(self: &Arc<Connection>, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
+        let mut out = self.out.lock();
+        out.append(size, encode);
+        let promised = settle(&mut out, self);
+        drop(out);
+        if promised {
+            batch::promise(self);
+        }
+    }
+
+    /// Like [`Connection::send`], but ahead of the messages that wait. For pings and pongs on a slow link.
+    pub fn send_first(self: &Arc<Connection>, encode: impl FnOnce(&mut Vec<u8>)) {
+        let mut out = self.out.lock();
+        out.prepend(encode);
+        let promised = settle(&mut out, self);
+        drop(out);
+        if promised {
+            batch::promise(self);
+        }
+    }
+
+    /// Whether this connection was asked for an answer on `subject`; if so it is counted.
+    pub fn may_reply(&self, subject: &[u8]) -> bool {
+        self.has_trait(traits::REPLIES)
+            && self
+                .replies
+                .lock()
+                .as_mut()
+                .is_some_and(|grants| grants.take(subject, Instant::now()))
+    }
+
+    #[cold]
+    fn grant_reply(&self, reply: &[u8]) {
+        if let Some(grants) = self.replies.lock().as_mut() {
+            grants.grant(reply, Instant::now());
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! The links that one message is sent on: once each, with the queue groups that were chosen for it.
+
+use smallvec::SmallVec;
+use wire::Field;
+
+use super::{Followed, LINE_OVERHEAD_BYTES, Message, line_size};
+use crate::{
+    backlog::settle,
+    batch,
+    connection::traits,
+    link::{Link, message::encode},
+    sharing::StreamLink,
+    subscription::Sub,
+    trace,
+};
+
+/// One reason to send a message on a link.
+#[derive(Clone, Copy)]
+pub(super) struct Hop<'a> {
+    pub link: &'a Link,
+    queue: Option<&'a [u8]>,
+    /// The link belongs to an account that imports the message.
+    import: Option<&'a StreamLink>,
+}
+
+/// Few clusters have more servers, so this is rarely allocated.
+pub(super) type Hops<'a> = SmallVec<[Hop<'a>; 4]>;
+
+impl<'a> Hop<'a> {
+    pub fn on(link: &'a Link) -> Hop<'a> {
+        Hop {
+            link,
+            queue: None,
+            import: None,
+        }
+    }
+
+    /// The hop to a remote subscription, unless the message came from its site or may not reach it.
+    #[inline]
+    pub fn to(message: &Message<'_>, sub: &'a Sub) -> Option<Hop<'a>> {
+        let (remote, import) = sub.remote()?;
+        let link = &*remote.link;
+        let from = message.relayed.and_then(|relayed| relayed.site);
+        let is_echo = from.is_some() && from == remote.site.as_ref().map(|site| site.as_bytes());
+        if is_echo || link.connection.is_closed() || sub.denies(&message.subject) {
+            return None;
+        }
+        let queue = sub.queue();
+        let allows = |subject: &[u8]| {
+            let shown = message.shown.as_deref();
+            link.filter.allows_outbound(subject, queue)
+                && !shown.is_some_and(|shown| link.filter.permissions.denies_delivery(shown, queue))
+        };
+        let is_allowed = match import {
+            None => allows(&message.subject),
+            Some(import) => import
+                .imported(message)
+                .is_some_and(|subject| allows(&subject)),
+        };
+        is_allowed.then_some(Hop {
+            link,
+            queue,
+            import,
+        })
+    }
+
+    fn destination(&self) -> (u64, usize) {
+        let import = self
+            .import
+            .map_or(0, |import| std::ptr::from_ref(import).addr());
+        (self.link.connection.id, import)
+    }
+}
+
+/// Returns whether the message was sent on any link.
+pub(super) fn send<F: Followed>(message: &Message<'_>, hops: &mut [Hop<'_>], followed: F) -> bool {
+    hops.sort_unstable_by_key(Hop::destination);
+    let mut is_sent = false;
+    for same in hops.chunk_by(|one, other| one.destination() == other.destination()) {
+        let queues: SmallVec<[&[u8]; 2]> = same.iter().filter_map(|hop| hop.queue).collect();
+        is_sent |= match same[0].import {
+            None => send_on(message, same[0].link, &queues, followed),
+            Some(import) => send_imported(message, same[0].link, import, &queues, followed),
+        };
+    }
+    is_sent
+}
+
+#[cold]
+fn send_imported<F: Followed>(
+    message: &Message<'_>,
+    link: &Link,
+    import: &StreamLink,
+    queues: &[&[u8]],
+    followed: F,
+) -> bool {
+    let (Some(importer), Some(subject)) = (import.importer.upgrade(), import.imported(message))
+    else {
+        return false;
+    };
+    let Some(subject) = Field::new(&subject) else {
+        return false;
+    };
+    let message = Message {
+        account: &importer,
+        subject,
+        ..*message
+    };
+    if let Some(trace) = followed.trace() {
+        trace.exported(&importer, &subject);
+        if trace.is_rehearsal() {
+            return true;
+        }
+    }
+    // The peer would report to the importing account, which did not ask.
+    send_on(&message, link, queues, super::Unseen)
+}
+
+fn send_on<F: Followed>(message: &Message<'_>, link: &Link, queues: &[&[u8]], followed: F) -> bool {
+    let connection = &link.connection;
+    if connection.is_closed() {
+        return false;
+    }
+    let marked = match followed.trace() {
+        Some(trace) => Some(trace.next_hop(message)),
+        None => trace::untraced_hop(message),
+    };
+    let marked = marked.as_ref().map(|(header_len, body)| Message {
+        header_len: *header_len,
+        body,
+        ..*message
+    });
+    let message = marked.as_ref().unwrap_or(message);
+    if let (Some(reply), true) = (message.reply, connection.has_trait(traits::REPLIES)) {
+        connection.grant_reply(&reply);
+    }
+    // Before the connection is locked: it may read the account's interest, under whose lock interest is announced.
+    let prefix = crate::link::message::reply_prefix(link, message);
+    let size = line_size(message, message.account.name().len() + LINE_OVERHEAD_BYTES)
+        + queues.iter().map(|queue| queue.len() + 1).sum::<usize>()
+        + message.body.len();
+    let mut out = connection.out.lock();
+    out.append(size, |buf| encode(buf, link, message, prefix, queues));
+    out.messages += 1;
+    out.bytes += message.body.len() as u64;
+    let promised = settle(&mut out, connection);
+    drop(out);
+    if let Some(trace) = followed.trace() {
+        trace.forwarded(connection);
+    }
+    if promised {
+        batch::promise(connection);
+    }
+    let traffic = message.account.link_traffic(link.kind);
+    traffic.outbound.add(1, message.body.len() as u64);
+    true
+}

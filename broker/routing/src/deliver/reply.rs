@@ -1,0 +1,82 @@
+//! Replies on their way back to a request that came through a gateway; see [`crate::reply_routes`].
+
+use subject::Matches;
+use wire::Field;
+
+use super::{
+    Message, Unseen, fan_out,
+    hops::{self, Hop},
+};
+use crate::{
+    policy::{LinkKind, Source},
+    reply_routes::ReplyPrefix,
+    reserved,
+};
+
+/// Sends a reply that was published here to the place that its request named.
+#[cold]
+pub(super) fn redirect(message: &Message<'_>, prefix: ReplyPrefix) -> bool {
+    let subject = prefix.prepend_to(&message.subject);
+    let Some(subject) = Field::new(&subject) else {
+        return false;
+    };
+    let prefixed = Message {
+        subject,
+        ..*message
+    };
+    match message.account.mesh.has_gateways() {
+        true => to_requester(&prefixed),
+        // A hub with gateways subscribes to all such subjects. Without one the prefix leads nowhere.
+        false => to_subscribers(&prefixed, true) || to_subscribers(message, false),
+    }
+}
+
+/// Takes a message with a prefixed subject one hop towards the server that it names, where it is published anew.
+#[cold]
+pub fn to_requester(message: &Message<'_>) -> bool {
+    let mesh = &message.account.mesh;
+    let (Some(own), Some((to, plain))) = (mesh.reply_prefix, ReplyPrefix::split(&message.subject))
+    else {
+        return false;
+    };
+    let may_leave = !matches!(message.source(), Source::Link(kind) if !kind.is_ingress());
+    let link = if to.cluster != own.cluster {
+        let Some(gateway) = mesh.gateway_to(&to.cluster).filter(|_| may_leave) else {
+            return false;
+        };
+        Some(gateway)
+    } else if to.server != own.server && message.source() != Source::Link(LinkKind::Route) {
+        mesh.route_to(&to.server, message.account)
+    } else {
+        None
+    };
+    if let Some(link) = link {
+        return link.filter.allows_outbound(&message.subject, None)
+            && hops::send(message, &mut [Hop::on(&link)], Unseen);
+    }
+    let is_plain = |subject: &Field<'_>| !subject.starts_with(reserved::GATEWAY_REPLY);
+    let Some(subject) = Field::new(plain).filter(is_plain) else {
+        return false;
+    };
+    let published = Message {
+        subject,
+        relayed: None,
+        ..*message
+    };
+    to_subscribers(&published, false)
+}
+
+fn to_subscribers(message: &Message<'_>, only_hubs: bool) -> bool {
+    let mut matches = Matches::default();
+    message.account.match_into(&message.subject, &mut matches);
+    if !only_hubs {
+        return fan_out(message, &matches, Unseen);
+    }
+    let hops = matches
+        .plain()
+        .iter()
+        .filter(|sub| sub.subject().starts_with(reserved::GATEWAY_REPLY));
+    let mut hops: Vec<Hop<'_>> = hops.filter_map(|sub| Hop::to(message, sub)).collect();
+    hops.retain(|hop| hop.link.kind == LinkKind::Hub);
+    hops::send(message, &mut hops, Unseen)
+}

@@ -1,0 +1,214 @@
+//! How many subscriptions of one subject and queue there are, and how many of them each link is told about.
+//!
+//! Nothing is kept per link. What a link has been told follows from these counts and the [`policy`], so it cannot drift
+//! from them, and thousands of leafnodes cost no more memory here than one.
+
+use crate::{
+    link::{Dialect, Link, Site},
+    policy::{self, LinkKind, Source},
+    reserved,
+};
+
+/// Who holds an interest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Holder {
+    Local,
+    /// A mapping or service import, which applies where a message enters the cluster.
+    Ingress,
+    Route,
+    /// A leafnode of another server of the cluster.
+    RoutedSpoke,
+    Spoke,
+    Hub,
+    Gateway,
+}
+
+impl Holder {
+    const ALL: [Holder; 7] = [
+        Holder::Local,
+        Holder::Ingress,
+        Holder::Route,
+        Holder::RoutedSpoke,
+        Holder::Spoke,
+        Holder::Hub,
+        Holder::Gateway,
+    ];
+
+    pub fn behind(kind: LinkKind, has_site: bool) -> Holder {
+        match kind {
+            LinkKind::Route if has_site => Holder::RoutedSpoke,
+            LinkKind::Route => Holder::Route,
+            LinkKind::Spoke => Holder::Spoke,
+            LinkKind::Hub => Holder::Hub,
+            LinkKind::Gateway => Holder::Gateway,
+        }
+    }
+
+    fn is_leafnode(self) -> bool {
+        matches!(self, Holder::RoutedSpoke | Holder::Spoke | Holder::Hub)
+    }
+
+    /// Under which label its interest in `subject` is announced on a link, if at all.
+    pub fn label<'a>(
+        self,
+        site: Option<&'a Site>,
+        link: &Link,
+        subject: &[u8],
+    ) -> Option<Label<'a>> {
+        let source = match self {
+            Holder::Local => Source::Local,
+            Holder::Ingress if !link.kind.is_ingress() => return None,
+            Holder::Ingress if link.ingress_group().is_some() => return Some(Label::Ingress),
+            Holder::Ingress => Source::Local,
+            Holder::Route | Holder::RoutedSpoke => Source::Link(LinkKind::Route),
+            Holder::Spoke => Source::Link(LinkKind::Spoke),
+            Holder::Hub => Source::Link(LinkKind::Hub),
+            Holder::Gateway => Source::Link(LinkKind::Gateway),
+        };
+        let is_announced = policy::rule(source, link.kind).announces;
+        match &link.dialect {
+            Dialect::Route { knows_sites, .. } => is_announced.then(|| match site {
+                Some(site) if *knows_sites => Label::Site(site),
+                _ => Label::Plain,
+            }),
+            Dialect::Leaf {
+                site: own,
+                is_isolated,
+                ..
+            } => {
+                let is_hidden = site == Some(own) || *is_isolated && self.is_leafnode();
+                // A loop marker goes everywhere, so that it can come back.
+                let is_marker = subject.starts_with(reserved::LOOP_MARKER);
+                (!is_hidden && (is_announced || is_marker)).then_some(Label::Plain)
+            }
+            Dialect::Gateway { .. } => is_announced.then_some(Label::Plain),
+        }
+    }
+}
+
+/// Interest that a link's protocol keeps apart although subject and queue are the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Label<'a> {
+    Plain,
+    /// On a route: that of a leafnode at this site.
+    Site(&'a Site),
+    /// See `ingress_group` of [`Dialect::Leaf`].
+    Ingress,
+}
+
+/// The subscriptions of one subject and queue. Members of a queue group count with their weight.
+#[derive(Default)]
+pub struct Counts {
+    local: u64,
+    /// Absent for most subjects.
+    others: Option<Box<Others>>,
+}
+
+#[derive(Default)]
+struct Others {
+    totals: [u64; Holder::ALL.len()],
+    /// The part of the totals that has a site, sorted.
+    sites: Vec<(Site, Holder, u64)>,
+}
+
+impl Others {
+    fn find(&self, site: &Site, holder: Holder) -> Result<usize, usize> {
+        self.sites
+            .binary_search_by(|(known, by, _)| (known, *by).cmp(&(site, holder)))
+    }
+}
+
+impl Counts {
+    pub fn add(&mut self, holder: Holder, site: Option<&Site>, change: i64) {
+        if holder == Holder::Local {
+            self.local = self.local.saturating_add_signed(change);
+            return;
+        }
+        let others = self.others.get_or_insert_default();
+        let total = &mut others.totals[holder as usize];
+        *total = total.saturating_add_signed(change);
+        if let Some(site) = site {
+            let at = others.find(site, holder).unwrap_or_else(|at| {
+                others.sites.reserve_exact(usize::from(at == 0));
+                others.sites.insert(at, (site.clone(), holder, 0));
+                at
+            });
+            let count = &mut others.sites[at].2;
+            *count = count.saturating_add_signed(change);
+            if *count == 0 {
+                others.sites.remove(at);
+            }
+        }
+        if others.totals.iter().all(|total| *total == 0) {
+            self.others = None;
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.local == 0 && self.others.is_none()
+    }
+
+    fn total(&self, holder: Holder) -> u64 {
+        match (holder, &self.others) {
+            (Holder::Local, _) => self.local,
+            (_, Some(others)) => others.totals[holder as usize],
+            (_, None) => 0,
+        }
+    }
+
+    fn at(&self, site: &Site, holder: Holder) -> u64 {
+        let others = self.others.as_deref();
+        let found = others.and_then(|others| Some(others.sites[others.find(site, holder).ok()?].2));
+        found.unwrap_or(0)
+    }
+
+    /// Whether so many sites hold this plain interest that one more or less is news for no leafnode.
+    pub fn is_widespread(&self, holder: Holder) -> bool {
+        let sites = self.others.iter().flat_map(|others| &others.sites);
+        sites.filter(|(_, by, _)| *by == holder).nth(2).is_some()
+    }
+
+    /// What a link is told under one label.
+    pub fn weight(&self, link: &Link, label: Label<'_>, subject: &[u8]) -> u64 {
+        match label {
+            Label::Site(site) => self.at(site, Holder::Spoke),
+            Label::Ingress => self.total(Holder::Ingress),
+            Label::Plain if self.others.is_none() => self.local,
+            Label::Plain => Holder::ALL
+                .into_iter()
+                .filter(|holder| holder.label(None, link, subject) == Some(Label::Plain))
+                .map(|holder| self.total(holder).saturating_sub(self.apart(holder, link)))
+                .sum(),
+        }
+    }
+
+    /// The part of a holder's total that is not announced on a link as [`Label::Plain`] because of its site.
+    fn apart(&self, holder: Holder, link: &Link) -> u64 {
+        match &link.dialect {
+            Dialect::Leaf { site, .. } => self.at(site, holder),
+            Dialect::Route { knows_sites, .. } if *knows_sites && holder == Holder::Spoke => {
+                self.total(holder)
+            }
+            Dialect::Route { .. } | Dialect::Gateway { .. } => 0,
+        }
+    }
+
+    /// Calls `tell` with everything that a link is told.
+    pub fn for_link(&self, link: &Link, subject: &[u8], mut tell: impl FnMut(Label<'_>, u64)) {
+        let mut tell = |label: Label<'_>| match self.weight(link, label, subject) {
+            0 => {}
+            weight => tell(label, weight),
+        };
+        tell(Label::Plain);
+        if link.ingress_group().is_some() {
+            tell(Label::Ingress);
+        }
+        if let (Dialect::Route { .. }, Some(others)) = (&link.dialect, &self.others) {
+            for (site, holder, _) in &others.sites {
+                if let Some(label @ Label::Site(_)) = holder.label(Some(site), link, subject) {
+                    tell(label);
+                }
+            }
+        }
+    }
+}

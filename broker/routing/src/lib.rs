@@ -1,0 +1,38 @@
+//! Where messages go: accounts, interest, queue groups, imports and server links, without sockets.
+//!
+//! Sessions of every protocol depend on this crate; it knows none of them. It appends encoded messages to a
+//! [`connection::Connection`] and writes them through the [`connection::Socket`] that the session gave it.
+//!
+//! Start with [`Router`], then [`deliver`] (one message to everyone who wants it) and [`policy`] (what crosses which
+//! kind of link).
+
+pub mod account;
+pub mod backlog;
+pub mod batch;
+pub mod claimed;
+pub mod connection;
+pub mod deliver;
+pub mod delivery;
+pub mod elsewhere;
+mod interest;
+pub mod link;
+pub mod lookups;
+pub mod mappings;
+pub mod mesh;
+pub mod outbound;
+pub mod permission;
+pub mod policy;
+pub mod protocol_log;
+pub mod publisher;
+pub mod rate;
+pub mod reply_routes;
+pub mod reserved;
+mod router;
+pub mod sharing;
+pub mod snapshot;
+pub mod subs;
+pub mod subscription;
+pub mod trace;
+pub mod traffic;
+
+pub use router::{Router, RouterOptions};

@@ -1,0 +1,103 @@
+//! A connection to another server, as routing sees it.
+//!
+//! - [`filter`]: which subjects may cross it.
+//! - [`subscriptions`]: the interest that the other server has announced.
+//! - [`inbound`]: the messages that it sends.
+//! - [`announce`] and [`message`]: how interest and messages are written to it.
+
+mod announce;
+pub mod filter;
+pub mod inbound;
+pub mod message;
+pub mod subscriptions;
+
+use std::{collections::HashSet, sync::Arc};
+
+use parking_lot::Mutex;
+
+use self::filter::Filter;
+use crate::{connection::Connection, policy::LinkKind, reply_routes::Hash};
+
+/// Names the cluster, or the standalone server, at the other end of a leafnode link. Neither interest nor messages
+/// return to the site that they came from, over whichever link.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Site(Arc<Vec<u8>>);
+
+impl Site {
+    /// Longest name that is kept as it is.
+    pub const BYTES_MAX: usize = 256;
+
+    /// Any text becomes a name that fits on a control line.
+    pub fn new(name: &[u8]) -> Site {
+        let name = match wire::Field::new(name) {
+            Some(_) if name.len() <= Site::BYTES_MAX => name.to_vec(),
+            _ => crate::reply_routes::digest::<24>(name).to_vec(),
+        };
+        Site(Arc::new(name))
+    }
+
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// Whether a route carries the account of this name and [`crate::account::name_hash`].
+pub type Carries = Box<dyn Fn(&str, u32) -> bool + Send + Sync>;
+
+/// What differs between the protocols of links.
+pub enum Dialect {
+    Route {
+        carries: Carries,
+        /// The peer understands sites and gateway reply prefixes. Older versions do not.
+        knows_sites: bool,
+    },
+    Leaf {
+        site: Site,
+        /// It is told no interest of other leafnodes.
+        is_isolated: bool,
+        /// Every server of a clustered spoke has the same mappings and imports, and must not each get the message. They
+        /// announce those subjects as this queue group.
+        ingress_group: Option<Box<[u8]>>,
+    },
+    Gateway {
+        /// The name of this server's cluster.
+        local_name: String,
+        /// Accounts that the peer was told are in interest-only mode.
+        switched: Mutex<HashSet<String>>,
+    },
+}
+
+pub struct Link {
+    pub connection: Arc<Connection>,
+    pub kind: LinkKind,
+    pub dialect: Dialect,
+    pub filter: Filter,
+    /// The peer takes header blocks.
+    pub has_headers: bool,
+    /// What gateway replies name it by: the hash of a route's server id, or of a gateway's cluster name.
+    pub reply_hash: Hash,
+}
+
+impl Link {
+    #[inline]
+    pub fn site(&self) -> Option<&Site> {
+        match &self.dialect {
+            Dialect::Leaf { site, .. } => Some(site),
+            Dialect::Route { .. } | Dialect::Gateway { .. } => None,
+        }
+    }
+
+    pub(crate) fn ingress_group(&self) -> Option<&[u8]> {
+        match &self.dialect {
+            Dialect::Leaf { ingress_group, .. } => ingress_group.as_deref(),
+            Dialect::Route { .. } | Dialect::Gateway { .. } => None,
+        }
+    }
+
+    pub(crate) fn carries(&self, account: &str, hash: u32) -> bool {
+        match &self.dialect {
+            Dialect::Route { carries, .. } => carries(account, hash),
+            Dialect::Leaf { .. } | Dialect::Gateway { .. } => true,
+        }
+    }
+}

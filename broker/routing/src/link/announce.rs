@@ -1,0 +1,92 @@
+//! How interest is written to a link.
+
+use wire::{
+    Field, gateway, leaf,
+    route::{self, FIELDS_BYTES_MAX, Interest, Queue},
+};
+
+use super::{Dialect, Link, message::warn_unroutable};
+use crate::interest::Label;
+
+/// Verb, weight and separators of an interest line.
+const LINE_OVERHEAD_BYTES: usize = 32;
+/// The largest weight with nine digits, which is what peers parse.
+const WEIGHT_MAX: u64 = 999_999_999;
+
+impl Link {
+    /// Tells the peer that the interest in a subject and queue has this weight now; 0 withdraws it.
+    pub(crate) fn announce(
+        &self,
+        account: &str,
+        subject: &[u8],
+        queue: Option<&[u8]>,
+        label: Label<'_>,
+        weight: u64,
+    ) {
+        if !self.filter.allows_announcing(subject) {
+            return;
+        }
+        let (site, queue) = match label {
+            Label::Plain => (None, queue),
+            Label::Site(site) => (Some(site.as_bytes()), queue),
+            Label::Ingress => (None, self.ingress_group()),
+        };
+        let len = |text: Option<&[u8]>| text.map_or(0, <[u8]>::len);
+        let size = account.len() + subject.len() + len(queue) + len(site);
+        let interest = interest(account, subject, queue, site, weight);
+        let Some(interest) = interest.filter(|_| size <= FIELDS_BYTES_MAX) else {
+            return warn_unroutable(account, "subscription");
+        };
+        self.connection.send(size + LINE_OVERHEAD_BYTES, |out| {
+            if let Dialect::Gateway {
+                local_name,
+                switched,
+            } = &self.dialect
+            {
+                let mut switched = switched.lock();
+                if !switched.contains(account) {
+                    switched.insert(account.to_owned());
+                    gateway::switch_to_interest_only(out, local_name, account);
+                }
+            }
+            match (&self.dialect, weight) {
+                (Dialect::Leaf { .. }, 0) => leaf::unsub(out, &interest),
+                (Dialect::Leaf { .. }, _) => leaf::sub(out, &interest),
+                (Dialect::Route { .. } | Dialect::Gateway { .. }, 0) => {
+                    route::encode::unsub(out, &interest);
+                }
+                (Dialect::Route { .. } | Dialect::Gateway { .. }, _) => {
+                    route::encode::sub(out, &interest);
+                }
+            }
+        });
+    }
+
+    /// Whether the peer must hear that a weight has changed by `change` and is `now`.
+    pub(crate) fn is_news(&self, is_queue: bool, change: i64, now: u64) -> bool {
+        // Gateways choose by round-trip time, not by weight.
+        let has_weights = is_queue && !matches!(self.dialect, Dialect::Gateway { .. });
+        has_weights || now == 0 || i64::try_from(now) == Ok(change)
+    }
+}
+
+fn interest<'a>(
+    account: &'a str,
+    subject: &'a [u8],
+    queue: Option<&'a [u8]>,
+    site: Option<&'a [u8]>,
+    weight: u64,
+) -> Option<Interest<'a>> {
+    Some(Interest {
+        origin: site.and_then(Field::new),
+        account: Some(Field::new(account.as_bytes())?),
+        subject: Field::new(subject)?,
+        queue: match queue {
+            Some(name) => Some(Queue {
+                name: Field::new(name)?,
+                weight: weight.min(WEIGHT_MAX) as u32,
+            }),
+            None => None,
+        },
+    })
+}

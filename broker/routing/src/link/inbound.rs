@@ -1,0 +1,263 @@
+//! Messages that arrive on a link.
+
+use std::{collections::HashMap, sync::Arc, time::Instant};
+
+use subject::{MatchCache, Matches};
+use wire::{Field, headers, route};
+
+use super::{Link, message};
+use crate::{
+    account::Account,
+    deliver::{self, Message, Relayed, Unseen},
+    delivery::Origin,
+    policy::{LinkKind, Source},
+    reserved,
+    router::Router,
+    sharing,
+    subscription::Sub,
+    trace::{self, Arrival, Wish},
+};
+
+/// Recent matches remembered per link and account.
+const MATCHES_CACHED: usize = 1024;
+
+/// The peer sent a message that its permissions forbid.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Denied;
+
+/// Receives the messages of one link in one account.
+pub struct Inbound {
+    account: Arc<Account>,
+    cache: MatchCache<Sub>,
+}
+
+/// Receives the messages of a link that carries many accounts.
+#[derive(Default)]
+pub struct InboundByAccount(HashMap<Box<[u8]>, Inbound>);
+
+impl InboundByAccount {
+    /// A message for an unknown account is dropped.
+    pub fn receive(&mut self, router: &Arc<Router>, link: &Link, message: &route::Message<'_>) {
+        let Some(name) = message.account.as_deref() else {
+            return;
+        };
+        let inbound = match self.0.get_mut(name) {
+            Some(inbound) => inbound,
+            None => {
+                let account = std::str::from_utf8(name).ok();
+                let Some(account) = account.and_then(|name| router.existing_account(name)) else {
+                    return;
+                };
+                let entry = self.0.entry(name.into());
+                entry.or_insert(Inbound::new(router, account))
+            }
+        };
+        // These links have no permissions to violate.
+        let _ = inbound.receive(router, link, message);
+    }
+}
+
+impl Inbound {
+    pub fn new(router: &Router, account: Arc<Account>) -> Inbound {
+        Inbound {
+            cache: router.match_cache(&account, MATCHES_CACHED),
+            account,
+        }
+    }
+
+    pub fn receive(
+        &mut self,
+        router: &Arc<Router>,
+        link: &Link,
+        received: &route::Message<'_>,
+    ) -> Result<(), Denied> {
+        let Inbound { account, cache } = self;
+        let traffic = account.link_traffic(link.kind);
+        traffic.inbound.add(1, received.message.len() as u64);
+        let fields = message::decode(link, received);
+        let plain_subject = reserved::without_gateway_prefix(&received.subject);
+        if link.filter.is_blocked(plain_subject) {
+            return Ok(());
+        }
+        if link.filter.permissions.rules().is_some() && !permits(link, plain_subject, fields.shown)?
+        {
+            return Ok(());
+        }
+        // A spoke could divert any subject with a prefix of its choice.
+        let reply_prefix = fields.reply_prefix.filter(|_| link.kind != LinkKind::Spoke);
+        if let Some(reply) = fields.reply.as_deref() {
+            if let Some(prefix) = reply_prefix {
+                account.reply_routes.remember(reply, prefix, Instant::now());
+            }
+            if sharing::is_measured(reply) && !link.kind.is_ingress() {
+                router.begin_measure(account, reply);
+            }
+        }
+        let group = link.ingress_group();
+        let is_chosen =
+            group.is_none_or(|group| received.queues.iter().any(|name| *name == *group));
+        let relayed = Relayed {
+            from: link.kind,
+            site: fields.site,
+            reply_prefix,
+            queues: Some(received.queues),
+            passes: fields.passes,
+            uses_imports: link.kind.is_ingress() && is_chosen,
+        };
+        let attributed = attribute_to_spoke(link, account, received, fields.reply);
+        let (header_len, body) = match &attributed {
+            Some((header_len, body)) => (*header_len, &body[..]),
+            None => (received.header_len, received.message),
+        };
+        let message = Message {
+            account,
+            subject: received.subject,
+            shown: fields.shown,
+            reply: fields.reply,
+            header_len,
+            body,
+            origin: Origin {
+                kind: link.connection.kind,
+                connection: link.connection.id,
+            },
+            way: None,
+            relayed: Some(&relayed),
+        };
+        if plain_subject.len() < received.subject.len() && account.mesh.has_gateways() {
+            deliver::to_requester(&message);
+        } else if let Some(matches) = cache.get(account.generation(), &message.subject) {
+            deliver_traced(router, link, &message, matches, None);
+        } else {
+            // As for clients, mappings and matches are read together, and what is mapped is never cached.
+            let found = account.with_list(|list| {
+                let mapped = link
+                    .kind
+                    .is_ingress()
+                    .then(|| account.mapped(&message.subject));
+                match mapped.flatten() {
+                    Some(mapped) => Err(mapped),
+                    None => Ok(cache.fill(list, &message.subject)),
+                }
+            });
+            match found {
+                Ok(matches) => deliver_traced(router, link, &message, matches, None),
+                Err(mapped) if is_chosen => {
+                    deliver_mapped(router, link, &message, relayed, &mapped)
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a peer with permissions may send this message. Only what a correctly configured one never sends is an error.
+#[cold]
+fn permits(link: &Link, subject: &[u8], shown: Option<Field<'_>>) -> Result<bool, Denied> {
+    let permissions = &link.filter.permissions;
+    if let (Some(shown), Some(rules)) = (shown, permissions.rules()) {
+        let mut denied = rules.publish.deny.iter();
+        if denied.any(|denied| subject::matches(denied.as_bytes(), &shown)) {
+            return Ok(false);
+        }
+    }
+    // Only the receiver of a request knows the token in the reply subject of an import.
+    if permissions.can_publish(subject)
+        || subject.starts_with(headers::SERVICE_REPLY.as_bytes())
+        || link.connection.may_reply(subject)
+    {
+        return Ok(true);
+    }
+    match subject.starts_with(reserved::ACK) {
+        true => Ok(false),
+        false => Err(Denied),
+    }
+}
+
+/// Services trust the header that names the sender of an imported request. A spoke may speak only for its own account.
+#[inline]
+fn attribute_to_spoke(
+    link: &Link,
+    account: &Account,
+    received: &route::Message<'_>,
+    reply: Option<Field<'_>>,
+) -> Option<(usize, Vec<u8>)> {
+    if received.header_len == 0 || link.kind != LinkKind::Spoke {
+        return None;
+    }
+    let claimed = headers::request_info(received.headers(), &reply?)?;
+    let info = sharing::confined_to(account, claimed);
+    let block = headers::with_trusted(received.headers(), headers::REQUEST_INFO, info);
+    Some(trace::with_block(block, received.payload()))
+}
+
+#[cold]
+fn deliver_mapped(
+    router: &Router,
+    link: &Link,
+    message: &Message<'_>,
+    mut relayed: Relayed<'_>,
+    mapped: &[u8],
+) {
+    let Some(subject) = Field::new(mapped).filter(|subject| !reserved::is_subject(subject)) else {
+        return;
+    };
+    if link.ingress_group().is_some() {
+        // The hub sent it to this server alone, which serves the whole cluster with it.
+        relayed.from = LinkKind::Spoke;
+    }
+    if link.ingress_group().is_some() || subject != message.subject {
+        // The sender chose its queue groups for another subject.
+        relayed.queues = None;
+    }
+    let mut matches = Matches::default();
+    message.account.match_into(&subject, &mut matches);
+    let message = Message {
+        relayed: Some(&relayed),
+        ..*message
+    };
+    deliver_traced(router, link, &message, &matches, Some(subject));
+}
+
+#[inline]
+fn deliver_traced(
+    router: &Router,
+    link: &Link,
+    arrived: &Message<'_>,
+    matches: &Matches<Sub>,
+    mapped: Option<Field<'_>>,
+) {
+    let message = Message {
+        subject: mapped.unwrap_or(arrived.subject),
+        ..*arrived
+    };
+    let block = &message.body[..message.header_len];
+    if block.is_empty() || !trace::request::is_possible(block, message.account) {
+        deliver::deliver(&message, matches, Unseen);
+        return;
+    }
+    let arrival = Arrival {
+        router,
+        connection: &link.connection,
+        message: arrived,
+        size: message.body.len(),
+    };
+    // In a mesh, the server where it was published has checked the destination.
+    let is_checked = matches!(arrived.source(), Source::Link(kind) if !kind.is_ingress());
+    let may_publish = |destination: &[u8]| {
+        is_checked
+            || !reserved::is_subject(destination)
+                && !link.filter.is_blocked(destination)
+                && (link.kind == LinkKind::Hub || permits(link, destination, None) == Ok(true))
+    };
+    match arrival.wish(may_publish) {
+        Wish::Unseen | Wish::Untraced(_) => drop(deliver::deliver(&message, matches, Unseen)),
+        Wish::Followed(trace) => {
+            if message.subject != arrived.subject {
+                trace.mapped(&message.subject);
+            }
+            deliver::deliver(&message, matches, Some(&trace));
+        }
+        Wish::Dropped | Wish::Denied(_) => {}
+    }
+}

@@ -1,0 +1,104 @@
+//! How often it was looked up who is interested in a subject, and how often it was known already.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use subject::{CacheTally, Cached, MatchCache};
+
+use crate::{account::Account, subscription::Sub};
+
+/// Caches that are remembered before it is looked which of them are gone.
+const CACHES_MIN: usize = 4;
+
+/// The numbers of one account, or of several together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lookups {
+    /// Subscriptions that were ever added and removed, those of other servers included.
+    pub inserts: u64,
+    pub removes: u64,
+    pub matches: u64,
+    /// How many of `matches` a publisher had remembered.
+    pub hits: u64,
+    pub cached: Cached,
+}
+
+impl Lookups {
+    #[must_use]
+    pub fn and(self, other: Lookups) -> Lookups {
+        Lookups {
+            inserts: self.inserts + other.inserts,
+            removes: self.removes + other.removes,
+            matches: self.matches + other.matches,
+            hits: self.hits + other.hits,
+            cached: together(self.cached, other.cached),
+        }
+    }
+}
+
+fn together(one: Cached, other: Cached) -> Cached {
+    Cached {
+        answers: one.answers + other.answers,
+        receivers: one.receivers + other.receivers,
+        receivers_max: one.receivers_max.max(other.receivers_max),
+    }
+}
+
+/// What the caches of an account's publishers tell.
+#[derive(Default)]
+pub struct Caches {
+    /// Some of them are gone.
+    known: Vec<Arc<CacheTally>>,
+    past_hits: u64,
+    past_misses: u64,
+}
+
+impl Caches {
+    fn add(&mut self, cache: Arc<CacheTally>) {
+        if self.known.len() == self.known.capacity() {
+            self.retire();
+            self.known.reserve(self.known.len().max(CACHES_MIN));
+        }
+        self.known.push(cache);
+    }
+
+    /// Keeps of caches that are gone only what they counted.
+    fn retire(&mut self) {
+        let (hits, misses) = (&mut self.past_hits, &mut self.past_misses);
+        self.known.retain(|cache| {
+            let is_gone = Arc::strong_count(cache) == 1;
+            if is_gone {
+                *hits += cache.hits();
+                *misses += cache.misses();
+            }
+            !is_gone
+        });
+    }
+}
+
+impl Account {
+    /// Remembers up to so many recent matches for somebody who publishes into this account.
+    pub fn match_cache(&self, slots_max: usize) -> MatchCache<Sub> {
+        let cache = MatchCache::new(slots_max);
+        self.caches.lock().add(cache.tally().clone());
+        cache
+    }
+
+    pub fn lookups(&self) -> Lookups {
+        let generation = self.generation();
+        let (inserts, removes) = self.changes();
+        let mut caches = self.caches.lock();
+        caches.retire();
+        let sum = |count: fn(&CacheTally) -> u64| {
+            caches.known.iter().map(|cache| count(cache)).sum::<u64>()
+        };
+        let hits = caches.past_hits + sum(CacheTally::hits);
+        let misses = caches.past_misses + sum(CacheTally::misses);
+        let cached = caches.known.iter().map(|cache| cache.cached(generation));
+        Lookups {
+            inserts,
+            removes,
+            matches: hits + misses + self.uncached_matches.load(Ordering::Relaxed),
+            hits,
+            cached: cached.fold(Cached::default(), together),
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! The links that carry all accounts: routes and gateways.
+
+use std::sync::Arc;
+
+use identity::Permissions;
+use parking_lot::RwLock;
+
+use crate::{
+    account::Account,
+    connection::Connection,
+    link::Link,
+    policy::LinkKind,
+    reply_routes::{Hash, ReplyPrefix},
+};
+
+#[derive(Default)]
+pub struct Mesh {
+    pub(crate) is_clustered: bool,
+    /// Present if this server has gateways.
+    pub(crate) reply_prefix: Option<ReplyPrefix>,
+    /// The links that interest is announced on: routes and inbound gateways.
+    pub(crate) listeners: RwLock<Vec<Arc<Link>>>,
+    /// Outbound gateways, which carry messages.
+    gateways: RwLock<Vec<Arc<Link>>>,
+    /// Interest is announced on routes as far as these permit publishing.
+    route_permissions: RwLock<Permissions>,
+}
+
+impl Mesh {
+    pub fn new(
+        route_permissions: Option<Permissions>,
+        reply_prefix: Option<ReplyPrefix>,
+    ) -> Arc<Mesh> {
+        Arc::new(Mesh {
+            is_clustered: route_permissions.is_some(),
+            reply_prefix,
+            route_permissions: RwLock::new(route_permissions.unwrap_or_default()),
+            ..Mesh::default()
+        })
+    }
+
+    pub fn is_clustered(&self) -> bool {
+        self.is_clustered
+    }
+
+    pub fn has_gateways(&self) -> bool {
+        self.reply_prefix.is_some()
+    }
+
+    /// Announces changes of interest on a link from now on. [`Mesh::announce_all`] tells it the present state.
+    pub fn add_listener(&self, link: Arc<Link>) {
+        self.listeners.write().push(link);
+    }
+
+    pub fn add_outbound_gateway(&self, link: Arc<Link>) {
+        self.gateways.write().push(link);
+    }
+
+    pub fn forget(&self, connection: &Arc<Connection>) {
+        for links in [&self.listeners, &self.gateways] {
+            links
+                .write()
+                .retain(|link| !Arc::ptr_eq(&link.connection, connection));
+        }
+    }
+
+    pub fn announce_all(&self, link: &Link, accounts: &[Arc<Account>]) {
+        for account in accounts {
+            account.announce_all(link, |subject| {
+                self.may_announce(link, subject).then_some(true)
+            });
+        }
+    }
+
+    pub(crate) fn may_announce(&self, link: &Link, subject: &[u8]) -> bool {
+        link.kind != LinkKind::Route || self.route_permissions.read().can_publish(subject)
+    }
+
+    /// Replaces what routes may be told, and tells them what that changes.
+    pub fn set_route_permissions(&self, new: Permissions, accounts: &[Arc<Account>]) {
+        let old = std::mem::replace(&mut *self.route_permissions.write(), new.clone());
+        if old.rules() == new.rules() {
+            return;
+        }
+        let listeners = self.listeners.read().clone();
+        for route in listeners.iter().filter(|link| link.kind == LinkKind::Route) {
+            for account in accounts {
+                account.announce_all(route, |subject| {
+                    let may = new.can_publish(subject);
+                    (may != old.can_publish(subject)).then_some(may)
+                });
+            }
+        }
+    }
+
+    pub(crate) fn gateway_to(&self, cluster: &Hash) -> Option<Arc<Link>> {
+        let gateways = self.gateways.read();
+        let found = gateways.iter().find(|link| link.reply_hash == *cluster);
+        found.cloned()
+    }
+
+    pub(crate) fn route_to(&self, server: &Hash, account: &Account) -> Option<Arc<Link>> {
+        let listeners = self.listeners.read();
+        let found = listeners.iter().find(|link| {
+            link.kind == LinkKind::Route
+                && link.reply_hash == *server
+                && account.is_carried_by(link)
+        });
+        found.cloned()
+    }
+}

@@ -1,0 +1,94 @@
+//! Messages that code of this process publishes.
+
+use std::{cell::RefCell, mem, sync::Arc};
+
+use subject::Matches;
+use wire::{Escaped, Field};
+
+use crate::{
+    account::Account,
+    batch,
+    deliver::{self, Message, Unseen},
+    delivery::{Origin, Publish},
+    subscription::Sub,
+};
+
+/// A message longer than this leaves no buffer behind.
+const BODY_KEEP_BYTES: usize = 64 * 1024;
+
+thread_local! {
+    static BUFFERS: RefCell<Buffers> = RefCell::default();
+}
+
+/// Publishes messages one after the other. Who wants a subject is looked up once for all that follow each other on it,
+/// unless somebody comes or goes meanwhile.
+pub struct Publisher<'a> {
+    account: &'a Arc<Account>,
+    buffers: Buffers,
+    /// The latest subject, and the generation of the account's subscriptions in which it was looked up.
+    matched: Option<(u64, &'a [u8])>,
+}
+
+#[derive(Default)]
+struct Buffers {
+    matches: Matches<Sub>,
+    /// Header block and payload of one message.
+    body: Vec<u8>,
+}
+
+impl<'a> Publisher<'a> {
+    pub fn new(account: &'a Arc<Account>) -> Publisher<'a> {
+        Publisher {
+            account,
+            // Taken, not borrowed: a handler may publish from inside its delivery.
+            buffers: BUFFERS.take(),
+            matched: None,
+        }
+    }
+
+    /// Returns whether anybody, here or on another server, was interested. Nobody is in a subject with whitespace.
+    pub fn publish(&mut self, publish: &Publish<'a>) -> bool {
+        let Some(subject) = Field::new(publish.subject) else {
+            return false;
+        };
+        let (shown, reply) = (Escaped::new(publish.shown), Escaped::new(publish.reply));
+        let Buffers { matches, body } = &mut self.buffers;
+        let wanted = Some((self.account.generation(), publish.subject));
+        if self.matched != wanted {
+            matches.clear();
+            self.account.match_into(publish.subject, matches);
+            self.matched = wanted;
+        }
+        let body = match publish.headers {
+            b"" => publish.payload,
+            headers => {
+                body.clear();
+                body.extend_from_slice(headers);
+                body.extend_from_slice(publish.payload);
+                body
+            }
+        };
+        let message = Message {
+            account: self.account,
+            subject,
+            shown: shown.field(),
+            reply: reply.field(),
+            header_len: publish.headers.len(),
+            body,
+            origin: Origin::SYSTEM,
+            way: None,
+            relayed: None,
+        };
+        batch::run(|| deliver::deliver(&message, matches, Unseen))
+    }
+}
+
+impl Drop for Publisher<'_> {
+    fn drop(&mut self) {
+        let mut buffers = mem::take(&mut self.buffers);
+        buffers.matches.clear();
+        buffers.body.clear();
+        buffers.body.shrink_to(BODY_KEEP_BYTES);
+        BUFFERS.set(buffers);
+    }
+}

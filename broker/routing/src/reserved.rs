@@ -1,0 +1,74 @@
+//! Subjects that carry server metadata. Clients can neither publish to the first kind nor name the second as a reply
+//! subject, which is why servers may trust them. `docs/security.md` lists every such marker.
+
+use wire::headers::SERVICE_REPLY;
+
+/// Appended to the reply subject of an imported service by the server that reports a latency measurement.
+pub const MEASUREMENT: &[u8] = b".T.M";
+/// The reply subject of every message that a JetStream consumer delivers.
+pub const ACK: &[u8] = b"$JS.ACK.";
+/// The reply subject of a consumer's flow control request.
+const FLOW_CONTROL: &[u8] = b"$JS.FC.";
+/// API requests that a follower relays to its leader, after permissions were checked on the public subject.
+const RELAYED: &[u8] = b"$JS.LEADER.";
+/// Replies from other clusters.
+pub const GATEWAY_REPLY: &[u8] = b"_GR_.";
+const GATEWAY_REPLIES: [&[u8]; 2] = [GATEWAY_REPLY, b"$GR."];
+/// Each account of a server with leafnodes subscribes to one such subject. If that interest comes back, the links form a loop.
+pub const LOOP_MARKER: &[u8] = b"$LDS.";
+/// The queue group that only servers may join.
+pub const SYSTEM_QUEUE: &[u8] = b"_sys_";
+/// nats-server's Raft subjects, which are open to the system account.
+pub const CONSENSUS: &[u8] = b"$NRG.";
+/// What nearly all reply subjects begin with.
+const INBOX: &[u8] = b"_INBOX.";
+
+/// Whether only servers publish to this subject.
+#[inline(always)]
+pub fn is_subject(subject: &[u8]) -> bool {
+    matches!(subject.first(), Some(b'$' | b'_'))
+        && (is_gateway_reply(subject)
+            || subject.starts_with(CONSENSUS)
+            || subject.starts_with(RELAYED)
+            || (subject.starts_with(SERVICE_REPLY.as_bytes()) && subject.ends_with(MEASUREMENT)))
+}
+
+/// Whether only servers use this reply subject.
+#[inline]
+pub fn is_reply(reply: &[u8]) -> bool {
+    !reply.starts_with(INBOX)
+        && (reply.starts_with(SERVICE_REPLY.as_bytes())
+            || reply.starts_with(ACK)
+            || is_gateway_reply(reply))
+}
+
+/// Whether a message with this reply subject was sent by a consumer, to wherever its user pointed it.
+#[inline]
+pub fn is_consumer_reply(reply: &[u8]) -> bool {
+    reply.starts_with(ACK) || reply.starts_with(FLOW_CONTROL)
+}
+
+/// Whether interest in this subject serves the links themselves, and so is exempt from permissions.
+pub fn is_link_control(subject: &[u8]) -> bool {
+    subject.starts_with(LOOP_MARKER) && subject::is_literal(subject) || is_gateway_reply(subject)
+}
+
+/// The subject that permissions are about.
+#[inline]
+pub fn without_gateway_prefix(subject: &[u8]) -> &[u8] {
+    crate::reply_routes::ReplyPrefix::split(subject).map_or(subject, |(_, plain)| plain)
+}
+
+/// Whether the server itself executes requests to this subject.
+pub fn is_server_api(subject: &[u8]) -> bool {
+    [b"$JS.API.", RELAYED, b"$SYS."]
+        .iter()
+        .any(|prefix| subject.starts_with(prefix))
+}
+
+#[inline]
+fn is_gateway_reply(subject: &[u8]) -> bool {
+    GATEWAY_REPLIES
+        .iter()
+        .any(|prefix| subject.starts_with(prefix))
+}

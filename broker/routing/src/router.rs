@@ -1,0 +1,267 @@
+//! The accounts and clients of one server, and the way in for code of this process.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use arc_swap::ArcSwapOption;
+use parking_lot::{Mutex, RwLock};
+use subject::MatchCache;
+
+use crate::{
+    account::{Account, InterestWatcher},
+    batch,
+    connection::Connection,
+    delivery::{Handler, Publish, SubscriptionId, WatchId},
+    mesh::Mesh,
+    publisher::Publisher,
+    sharing::Definitions,
+    subscription::{NewSub, Sub, Target},
+    trace::TraceWatcher,
+};
+
+pub struct RouterOptions {
+    pub server_name: String,
+    pub cluster_name: Option<String>,
+    pub system_account: String,
+    /// Publishers do not remember who got their last messages.
+    pub no_match_cache: bool,
+    pub mesh: Arc<Mesh>,
+}
+
+pub struct Router {
+    server_name: String,
+    cluster_name: Mutex<Option<String>>,
+    system_account: String,
+    no_match_cache: bool,
+    mesh: Arc<Mesh>,
+    accounts: RwLock<BTreeMap<String, Arc<Account>>>,
+    /// Client connections by id.
+    pub clients: Mutex<HashMap<u64, Arc<Connection>>>,
+    /// Leafnode connections by id.
+    pub leaf_connections: Mutex<HashMap<u64, Arc<Connection>>>,
+    handlers: Mutex<HashMap<SubscriptionId, (Arc<Account>, Sub)>>,
+    watches: Mutex<HashMap<WatchId, Arc<Account>>>,
+    pub(crate) sharing: Mutex<Definitions>,
+    pub(crate) trace_watcher: ArcSwapOption<TraceWatcher>,
+    next_id: AtomicU64,
+}
+
+impl Router {
+    pub fn new(options: RouterOptions) -> Arc<Router> {
+        Arc::new(Router {
+            server_name: options.server_name,
+            cluster_name: Mutex::new(options.cluster_name),
+            system_account: options.system_account,
+            no_match_cache: options.no_match_cache,
+            mesh: options.mesh,
+            accounts: RwLock::default(),
+            clients: Mutex::default(),
+            leaf_connections: Mutex::default(),
+            handlers: Mutex::default(),
+            watches: Mutex::default(),
+            sharing: Mutex::default(),
+            trace_watcher: ArcSwapOption::empty(),
+            next_id: AtomicU64::new(1),
+        })
+    }
+
+    pub fn server_name(&self) -> &str {
+        &self.server_name
+    }
+
+    pub fn system_account(&self) -> &str {
+        &self.system_account
+    }
+
+    pub fn cluster_name(&self) -> Option<String> {
+        self.cluster_name.lock().clone()
+    }
+
+    pub fn set_cluster_name(&self, name: &str) {
+        let before = self.cluster_name.lock().replace(name.to_owned());
+        if before.as_deref() != Some(name) {
+            self.renew_mappings();
+        }
+    }
+
+    pub fn mesh(&self) -> &Arc<Mesh> {
+        &self.mesh
+    }
+
+    /// Remembers up to so many recent matches for a publisher, unless they are not to be remembered.
+    pub fn match_cache(&self, account: &Account, slots_max: usize) -> MatchCache<Sub> {
+        account.match_cache(match self.no_match_cache {
+            true => 0,
+            false => slots_max,
+        })
+    }
+
+    pub fn next_id(&self) -> u64 {
+        self.next_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    // Accounts.
+
+    /// The account of that name, made if there is none yet.
+    pub fn account(&self, name: &str) -> Arc<Account> {
+        let account = self.known_account(name);
+        account.set_removed(false);
+        account
+    }
+
+    /// The account of that name, which stays removed if it was.
+    pub fn known_account(&self, name: &str) -> Arc<Account> {
+        if let Some(account) = self.accounts.read().get(name) {
+            return account.clone();
+        }
+        let mut accounts = self.accounts.write();
+        let new = || Account::new(name, self.mesh.clone());
+        accounts.entry(name.to_owned()).or_insert_with(new).clone()
+    }
+
+    pub fn existing_account(&self, name: &str) -> Option<Arc<Account>> {
+        self.accounts
+            .read()
+            .get(name)
+            .filter(|account| !account.is_removed())
+            .cloned()
+    }
+
+    /// Every account, by name.
+    pub fn accounts(&self) -> Vec<Arc<Account>> {
+        let accounts = self.accounts.read();
+        accounts
+            .values()
+            .filter(|account| !account.is_removed())
+            .cloned()
+            .collect()
+    }
+
+    /// The accounts that ever owed an answer to another one, or owe one to another cluster.
+    pub(crate) fn owing_accounts(&self) -> Vec<Arc<Account>> {
+        let accounts = self.accounts.read();
+        let owing = accounts
+            .values()
+            .filter(|account| account.owed.get().is_some() || account.reply_routes.is_active());
+        owing.cloned().collect()
+    }
+
+    pub fn members(&self, account: &Arc<Account>) -> Vec<Arc<Connection>> {
+        let clients = self.clients.lock();
+        let is_member = |connection: &&Arc<Connection>| {
+            let facts = connection.facts.lock();
+            facts
+                .account
+                .as_ref()
+                .is_some_and(|of| Arc::ptr_eq(of, account))
+        };
+        clients.values().filter(is_member).cloned().collect()
+    }
+
+    // The way in for code of this process.
+
+    /// Subscribes a handler. Other servers send it their messages too.
+    pub fn subscribe(
+        &self,
+        account: &str,
+        subject: &str,
+        queue: Option<&str>,
+        handler: Arc<dyn Handler>,
+    ) -> SubscriptionId {
+        self.subscribe_as(account, subject, queue, handler, true)
+    }
+
+    /// Subscribes a handler for messages published on this server only.
+    pub fn subscribe_local(
+        &self,
+        account: &str,
+        subject: &str,
+        queue: Option<&str>,
+        handler: Arc<dyn Handler>,
+    ) -> SubscriptionId {
+        self.subscribe_as(account, subject, queue, handler, false)
+    }
+
+    fn subscribe_as(
+        &self,
+        account: &str,
+        subject: &str,
+        queue: Option<&str>,
+        handler: Arc<dyn Handler>,
+        gossip: bool,
+    ) -> SubscriptionId {
+        let account = self.account(account);
+        let id = SubscriptionId(self.next_id());
+        let sub = Sub::new(NewSub {
+            target: Target::Handler(handler),
+            subject: subject.as_bytes(),
+            queue: queue.unwrap_or_default().as_bytes(),
+            sid: b"",
+            deny: None,
+            weight: 1,
+            gossip,
+        });
+        batch::run(|| account.insert(&sub));
+        self.handlers.lock().insert(id, (account, sub));
+        id
+    }
+
+    /// Ends an internal subscription. A delivery that is under way may still arrive.
+    pub fn unsubscribe(&self, id: SubscriptionId) -> bool {
+        let Some((account, sub)) = self.handlers.lock().remove(&id) else {
+            return false;
+        };
+        sub.close();
+        batch::run(|| account.remove(&sub))
+    }
+
+    /// Publishes a message. Returns whether anybody, here or on another server, was interested.
+    pub fn publish(&self, account: &Arc<Account>, publish: &Publish<'_>) -> bool {
+        Publisher::new(account).publish(publish)
+    }
+
+    /// Runs `f`; what it publishes is written to each receiver once, when it returns.
+    pub fn batch<R>(&self, f: impl FnOnce() -> R) -> R {
+        batch::run(f)
+    }
+
+    /// Whether anybody in the cluster is subscribed to this literal subject.
+    pub fn has_interest(&self, account: &Account, subject: &str) -> bool {
+        account.has_recipient(subject.as_bytes())
+    }
+
+    /// Whether anybody in the cluster is subscribed to exactly this subject, and not only to a
+    /// wildcard that matches it.
+    pub fn has_literal_interest(&self, account: &Account, subject: &str) -> bool {
+        account.has_literal_interest(subject.as_bytes())
+    }
+
+    /// Whether anybody in the cluster is subscribed to exactly this subject: in the queue group, or in none.
+    pub fn has_subscriber(&self, account: &Account, subject: &str, queue: Option<&str>) -> bool {
+        account.has_subscriber(subject.as_bytes(), queue.map(str::as_bytes))
+    }
+
+    /// Calls `watcher` whenever the interest in a literal subject may have changed.
+    pub fn watch_interest(
+        &self,
+        account: &str,
+        subject: &str,
+        watcher: InterestWatcher,
+    ) -> WatchId {
+        let account = self.account(account);
+        let id = WatchId(self.next_id());
+        account.watch(id, subject.as_bytes(), watcher);
+        self.watches.lock().insert(id, account);
+        id
+    }
+
+    pub fn unwatch_interest(&self, id: WatchId) -> bool {
+        let account = self.watches.lock().remove(&id);
+        account.is_some_and(|account| account.unwatch(id))
+    }
+}

@@ -1,0 +1,118 @@
+//! The part of a measured request that only the server knows where the service is.
+//!
+//! The reply subject of a request that is measured ends with a mark. A server that gets it from another one notes when
+//! it came. Once a client here answers, the server tells how long that took on a subject below. Messages of one account
+//! go one way, so this arrives right before the answer.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Weak},
+    time::Instant,
+};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use wire::headers::SERVICE_REPLY;
+
+use super::who::{self, ClientInfo};
+use crate::{
+    account::Account,
+    batch,
+    delivery::{Delivery, Handler, OriginKind, Publish},
+    reserved,
+    router::Router,
+    subscription::{NewSub, Sub, Target},
+};
+
+/// Behind the reply subject of a request that is measured.
+pub(super) const MARK: &[u8] = b".T";
+/// The reply subjects of all measured requests.
+const MEASURED: &[u8] = b"_R_.*.*.T";
+/// Requests whose answers are waited for. Those that never come pile up; then all are forgotten.
+const BEGUN_MAX: usize = 8192;
+
+/// What the service's own server measured.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Part {
+    /// Nanoseconds from the request to the answer, without the way to the client.
+    pub service: u64,
+    pub responder: ClientInfo,
+}
+
+/// Measured requests of other servers that came for one account.
+pub struct Begun {
+    router: Weak<Router>,
+    account: Weak<Account>,
+    requests: Mutex<HashMap<Box<[u8]>, Instant>>,
+}
+
+/// Whether a request is one that its server measures.
+#[inline]
+pub fn is_measured(reply: &[u8]) -> bool {
+    reply.ends_with(MARK) && reply.starts_with(SERVICE_REPLY.as_bytes())
+}
+
+impl Router {
+    /// Notes when a measured request came from another server.
+    #[cold]
+    pub fn begin_measure(self: &Arc<Self>, account: &Arc<Account>, reply: &[u8]) {
+        let mut is_new = false;
+        let begun = account.begun.get_or_init(|| {
+            is_new = true;
+            Arc::new(Begun {
+                router: Arc::downgrade(self),
+                account: Arc::downgrade(account),
+                requests: Mutex::default(),
+            })
+        });
+        {
+            let mut requests = begun.requests.lock();
+            if requests.len() >= BEGUN_MAX {
+                requests.clear();
+            }
+            requests.insert(reply.into(), Instant::now());
+        }
+        if is_new {
+            let sub = Sub::new(NewSub {
+                target: Target::Handler(begun.clone()),
+                subject: MEASURED,
+                queue: b"",
+                sid: b"",
+                deny: None,
+                weight: 1,
+                gossip: false,
+            });
+            batch::run(|| account.insert(&sub));
+        }
+    }
+}
+
+impl Handler for Begun {
+    fn deliver(&self, answer: &Delivery<'_>) {
+        if answer.origin.kind != OriginKind::Client {
+            return;
+        }
+        let Some(begun) = self.requests.lock().remove(answer.routed) else {
+            return;
+        };
+        let measured_ns = begun.elapsed().as_nanos() as u64;
+        let (Some(router), Some(account)) = (self.router.upgrade(), self.account.upgrade()) else {
+            return;
+        };
+        let responder = who::about(&router, answer.origin, &account, true);
+        let part = Part {
+            service: measured_ns.saturating_sub(responder.rtt),
+            responder,
+        };
+        let publish = Publish {
+            subject: &[
+                answer.routed.strip_suffix(MARK).unwrap_or_default(),
+                reserved::MEASUREMENT,
+            ]
+            .concat(),
+            payload: &serde_json::to_vec(&part).unwrap_or_default(),
+            ..Publish::default()
+        };
+        router.publish(&account, &publish);
+    }
+}

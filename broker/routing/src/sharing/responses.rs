@@ -1,0 +1,344 @@
+//! Answers on their way back to the account that asked.
+//!
+//! A request that crosses into an account carries a reply subject of that account,
+//! `_R_.<account's prefix>.<token>`. Whoever answers there is heard on the server that took the
+//! request in, and the answer goes on to the reply subject of who asked.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Instant,
+};
+
+use parking_lot::Mutex;
+use wire::{
+    Field,
+    headers::{self, SERVICE_REPLY},
+};
+
+use super::{
+    afar,
+    latency::Outcome,
+    waiting::{Destination, Expected, Token, Waiting},
+    way::{Crossing, Way},
+};
+use crate::{
+    account::Account,
+    batch,
+    deliver::{self, Message, Unseen},
+    delivery::{Delivery, Handler, OriginKind},
+    reserved,
+    subscription::{NewSub, Sub, Target},
+    trace,
+};
+
+/// Letters of an account's prefix and of a token.
+const PREFIX_LEN: usize = 6;
+const TOKEN_LEN: usize = 11;
+/// Imports through which a reply subject is followed back to its requester.
+const MAX_REPLY_HOPS: usize = 8;
+const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+
+/// The answers one account owes.
+pub struct Responses {
+    prefix: String,
+    waiting: Mutex<Waiting>,
+}
+
+impl Account {
+    /// The answers this account owes to others. From the first time on it listens for them.
+    pub fn responses(self: &Arc<Self>) -> Arc<Responses> {
+        if let Some(responses) = self.owed.get() {
+            return responses.clone();
+        }
+        let mut is_new = false;
+        let responses = self.owed.get_or_init(|| {
+            is_new = true;
+            let letter = || char::from(ALPHABET[rand::random_range(..ALPHABET.len())]);
+            let prefix: String = (0..PREFIX_LEN).map(|_| letter()).collect();
+            Arc::new(Responses {
+                prefix: format!("{SERVICE_REPLY}{prefix}."),
+                waiting: Mutex::default(),
+            })
+        });
+        if is_new {
+            let listener = Listener {
+                responses: responses.clone(),
+                account: Arc::downgrade(self),
+            };
+            let sub = Sub::new(NewSub {
+                target: Target::Handler(Arc::new(listener)),
+                subject: format!("{}>", responses.prefix).as_bytes(),
+                queue: b"",
+                sid: b"",
+                deny: None,
+                weight: 1,
+                gossip: true,
+            });
+            batch::run(|| self.insert(&sub));
+        }
+        responses.clone()
+    }
+
+    /// Whether a message on `subject` reaches a subscriber. The reply subject of a request that this
+    /// server imported counts only while the requester still listens.
+    pub fn has_recipient(&self, subject: &[u8]) -> bool {
+        let is_heard = |account: &Account, subject: &[u8]| {
+            account.has_interest(subject) || account.reply_routes.get(subject).is_some()
+        };
+        self.at_recipient(subject, is_heard) == Some(true)
+    }
+
+    /// Asks about the account and subject where a message on `subject` ends up on this server, if it does anywhere.
+    pub fn at_recipient<T>(
+        &self,
+        subject: &[u8],
+        ask: impl FnOnce(&Account, &[u8]) -> T,
+    ) -> Option<T> {
+        self.follow_reply(subject, MAX_REPLY_HOPS, ask)
+    }
+
+    fn follow_reply<T>(
+        &self,
+        subject: &[u8],
+        hops: usize,
+        ask: impl FnOnce(&Account, &[u8]) -> T,
+    ) -> Option<T> {
+        let responses = self.owed.get().filter(|_| hops > 0);
+        let Some((responses, token)) =
+            responses.and_then(|owed| Some((owed, owed.token(subject)?)))
+        else {
+            return Some(ask(self, subject));
+        };
+        let requester = |expected: &Expected| (expected.account.clone(), expected.reply.clone());
+        let requester = responses.waiting.lock().get(token).map(requester);
+        requester.and_then(|(account, reply)| {
+            let mapped = account.mapped(&reply);
+            account.follow_reply(mapped.as_deref().unwrap_or(&reply), hops - 1, ask)
+        })
+    }
+
+    /// Gives up answers that took too long, and those nobody waits for any more.
+    pub fn expire_responses(&self, now: Instant) {
+        if let Some(responses) = self.owed.get() {
+            responses.expire(now);
+        }
+    }
+}
+
+impl Responses {
+    /// Expects an answer; `None` if too many are expected already.
+    pub fn expect(&self, expected: Expected) -> Option<Token> {
+        self.waiting.lock().insert(expected)
+    }
+
+    /// Calls `show` with every answer that may come.
+    pub fn with_each<R>(&self, mut show: impl FnMut(Token, &Expected) -> R) -> Vec<R> {
+        let waiting = self.waiting.lock();
+        waiting
+            .iter()
+            .map(|(token, expected)| show(token, expected))
+            .collect()
+    }
+
+    /// The subject that is answered on when the request is measured.
+    pub fn measured_subject(&self, token: Token) -> Vec<u8> {
+        let mut subject = self.subject(token);
+        subject.extend_from_slice(afar::MARK);
+        subject
+    }
+
+    /// The subject that is answered on.
+    pub fn subject(&self, token: Token) -> Vec<u8> {
+        let mut subject = self.prefix.clone().into_bytes();
+        let mut rest = token;
+        for _ in 0..TOKEN_LEN {
+            subject.push(ALPHABET[(rest % ALPHABET.len() as u64) as usize]);
+            rest /= ALPHABET.len() as u64;
+        }
+        subject
+    }
+
+    fn token(&self, subject: &[u8]) -> Option<Token> {
+        let rest = subject.strip_prefix(self.prefix.as_bytes())?;
+        let (letters, mark) = rest.split_at_checked(TOKEN_LEN)?;
+        if !matches!(mark, b"" | afar::MARK | reserved::MEASUREMENT) {
+            return None;
+        }
+        letters.iter().rev().try_fold(0, |token: Token, letter| {
+            let digit = ALPHABET.iter().position(|known| known == letter)?;
+            token
+                .checked_mul(ALPHABET.len() as u64)?
+                .checked_add(digit as u64)
+        })
+    }
+
+    /// Nobody got the request.
+    pub fn nobody_serves(&self, token: Token) {
+        let expected = self.waiting.lock().remove(token);
+        if let Some(measure) = expected.and_then(|expected| expected.measure) {
+            measure.report(Outcome::Unavailable);
+        }
+    }
+
+    pub fn forget(&self, token: Token) {
+        self.waiting.lock().remove(token);
+    }
+
+    fn expire(&self, now: Instant) {
+        let (late, others) = self.waiting.lock().check(now);
+        // Requests need the lock, too, and do not wait for this.
+        let is_unheard = |to: &Destination| {
+            let mapped = to.account.mapped(&to.reply);
+            let reply = mapped.as_deref().unwrap_or(&to.reply);
+            !to.account.has_interest(reply) && to.account.reply_routes.get(reply).is_none()
+        };
+        let unheard: Vec<Destination> = others.into_iter().filter(is_unheard).collect();
+        let unheard: Vec<Expected> = {
+            let mut waiting = self.waiting.lock();
+            let tokens = unheard.iter().map(|to| to.token);
+            tokens.filter_map(|token| waiting.remove(token)).collect()
+        };
+        let report = |ended: Vec<Expected>, outcome| {
+            for measure in ended.into_iter().filter_map(|expected| expected.measure) {
+                measure.report(outcome);
+            }
+        };
+        report(late, Outcome::ServiceTimeout);
+        report(unheard, Outcome::RequestTimeout);
+    }
+}
+
+/// Hears the answers of one account.
+struct Listener {
+    responses: Arc<Responses>,
+    account: Weak<Account>,
+}
+
+impl Handler for Listener {
+    fn reads_consumers(&self) -> bool {
+        true
+    }
+
+    fn deliver(&self, answer: &Delivery<'_>) {
+        let Some(token) = self.responses.token(answer.routed) else {
+            return;
+        };
+        if answer.routed.ends_with(reserved::MEASUREMENT) {
+            // What clients say of each other is no measurement.
+            if matches!(answer.origin.kind, OriginKind::Route | OriginKind::Gateway)
+                && let Ok(part) = serde_json::from_slice(answer.payload())
+            {
+                self.responses.waiting.lock().complete(token, part);
+            }
+            return;
+        }
+        let Some(expected) = self
+            .responses
+            .waiting
+            .lock()
+            .take(token, answer.body.is_empty())
+        else {
+            return;
+        };
+        // An answer that asks for one itself is answered the same way, in the other direction.
+        let back = match answer.reply {
+            b"" => None,
+            // Acknowledgements have an import of their own.
+            ack if ack.starts_with(reserved::ACK) => Some(ack.to_vec()),
+            _ => self.expect_back(answer, &expected),
+        };
+        // Who follows an answer is told that it leaves this account, and no more.
+        let mut block = answer.trace.map(|trace| {
+            trace.served(&expected.account, answer.routed, &expected.reply);
+            trace::disabled(answer.headers())
+        });
+        // With that reply subject, the sender's own header would pass for a server's.
+        let current = block.as_deref().unwrap_or(answer.headers());
+        if headers::request_info(current, back.as_deref().unwrap_or_default()).is_some() {
+            block = Some(headers::without(current, |name| {
+                name == headers::REQUEST_INFO.as_bytes()
+            }));
+        }
+        let rewritten = block.map(|block| trace::with_block(block, answer.payload()));
+        let (header_len, body) = match &rewritten {
+            Some((header_len, body)) => (*header_len, &body[..]),
+            None => (answer.header_len, answer.body),
+        };
+        let way = Way {
+            last: &expected.service,
+            crossing: Crossing::Answer,
+            before: answer.way,
+        };
+        let mapped = expected.account.mapped(&expected.reply);
+        let Some(subject) = Field::new(mapped.as_deref().unwrap_or(&expected.reply)) else {
+            return self.responses.forget(token);
+        };
+        let message = Message {
+            account: &expected.account,
+            subject,
+            // Readers of a stream are shown the subject it was stored with.
+            shown: match answer.subject == answer.routed {
+                true => None,
+                false => Field::new(answer.subject),
+            },
+            reply: back.as_deref().and_then(Field::new),
+            header_len,
+            body,
+            origin: answer.origin,
+            relayed: None,
+            way: Some(&way),
+        };
+        let delivered = deliver::deliver_uncached(&message, Unseen);
+        if !delivered {
+            self.responses.forget(token);
+        }
+        if let Some(measure) = &expected.measure {
+            measure.report(Outcome::Answered(answer.origin));
+        }
+    }
+}
+
+impl Listener {
+    fn expect_back(&self, answer: &Delivery<'_>, expected: &Expected) -> Option<Vec<u8>> {
+        let responses = expected.account.responses();
+        let token = responses.expect(Expected {
+            account: self.account.upgrade()?,
+            reply: answer.reply.into(),
+            service: expected.service.clone(),
+            kind: expected.kind,
+            threshold: expected.threshold,
+            share: false,
+            measure: None,
+        })?;
+        Some(responses.subject(token))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_read_back_from_its_subject() {
+        let responses = Responses {
+            prefix: "_R_.AbCdEf.".to_owned(),
+            waiting: Mutex::default(),
+        };
+        for token in [0, 1, 61, 62, u64::MAX, 0x0123_4567_89ab_cdef] {
+            assert_eq!(responses.token(&responses.subject(token)), Some(token));
+            let measured = responses.measured_subject(token);
+            assert!(afar::is_measured(&measured));
+            assert_eq!(responses.token(&measured), Some(token));
+        }
+        for subject in [
+            "_R_.AbCdEf.",
+            "_R_.AbCdEf.x",
+            "_R_.AbCdEf.00000000000.X",
+            "_R_.other.00000000000",
+            "_R_.AbCdEf.0000000000!",
+            "_R_.AbCdEf.zzzzzzzzzzz",
+        ] {
+            assert_eq!(responses.token(subject.as_bytes()), None, "{subject}");
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! A request on its way into the account that serves it.
+
+use std::{
+    sync::{Arc, Weak},
+    time::{Duration, Instant, SystemTime},
+};
+
+use subject::Renaming;
+use wire::{Field, headers};
+
+use super::{
+    Latency, ResponseKind,
+    latency::{self, Measure},
+    waiting::{Expected, Token},
+    way::{self, Crossing, Service, Way},
+    who,
+};
+use crate::{
+    account::Account,
+    deliver::{self, Message, Unseen},
+    delivery::Origin,
+    reserved,
+    router::Router,
+    trace::{self, Trace},
+};
+
+/// An imported service.
+pub struct ServiceLink {
+    pub router: Weak<Router>,
+    pub importer: Weak<Account>,
+    pub exporter: Arc<Account>,
+    pub service: Arc<Service>,
+    /// The service is one of the servers themselves, which always learn who asks where.
+    pub is_system: bool,
+    /// From the exporter's names to the importer's.
+    pub renaming: Option<Renaming>,
+    pub share: bool,
+    pub responses: ResponseKind,
+    pub threshold: Duration,
+    pub latency: Option<Arc<Latency>>,
+    pub allow_trace: bool,
+}
+
+/// Takes a request into the exporting account. Returns whether anybody got it.
+pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Trace>>) -> bool {
+    // The server where it was published has taken it in already.
+    let is_taken = message.relayed.is_some_and(|relayed| !relayed.uses_imports);
+    if is_taken || !way::may_go_on(message.way, &link.service) {
+        return false;
+    }
+    let (Some(router), Some(importer)) = (link.router.upgrade(), link.importer.upgrade()) else {
+        return false;
+    };
+    let renamed;
+    let subject = match &link.renaming {
+        None => message.subject.as_bytes(),
+        Some(renaming) => match renaming.undo(&message.subject) {
+            Some(name) => {
+                renamed = name;
+                &renamed[..]
+            }
+            None => return false,
+        },
+    };
+    let mapped = link.exporter.mapped(subject);
+    let Some(subject) = Field::new(mapped.as_deref().unwrap_or(subject)) else {
+        return false;
+    };
+    let way = Way {
+        last: &link.service,
+        crossing: match message.is_from_consumer() {
+            true => Crossing::FromConsumer,
+            false => Crossing::Request,
+        },
+        before: message.way,
+    };
+    // Its new reply subject would hide that from `Handler::reads_consumers`.
+    if reserved::is_server_api(&subject) && way::includes(Some(&way), Crossing::FromConsumer) {
+        return false;
+    }
+    let is_rehearsal = trace.is_some_and(|trace| trace.is_rehearsal());
+    if let Some(trace) = trace {
+        trace.served(&link.exporter, &message.subject, &subject);
+        if is_rehearsal && !link.allow_trace {
+            return false;
+        }
+    }
+    let (header_len, body) = with_request_info(message, link, &router, &importer);
+    let responses = link.exporter.responses();
+    let mut expected: Option<(Token, Vec<u8>)> = None;
+    if let Some(reply) = message.reply.filter(|_| !is_rehearsal) {
+        let measure = measure(message, link, &router, &importer);
+        let is_measured = measure.is_some();
+        let token = responses.expect(Expected {
+            account: importer.clone(),
+            reply: reply.as_bytes().into(),
+            service: link.service.clone(),
+            kind: link.responses,
+            threshold: link.threshold,
+            share: link.share,
+            measure,
+        });
+        let Some(token) = token else { return false };
+        let subject = match is_measured {
+            true => responses.measured_subject(token),
+            false => responses.subject(token),
+        };
+        expected = Some((token, subject));
+    }
+    let request = Message {
+        account: &link.exporter,
+        subject,
+        shown: None,
+        reply: expected.as_ref().and_then(|(_, reply)| Field::new(reply)),
+        header_len,
+        body: &body,
+        origin: message.origin,
+        way: Some(&way),
+        relayed: None,
+    };
+    let delivered = match trace {
+        None => deliver::deliver_uncached(&request, Unseen),
+        Some(trace) => deliver_followed(&request, link, trace, &importer),
+    };
+    if !delivered && let Some((token, _)) = expected {
+        responses.nobody_serves(token);
+    }
+    delivered
+}
+
+/// Delivers a request that is followed. Other servers hear of it in the exporting account only, so they send their reports
+/// to a subject there, from which they go on to who asked.
+fn deliver_followed(
+    request: &Message<'_>,
+    link: &ServiceLink,
+    trace: &Arc<Trace>,
+    importer: &Arc<Account>,
+) -> bool {
+    let (block, payload) = request.body.split_at(request.header_len);
+    let deliver = |block, trace| {
+        let (header_len, body) = trace::with_block(block, payload);
+        let request = Message {
+            header_len,
+            body: &body,
+            ..*request
+        };
+        deliver::deliver_uncached(&request, trace)
+    };
+    if !link.allow_trace {
+        return deliver(trace::disabled(block), None);
+    }
+    let responses = link.exporter.responses();
+    let token = responses.expect(Expected {
+        account: importer.clone(),
+        reply: trace.destination(block).into(),
+        service: link.service.clone(),
+        kind: ResponseKind::Stream,
+        threshold: link.threshold,
+        share: false,
+        measure: None,
+    });
+    let Some(token) = token else {
+        return deliver(trace::disabled(block), None);
+    };
+    let hops = trace.hops();
+    let reports = responses.subject(token);
+    let delivered = deliver(trace::redirected(block, &reports), Some(trace));
+    if trace.hops() == hops {
+        responses.forget(token);
+    }
+    delivered
+}
+
+/// The message's bytes with the header that tells the service who asks, and the length of the
+/// header block.
+fn with_request_info(
+    message: &Message<'_>,
+    link: &ServiceLink,
+    router: &Router,
+    importer: &Account,
+) -> (usize, Vec<u8>) {
+    let (block, payload) = message.body.split_at(message.header_len);
+    // A server wrote the header of a request that crossed an import; that of an answer is its sender's.
+    let is_chained = message
+        .way
+        .is_some_and(|way| way.crossing != Crossing::Answer);
+    let earlier = headers::get(block, headers::REQUEST_INFO).filter(|_| is_chained);
+    let info = match earlier {
+        Some(info) => who::passed_on(info, importer, link.share || link.is_system, router),
+        None => who::asks(
+            router,
+            requester(message),
+            importer,
+            link.share,
+            link.is_system,
+            message.reply.as_deref(),
+        ),
+    };
+    trace::with_block(
+        headers::with_trusted(block, headers::REQUEST_INFO, info),
+        payload,
+    )
+}
+
+/// Who a request is attributed to. An answer becomes one only because the importing account chose a service as its reply
+/// subject, so it must not borrow the identity of the client that answered.
+fn requester(message: &Message<'_>) -> Origin {
+    match way::includes(message.way, Crossing::Answer) {
+        true => Origin::SYSTEM,
+        false => message.origin,
+    }
+}
+
+fn measure(
+    message: &Message<'_>,
+    link: &ServiceLink,
+    router: &Arc<Router>,
+    importer: &Account,
+) -> Option<Box<Measure>> {
+    let latency = link.latency.as_ref()?;
+    let block = &message.body[..message.header_len];
+    let header = latency::sampled(latency.sampling, block)?;
+    Some(Box::new(Measure {
+        router: Arc::downgrade(router),
+        exporter: Arc::downgrade(&link.exporter),
+        latency: latency.clone(),
+        requestor: who::about(router, requester(message), importer, link.share),
+        header,
+        started: SystemTime::now(),
+        started_at: Instant::now(),
+        part: None,
+    }))
+}

@@ -1,0 +1,207 @@
+//! The answers that one account owes to others.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Bound,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use super::{ResponseKind, afar::Part, latency::Measure, way::Service};
+use crate::account::Account;
+
+/// Requests of other accounts that one account may owe answers to. Who asks has an equal share of that: one more
+/// request finds nobody there.
+const EXPECTED_MAX: usize = 262_144;
+/// Answers that are looked at in one go, whether they may still come.
+const CHECKED_AT_ONCE: usize = 8192;
+
+/// Names an expected answer within its account.
+pub type Token = u64;
+
+/// An answer that may come.
+pub struct Expected {
+    /// Who asked.
+    pub account: Arc<Account>,
+    pub reply: Box<[u8]>,
+    /// What was asked.
+    pub service: Arc<Service>,
+    pub kind: ResponseKind,
+    /// How long it may take from now on.
+    pub threshold: Duration,
+    /// Who asked is told to who answers.
+    pub share: bool,
+    pub measure: Option<Box<Measure>>,
+}
+
+impl Expected {
+    fn asker(&self) -> usize {
+        Arc::as_ptr(&self.account).addr()
+    }
+}
+
+/// The answers by their tokens.
+#[derive(Default)]
+pub(super) struct Waiting {
+    expected: BTreeMap<Token, (Expected, Instant)>,
+    /// How many each account waits for, by its address.
+    askers: HashMap<usize, usize>,
+    /// The last one that was looked at.
+    checked: Option<Token>,
+}
+
+/// Where an answer would go.
+pub(super) struct Destination {
+    pub token: Token,
+    pub account: Arc<Account>,
+    pub reply: Box<[u8]>,
+}
+
+impl Waiting {
+    /// Expects an answer; `None` if who asks waits for too many already.
+    pub fn insert(&mut self, expected: Expected) -> Option<Token> {
+        let asker = expected.asker();
+        let count = self.askers.get(&asker).copied();
+        let others = self.askers.len() - usize::from(count.is_some());
+        if count.unwrap_or(0) >= EXPECTED_MAX / (others + 1) {
+            let account = expected.account.name();
+            tracing::debug!(
+                account,
+                "service request dropped: too many pending responses"
+            );
+            return None;
+        }
+        let mut token: Token = rand::random();
+        while self.expected.contains_key(&token) {
+            token = rand::random();
+        }
+        self.expected.insert(token, (expected, Instant::now()));
+        *self.askers.entry(asker).or_default() += 1;
+        Some(token)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (Token, &Expected)> {
+        let expected = self.expected.iter();
+        expected.map(|(token, (expected, _))| (*token, expected))
+    }
+
+    pub fn get(&self, token: Token) -> Option<&Expected> {
+        self.expected.get(&token).map(|(expected, _)| expected)
+    }
+
+    pub fn remove(&mut self, token: Token) -> Option<Expected> {
+        let (expected, _) = self.expected.remove(&token)?;
+        let asker = expected.asker();
+        if let Some(count) = self.askers.get_mut(&asker) {
+            *count -= 1;
+            if *count == 0 {
+                self.askers.remove(&asker);
+            }
+        }
+        Some(expected)
+    }
+
+    /// Takes out what one answer is for; only looks it up if more may come.
+    pub fn take(&mut self, token: Token, is_last: bool) -> Option<Expected> {
+        let (expected, since) = self.expected.get_mut(&token)?;
+        if expected.kind == ResponseKind::Singleton || is_last {
+            return self.remove(token);
+        }
+        *since = Instant::now();
+        Some(Expected {
+            account: expected.account.clone(),
+            reply: expected.reply.clone(),
+            service: expected.service.clone(),
+            kind: expected.kind,
+            threshold: expected.threshold,
+            share: expected.share,
+            measure: expected.measure.take(),
+        })
+    }
+
+    /// Notes what another server measured of the answer that comes next.
+    pub fn complete(&mut self, token: Token, part: Part) {
+        let expected = self.expected.get_mut(&token);
+        if let Some(measure) = expected.and_then(|(expected, _)| expected.measure.as_mut()) {
+            measure.part = Some(part);
+        }
+    }
+
+    /// Takes out answers that took too long, and tells where the others would go. Of very many it looks at the next
+    /// ones each time.
+    pub fn check(&mut self, now: Instant) -> (Vec<Expected>, Vec<Destination>) {
+        let (mut late, mut others) = (Vec::new(), Vec::new());
+        let start = self.checked.map_or(Bound::Unbounded, Bound::Excluded);
+        let next = self.expected.range((start, Bound::Unbounded));
+        for (token, (expected, since)) in next.take(CHECKED_AT_ONCE) {
+            match now.saturating_duration_since(*since) > expected.threshold {
+                true => late.push(*token),
+                false => others.push(Destination {
+                    token: *token,
+                    account: expected.account.clone(),
+                    reply: expected.reply.clone(),
+                }),
+            }
+        }
+        let is_end = late.len() + others.len() < CHECKED_AT_ONCE;
+        let last = others
+            .last()
+            .map(|other| other.token)
+            .max(late.last().copied());
+        self.checked = last.filter(|_| !is_end);
+        let late = late.into_iter().filter_map(|token| self.remove(token));
+        (late.collect(), others)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn account(name: &str) -> Arc<Account> {
+        Account::new(name, Arc::default())
+    }
+
+    fn expected(account: &Arc<Account>) -> Expected {
+        Expected {
+            account: account.clone(),
+            reply: (*b"inbox").into(),
+            service: Arc::new(Service {
+                account: "B".to_owned(),
+                subject: "req".to_owned(),
+            }),
+            kind: ResponseKind::Singleton,
+            threshold: Duration::from_secs(1),
+            share: false,
+            measure: None,
+        }
+    }
+
+    #[test]
+    fn who_asks_too_much_leaves_room_for_others() {
+        let (greedy, modest) = (account("A"), account("B"));
+        let mut waiting = Waiting::default();
+        let tokens: Vec<Token> = std::iter::from_fn(|| waiting.insert(expected(&greedy))).collect();
+        assert_eq!(tokens.len(), EXPECTED_MAX);
+        assert!(waiting.insert(expected(&modest)).is_some());
+        waiting.remove(tokens[0]);
+        // There is half as much for each of them now.
+        assert!(waiting.insert(expected(&greedy)).is_none());
+    }
+
+    #[test]
+    fn answers_that_come_too_late_are_found_among_many() {
+        let asker = account("A");
+        let mut waiting = Waiting::default();
+        for _ in 0..2 * CHECKED_AT_ONCE + 1 {
+            waiting.insert(expected(&asker));
+        }
+        let now = Instant::now();
+        let (late, others) = waiting.check(now);
+        assert_eq!((late.len(), others.len()), (0, CHECKED_AT_ONCE));
+        let later = now + Duration::from_secs(2);
+        let counts = [(); 4].map(|()| waiting.check(later).0.len());
+        assert_eq!(counts, [CHECKED_AT_ONCE, 1, CHECKED_AT_ONCE, 0]);
+        assert!(waiting.askers.is_empty());
+    }
+}

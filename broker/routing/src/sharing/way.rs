@@ -1,0 +1,75 @@
+//! The way of a message between accounts: by which services it has come, as a request or as the answer to one. By none
+//! does it go twice. Whoever imports everything of another account would otherwise send it back its own answers.
+
+/// A message goes by no more services than this.
+const SERVICES_MAX: usize = 16;
+
+/// An exported service.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Service {
+    /// The exporting account.
+    pub account: String,
+    /// As that account names it.
+    pub subject: String,
+}
+
+/// The services by which a message has come, the last one first.
+#[derive(Clone, Copy)]
+pub struct Way<'a> {
+    pub last: &'a Service,
+    pub crossing: Crossing,
+    pub before: Option<&'a Way<'a>>,
+}
+
+/// As what a message crossed a service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Crossing {
+    Request,
+    /// A request that is really a consumer's message, sent to the service's subject.
+    FromConsumer,
+    Answer,
+}
+
+/// Whether a message has crossed any service in this manner.
+pub fn includes(way: Option<&Way<'_>>, crossing: Crossing) -> bool {
+    std::iter::successors(way, |way| way.before).any(|way| way.crossing == crossing)
+}
+
+/// Whether a message that has come this way may go on by a service.
+pub fn may_go_on(way: Option<&Way<'_>>, service: &Service) -> bool {
+    let taken = || std::iter::successors(way, |way| way.before);
+    taken().count() < SERVICES_MAX && taken().all(|way| way.last != service)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_goes_by_a_service_twice_or_on_for_ever() {
+        let service = |number: usize| Service {
+            account: "A".to_owned(),
+            subject: format!("s.{number}"),
+        };
+        fn follow(way: Option<&Way<'_>>, services: &[Service], next: &Service) -> bool {
+            match services {
+                [] => may_go_on(way, next),
+                [last, rest @ ..] => follow(
+                    Some(&Way {
+                        last,
+                        crossing: Crossing::Request,
+                        before: way,
+                    }),
+                    rest,
+                    next,
+                ),
+            }
+        }
+        let services: Vec<Service> = (0..SERVICES_MAX).map(service).collect();
+        assert!(follow(None, &[], &service(0)));
+        assert!(follow(None, &services[1..], &service(0)));
+        assert!(!follow(None, &services[1..], &service(1)));
+        assert!(!follow(None, &services[1..], &service(SERVICES_MAX - 1)));
+        assert!(!follow(None, &services, &service(SERVICES_MAX)));
+    }
+}

@@ -1,0 +1,211 @@
+//! What services and events are told about a client.
+
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use crate::{
+    account::Account,
+    delivery::{Origin, OriginKind},
+    router::Router,
+    snapshot::ConnectionSnapshot,
+};
+
+/// Reply subjects of messages in fast batches end so, and say to the stream which message it is.
+const FAST_BATCH: &[u8] = b".$FI";
+
+/// A client as services and events see it. Empty fields are left out.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClientInfo {
+    /// RFC 3339.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub start: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub host: String,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub id: u64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub acc: String,
+    /// The last account that passed a request on.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub svc: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub user: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub lang: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub ver: String,
+    /// Nanoseconds; 0 when not measured.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub rtt: u64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub server: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub cluster: String,
+    /// When the connection ended, RFC 3339.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub stop: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub jwt: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub issuer_key: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub name_tag: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub kind: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub client_type: String,
+    /// The reply subject in the client's account, where it says something to the service.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reply: String,
+}
+
+impl Router {
+    /// Everything there is to say about a client of this server; `None` if it is gone.
+    pub fn client_info(&self, connection: u64) -> Option<ClientInfo> {
+        let mut info = ClientInfo::detailed(&self.connection(connection)?);
+        info.place(self);
+        Some(info)
+    }
+
+    /// What a connection is and has shown to be let in, but not where it is.
+    pub fn describe(&self, connection: &ConnectionSnapshot) -> ClientInfo {
+        let token = match &connection.remains {
+            Some(remains) => remains.token.clone(),
+            None => self.token_of(connection.cid),
+        };
+        ClientInfo {
+            jwt: token.unwrap_or_default(),
+            ..ClientInfo::detailed(connection)
+        }
+    }
+}
+
+impl ClientInfo {
+    /// Everything there is to say about a connection, but where it is.
+    fn detailed(connection: &ConnectionSnapshot) -> ClientInfo {
+        let login = connection.login.as_deref();
+        ClientInfo {
+            start: rfc3339(connection.start),
+            host: connection.peer.ip().to_string(),
+            id: connection.cid,
+            user: connection.user.clone(),
+            name: connection.name.clone(),
+            lang: connection.lang.clone(),
+            ver: connection.version.clone(),
+            stop: connection.stop.map(rfc3339).unwrap_or_default(),
+            issuer_key: login
+                .and_then(|login| login.issuer.clone())
+                .unwrap_or_default(),
+            name_tag: login.map_or(String::new(), |login| login.name_tag.clone()),
+            tags: login.map_or(Vec::new(), |login| login.tags.clone()),
+            kind: match connection.is_leaf {
+                true => "Leafnode".to_owned(),
+                false => "Client".to_owned(),
+            },
+            client_type: match connection.is_websocket {
+                _ if connection.is_leaf => String::new(),
+                true => "websocket".to_owned(),
+                false => "nats".to_owned(),
+            },
+            ..ClientInfo::brief(connection)
+        }
+    }
+
+    /// What an account that shares nothing shows.
+    fn brief(connection: &ConnectionSnapshot) -> ClientInfo {
+        ClientInfo {
+            acc: connection.account.clone(),
+            rtt: connection.rtt.map_or(0, |rtt| rtt.as_nanos() as u64),
+            ..ClientInfo::default()
+        }
+    }
+
+    /// Adds where the client is.
+    fn place(&mut self, router: &Router) {
+        self.server = router.server_name().to_owned();
+        self.cluster = router.cluster_name().unwrap_or_default();
+    }
+
+    fn json(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
+/// Who sent a message in an account.
+pub(super) fn about(router: &Router, origin: Origin, account: &Account, share: bool) -> ClientInfo {
+    let connection = match origin.kind {
+        OriginKind::Client => router.connection(origin.connection),
+        OriginKind::Leaf => router.leaf_connection(origin.connection),
+        OriginKind::Route | OriginKind::Gateway | OriginKind::System => None,
+    };
+    match connection {
+        Some(connection) if share => {
+            let mut info = router.describe(&connection);
+            info.place(router);
+            info
+        }
+        Some(connection) => ClientInfo::brief(&connection),
+        None => ClientInfo {
+            acc: account.name().to_owned(),
+            ..ClientInfo::default()
+        },
+    }
+}
+
+/// The header's value for the first account a request comes into. Servers themselves learn where
+/// who asks is, whatever is shared.
+pub(super) fn asks(
+    router: &Router,
+    origin: Origin,
+    account: &Account,
+    share: bool,
+    is_system: bool,
+    reply: Option<&[u8]>,
+) -> String {
+    let mut info = about(router, origin, account, share);
+    if let Some(reply) = reply.filter(|reply| reply.ends_with(FAST_BATCH)) {
+        info.reply = String::from_utf8_lossy(reply).into_owned();
+    }
+    if is_system {
+        info.place(router);
+    }
+    info.json()
+}
+
+/// The header's value for the next account.
+pub(super) fn passed_on(earlier: &[u8], by: &Account, show_place: bool, router: &Router) -> String {
+    let mut info: ClientInfo = serde_json::from_slice(earlier).unwrap_or_default();
+    info.svc = by.name().to_owned();
+    if show_place && info.server.is_empty() {
+        info.place(router);
+    }
+    info.json()
+}
+
+/// The header's value in place of one that a spoke wrote: it keeps only what says nothing about the sender.
+pub fn confined_to(account: &Account, claimed: &[u8]) -> String {
+    let claimed: ClientInfo = serde_json::from_slice(claimed).unwrap_or_default();
+    let info = ClientInfo {
+        acc: account.name().to_owned(),
+        reply: claimed.reply,
+        ..ClientInfo::default()
+    };
+    info.json()
+}
+
+pub fn rfc3339(time: SystemTime) -> String {
+    OffsetDateTime::from(time)
+        .format(&Rfc3339)
+        .unwrap_or_default()
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}

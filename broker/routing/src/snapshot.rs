@@ -1,0 +1,279 @@
+//! Clients and subscriptions as plain data, copied while nothing is held up for long.
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    time::{Duration, SystemTime},
+};
+
+use identity::Login;
+use wire::CloseReason;
+
+use crate::{
+    account::Account,
+    connection::{Connection, traits},
+    delivery::OriginKind,
+    router::Router,
+    subscription::{Sub, Target},
+};
+
+/// One client connection, live or closed.
+#[derive(Clone, Debug)]
+pub struct ConnectionSnapshot {
+    pub cid: u64,
+    pub peer: SocketAddr,
+    pub start: SystemTime,
+    pub last_activity: SystemTime,
+    /// `None` when never measured.
+    pub rtt: Option<Duration>,
+    /// Time since `start`; of a closed connection, until its end.
+    pub uptime: Duration,
+    pub idle: Duration,
+    pub pending_bytes: usize,
+    pub in_messages: u64,
+    pub out_messages: u64,
+    pub in_bytes: u64,
+    pub out_bytes: u64,
+    /// How often it had to wait because a reader of its messages was about to be cut off.
+    pub stalls: u64,
+    pub subscriptions: usize,
+    pub name: String,
+    pub lang: String,
+    pub version: String,
+    pub tls_version: Option<&'static str>,
+    pub tls_cipher: Option<String>,
+    /// The TLS handshake came before the INFO line.
+    pub tls_first: bool,
+    /// Came over WebSocket.
+    pub is_websocket: bool,
+    /// It is a leafnode link.
+    pub is_leaf: bool,
+    pub account: String,
+    /// It was let into that account, and counted there.
+    pub was_let_in: bool,
+    /// What people call the account.
+    pub account_tag: String,
+    /// The account whose service refused it; empty if none did.
+    pub refused_by: String,
+    /// What that service has against it.
+    pub refused_for: String,
+    pub user: String,
+    pub login: Option<Box<Login>>,
+    /// Set on closed connections.
+    pub stop: Option<SystemTime>,
+    pub reason: Option<CloseReason>,
+    /// Set on closed connections.
+    pub remains: Option<Arc<Remains>>,
+}
+
+/// One subscription.
+#[derive(Clone, Debug)]
+pub struct SubscriptionSnapshot {
+    pub account: String,
+    /// What people call the account.
+    pub account_tag: String,
+    pub subject: String,
+    pub queue: Option<String>,
+    pub sid: String,
+    pub messages: u64,
+    /// Ends by itself after this many messages; 0 = never.
+    pub max: u64,
+    /// Connection it belongs to; 0 for one of this process.
+    pub cid: u64,
+}
+
+/// Subscriptions that are remembered of each closed connection.
+const MAX_REMEMBERED: usize = 32;
+
+/// What is kept of a closed connection beside its numbers.
+#[derive(Clone, Debug, Default)]
+pub struct Remains {
+    /// The first of its subscriptions; [`ConnectionSnapshot::subscriptions`] counts all.
+    pub subscriptions: Vec<SubscriptionSnapshot>,
+    /// The token it showed, unless that lets in whoever has it.
+    pub token: Option<String>,
+    pub count: usize,
+}
+
+impl Remains {
+    /// Must be taken before the connection's subscriptions are ended.
+    pub fn of(connection: &Connection) -> Remains {
+        Remains {
+            subscriptions: subscriptions(connection, MAX_REMEMBERED),
+            token: token(connection),
+            count: connection.subs.lock().len()
+                + connection.remote_interest.load(Ordering::Relaxed),
+        }
+    }
+}
+
+impl Router {
+    /// The live client connections, by id.
+    pub fn connections(&self) -> Vec<ConnectionSnapshot> {
+        let clients: Vec<_> = self.clients.lock().values().cloned().collect();
+        snapshots(&clients)
+    }
+
+    /// The live client connections of one account, by id.
+    pub fn connections_of(&self, account: &str) -> Vec<ConnectionSnapshot> {
+        let account = self.existing_account(account);
+        account.map_or(Vec::new(), |account| snapshots(&self.members(&account)))
+    }
+
+    /// One live client connection.
+    pub fn connection(&self, cid: u64) -> Option<ConnectionSnapshot> {
+        let client = self.clients.lock().get(&cid).cloned();
+        client.map(|client| snapshot(&client))
+    }
+
+    /// One live leafnode connection.
+    pub fn leaf_connection(&self, id: u64) -> Option<ConnectionSnapshot> {
+        let leaf = self.leaf_connections.lock().get(&id).cloned();
+        leaf.map(|leaf| snapshot(&leaf))
+    }
+
+    /// Notes that the authentication service of an account does not let a client in, and why.
+    pub fn note_refusal(&self, cid: u64, account: &str, reason: &str) {
+        let client = self.clients.lock().get(&cid).cloned();
+        if let Some(client) = client {
+            let mut facts = client.facts.lock();
+            facts.refused_by = account.into();
+            facts.refused_for = reason.into();
+        }
+    }
+
+    /// The subscriptions of one client.
+    pub fn subscriptions_of(&self, cid: u64) -> Vec<SubscriptionSnapshot> {
+        let client = self.clients.lock().get(&cid).cloned();
+        client.map_or(Vec::new(), |client| subscriptions(&client, usize::MAX))
+    }
+
+    /// The token that one live client showed; see `token`.
+    pub fn token_of(&self, cid: u64) -> Option<String> {
+        let client = self.clients.lock().get(&cid).cloned();
+        client.and_then(|client| token(&client))
+    }
+
+    /// The certificates that one live client showed, in DER, its own first.
+    pub fn certificates_of(&self, cid: u64) -> Vec<Vec<u8>> {
+        let client = self.clients.lock().get(&cid).cloned();
+        client.map_or(Vec::new(), |client| client.certificates())
+    }
+
+    /// The local subscriptions of one account, its handlers included.
+    pub fn subscriptions(&self, account: &Account) -> Vec<SubscriptionSnapshot> {
+        let mut list = Vec::new();
+        let tag = account.tag();
+        account.with_list(|index| {
+            index.for_each(|_, _, sub| {
+                if sub.is_local() {
+                    list.push(sub_snapshot((account.name(), &tag), sub));
+                }
+            });
+        });
+        list
+    }
+}
+
+fn snapshots(clients: &[Arc<Connection>]) -> Vec<ConnectionSnapshot> {
+    let mut list: Vec<_> = clients.iter().map(|client| snapshot(client)).collect();
+    list.sort_unstable_by_key(|snapshot| snapshot.cid);
+    list
+}
+
+pub fn snapshot(connection: &Connection) -> ConnectionSnapshot {
+    let uptime = connection.started_at.elapsed();
+    let last_in = Duration::from_millis(connection.last_in_ms.load(Ordering::Relaxed));
+    let (pending_bytes, out_messages, out_bytes) = {
+        let out = connection.out.lock();
+        (out.pending(), out.messages, out.bytes)
+    };
+    let facts = connection.facts.lock();
+    let account = facts.account.as_ref();
+    ConnectionSnapshot {
+        cid: connection.id,
+        peer: connection.peer,
+        start: connection.started,
+        last_activity: connection.started + last_in,
+        rtt: rtt(connection),
+        uptime,
+        idle: uptime.saturating_sub(last_in),
+        pending_bytes,
+        in_messages: connection.in_messages.load(Ordering::Relaxed),
+        in_bytes: connection.in_bytes.load(Ordering::Relaxed),
+        out_messages,
+        out_bytes,
+        stalls: connection.stalls.load(Ordering::Relaxed),
+        subscriptions: connection.subs.lock().len()
+            + connection.remote_interest.load(Ordering::Relaxed),
+        name: facts.name.to_string(),
+        lang: facts.lang.to_string(),
+        version: facts.version.to_string(),
+        tls_version: facts.tls.as_ref().map(|tls| tls.version),
+        tls_cipher: facts.tls.as_ref().map(|tls| tls.cipher.clone()),
+        tls_first: facts.tls_first,
+        is_websocket: connection.has_trait(traits::WEBSOCKET),
+        is_leaf: connection.kind == OriginKind::Leaf,
+        account: account.map_or(String::new(), |account| account.name().to_owned()),
+        was_let_in: facts.was_let_in,
+        account_tag: account.map_or(String::new(), |account| account.tag()),
+        refused_by: facts.refused_by.to_string(),
+        refused_for: facts.refused_for.to_string(),
+        user: match &facts.login {
+            Some(login) if !login.user.is_empty() => login.user.clone(),
+            _ => facts.claimed.name().to_owned(),
+        },
+        login: facts.login.clone(),
+        stop: None,
+        reason: None,
+        remains: None,
+    }
+}
+
+/// Up to `max` subscriptions of one client.
+pub fn subscriptions(client: &Connection, max: usize) -> Vec<SubscriptionSnapshot> {
+    let account = client.facts.lock().account.clone();
+    let (name, tag) = match account {
+        Some(account) => (account.name().to_owned(), account.tag()),
+        None => Default::default(),
+    };
+    let subs = client.subs.lock();
+    subs.iter()
+        .take(max)
+        .map(|sub| sub_snapshot((&name, &tag), sub))
+        .collect()
+}
+
+/// The JWT that a client presented, unless it could serve as a credential.
+pub fn token(client: &Connection) -> Option<String> {
+    let facts = client.facts.lock();
+    facts
+        .login
+        .as_ref()?
+        .public_jwt
+        .as_deref()
+        .map(str::to_owned)
+}
+
+pub fn rtt(connection: &Connection) -> Option<Duration> {
+    let us = connection.rtt_us.load(Ordering::Relaxed);
+    (us > 0).then(|| Duration::from_micros(us))
+}
+
+pub fn sub_snapshot((account, tag): (&str, &str), sub: &Sub) -> SubscriptionSnapshot {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    SubscriptionSnapshot {
+        account: account.to_owned(),
+        account_tag: tag.to_owned(),
+        subject: text(sub.subject()),
+        queue: sub.queue().map(text),
+        sid: text(sub.sid()),
+        messages: sub.delivered(),
+        max: sub.max(),
+        cid: match &sub.target {
+            Target::Client(connection) => connection.id,
+            Target::Link(remote) => remote.link.connection.id,
+            Target::Handler(_) | Target::Service(_) | Target::Shadow(_) => 0,
+        },
+    }
+}

@@ -1,0 +1,214 @@
+//! Whether a message is followed: what its headers and its account say.
+
+use std::collections::BTreeMap;
+
+use wire::headers;
+
+use super::DISABLED;
+use crate::{account::Account, router::Router};
+
+/// Names the subject that reports go to.
+pub(super) const DESTINATION: &str = "Nats-Trace-Dest";
+/// Nobody is to get the message; it is only followed.
+const ONLY: &str = "Nats-Trace-Only";
+/// Where the server that gets it is on its way.
+pub(super) const HOP: &str = "Nats-Trace-Hop";
+/// How servers once told each other in which account reports go out. Whoever sends it now is a client that would have them
+/// go to somebody else.
+const ORIGIN_ACCOUNT: &str = "Nats-Trace-Origin-Account";
+/// The header of the W3C by which other systems follow requests, in any case.
+const ELSEWHERE: &str = "traceparent";
+
+/// Follows messages that are traced elsewhere, for a whole account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MessageTrace {
+    /// The subject that reports go to.
+    pub destination: String,
+    /// How many of a hundred such messages are followed; 0 is all, as it is in claims.
+    pub sampling_percent: u8,
+}
+
+impl MessageTrace {
+    pub(super) fn samples(&self) -> bool {
+        match self.sampling_percent {
+            percent @ 1..100 => rand::random_range(0..100) < percent,
+            _ => true,
+        }
+    }
+}
+
+impl Router {
+    /// Sets whether and how an account follows what is traced elsewhere.
+    pub fn set_message_trace(&self, account: &str, setting: Option<MessageTrace>) {
+        let account = self.known_account(account);
+        account.message_trace.store(setting.map(Into::into));
+    }
+}
+
+/// Whether a message with this header block may have to be followed. Asked for every message that has one.
+#[inline]
+pub fn is_possible(block: &[u8], account: &Account) -> bool {
+    let mut rest = block;
+    while let Some(end) = memchr::memchr(b'\n', rest) {
+        rest = &rest[end + 1..];
+        let asks = match rest.first() {
+            Some(b'N') => rest.starts_with(b"Nats-Trace-Dest:"),
+            Some(b't' | b'T') => is_elsewhere(rest) && account.message_trace.load().is_some(),
+            _ => false,
+        };
+        if asks {
+            return true;
+        }
+    }
+    false
+}
+
+fn is_elsewhere(line: &[u8]) -> bool {
+    line.get(..ELSEWHERE.len())
+        .is_some_and(|name| name.eq_ignore_ascii_case(ELSEWHERE.as_bytes()))
+}
+
+/// What headers ask for.
+#[derive(Debug, PartialEq)]
+pub(super) struct Request<'a> {
+    /// All headers of the message that have a value.
+    pub headers: BTreeMap<String, Vec<String>>,
+    /// Where reports go; `None` = where the account says.
+    pub destination: Option<&'a [u8]>,
+    pub is_rehearsal: bool,
+    pub hop: &'a str,
+    pub names_an_account: bool,
+}
+
+impl<'a> Request<'a> {
+    /// `None` if the message is not to be followed.
+    pub fn parse(block: &'a [u8]) -> Option<Request<'a>> {
+        let given = |name: &str| {
+            headers::get(block, name)
+                .map(<[u8]>::trim_ascii)
+                .filter(|value| !value.is_empty())
+        };
+        let destination = given(DESTINATION);
+        if destination == Some(DISABLED.as_bytes()) {
+            return None;
+        }
+        if destination.is_none() && !is_sampled_elsewhere(block) {
+            return None;
+        }
+        let is_rehearsal = destination.is_some()
+            && given(ONLY).is_some_and(|value| {
+                [&b"1"[..], b"true", b"on"]
+                    .iter()
+                    .any(|yes| value.eq_ignore_ascii_case(yes))
+            });
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (name, value) in headers::iter(block) {
+            let value = value.trim_ascii();
+            if !name.is_empty() && !value.is_empty() {
+                all.entry(text(name)).or_default().push(text(value));
+            }
+        }
+        Some(Request {
+            headers: all,
+            destination,
+            is_rehearsal,
+            hop: given(HOP)
+                .and_then(|hop| std::str::from_utf8(hop).ok())
+                .unwrap_or_default(),
+            names_an_account: given(ORIGIN_ACCOUNT).is_some(),
+        })
+    }
+}
+
+/// Whether a `traceparent` says that its request is recorded: the last of its four parts is odd.
+fn is_sampled_elsewhere(block: &[u8]) -> bool {
+    headers::iter(block).any(|(name, value)| {
+        if !name.eq_ignore_ascii_case(ELSEWHERE.as_bytes()) {
+            return false;
+        }
+        let parts: Vec<&[u8]> = value.trim_ascii().split(|byte| *byte == b'-').collect();
+        let [_, _, _, flags @ [_, _]] = parts[..] else {
+            return false;
+        };
+        let flags = std::str::from_utf8(flags).unwrap_or_default();
+        i8::from_str_radix(flags, 16).is_ok_and(|flags| flags & 1 == 1)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(lines: &str) -> Option<(Option<String>, bool, usize)> {
+        let block = format!("NATS/1.0\r\n{lines}\r\n");
+        let request = Request::parse(block.as_bytes())?;
+        let destination = request.destination;
+        Some((
+            destination.map(|subject| String::from_utf8(subject.to_vec()).unwrap()),
+            request.is_rehearsal,
+            request.headers.len(),
+        ))
+    }
+
+    #[test]
+    fn headers_ask_to_be_followed() {
+        let to = |subject: &str| Some(subject.to_owned());
+        for (lines, expected) in [
+            ("", None),
+            ("A: b\r\n", None),
+            ("nats-trace-dest: t\r\n", None),
+            (
+                "Nats-Trace-Dest: trace disabled\r\nTraceparent: 0-1-2-01\r\n",
+                None,
+            ),
+            ("Nats-Trace-Dest: t\r\nA: \r\n", Some((to("t"), false, 1))),
+            (
+                "Nats-Trace-Dest:t \r\nNats-Trace-Only: ON\r\n",
+                Some((to("t"), true, 2)),
+            ),
+            (
+                "Nats-Trace-Dest: t\r\nNats-Trace-Only: 0\r\n",
+                Some((to("t"), false, 2)),
+            ),
+            ("Nats-Trace-Only: 1\r\n", None),
+            (
+                "TraceParent: 00-a-b-01\r\nNats-Trace-Only: 1\r\n",
+                Some((None, false, 2)),
+            ),
+            ("traceparent: 00-a-b-00\r\n", None),
+            ("traceparent: 00-a-b-ff\r\n", None),
+            ("traceparent: 00-a-b-1\r\n", None),
+            ("traceparent: 00-a-01\r\n", None),
+        ] {
+            assert_eq!(parse(lines), expected, "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn only_lines_of_that_name_are_looked_at() {
+        let account = Account::new(
+            "A",
+            crate::route::Routes::new(None, "$SYS").gossip().clone(),
+        );
+        let is_possible = |lines: &str| {
+            let block = format!("NATS/1.0\r\n{lines}\r\n");
+            super::is_possible(block.as_bytes(), &account)
+        };
+        assert!(is_possible("A: b\r\nNats-Trace-Dest: t\r\n"));
+        for lines in [
+            "",
+            "A: Nats-Trace-Dest: t\r\n",
+            "Nats-Trace-Only: 1\r\n",
+            "traceparent: 00-a-b-01\r\n",
+        ] {
+            assert!(!is_possible(lines), "{lines:?}");
+        }
+        let setting = MessageTrace {
+            destination: "t".to_owned(),
+            sampling_percent: 100,
+        };
+        account.message_trace.store(Some(setting.into()));
+        assert!(is_possible("TRACEPARENT: 00-a-b-01\r\n"));
+    }
+}
