@@ -9,7 +9,12 @@
 //! An origin that removes what was read keeps the consumer, and the messages until it hears that they
 //! are stored here: see [`ConsumerConfig::adapt_to_origin`](crate::consumer::ConsumerConfig::adapt_to_origin).
 
+#[cfg(test)]
+mod external_tests;
+mod handshake;
 mod message;
+mod origin;
+mod patience;
 mod request;
 mod stall;
 #[cfg(test)]
@@ -27,14 +32,12 @@ use crate::stream::Position;
 use subject::Transform;
 
 use message::Kind;
+use origin::Knowledge;
+use patience::Patience;
 use stall::Stall;
 
 /// The origin sends a heartbeat this often, nanoseconds.
 const HEARTBEAT_NS: i64 = 1_000_000_000;
-/// An origin that is silent for so long is asked anew, nanoseconds.
-const SILENCE_NS: i64 = 5_000_000_000;
-/// How long an answer is waited for, nanoseconds.
-const ANSWER_NS: i64 = 3_000_000_000;
 /// Whoever lacks fewer messages counts as having caught up.
 const CAUGHT_UP_LAG: u64 = 10;
 /// Shortest and longest pause before the origin is asked again, nanoseconds.
@@ -75,6 +78,26 @@ impl Setup {
             }
         });
         setups.collect()
+    }
+
+    /// Whether the origin is in another domain or account.
+    pub fn is_external(&self) -> bool {
+        self.source.external.is_some()
+    }
+
+    /// The subject of a call of the origin's API.
+    pub fn api_subject(&self, call: &str) -> String {
+        match &self.source.external {
+            Some(external) if !external.api.is_empty() => {
+                format!("{}.{call}", external.api.trim_end_matches('.'))
+            }
+            _ => format!("$JS.API.{call}"),
+        }
+    }
+
+    /// The subject on which the origin is asked to deliver.
+    pub fn request_subject(&self) -> String {
+        request::subject(self, &self.consumer_name())
     }
 
     /// The name of the consumer that the origin is asked for. It never changes, so that an origin that
@@ -123,8 +146,12 @@ pub struct Delivered {
 enum Phase {
     /// The origin is asked at this time.
     Waiting { until_ns: i64 },
-    /// The origin was asked to deliver there.
-    Asking { deliver: String, until_ns: i64 },
+    /// The origin was asked to deliver there or, without a subject, for its stream info.
+    Asking {
+        deliver: Option<String>,
+        since_ns: i64,
+        until_ns: i64,
+    },
     Following {
         deliver: String,
         /// Consumer sequence of the last message that came.
@@ -160,6 +187,14 @@ pub struct Copier {
     flow_control: Option<FlowControl>,
     stall: Stall,
     retry_ns: i64,
+    /// Where the stream last refused a message, and the pause after that.
+    refused: Option<(u64, i64)>,
+    patience: Patience,
+    origin: Knowledge,
+    /// When the origin stored the last message that came; 0 before the first.
+    seen_time_ns: i64,
+    /// A source began again because its origin was recreated, and nobody has been told.
+    has_restarted: bool,
     lag: u64,
     last_heard_ns: Option<i64>,
     error: Option<ApiError>,
@@ -172,6 +207,7 @@ impl Copier {
         Copier {
             key: setup.source.key(),
             transforms: setup.source.transforms().unwrap_or_default(),
+            patience: Patience::new(setup.is_external()),
             setup,
             phase: Phase::Waiting { until_ns: 0 },
             is_acknowledging: false,
@@ -182,6 +218,10 @@ impl Copier {
             flow_control: None,
             stall: Stall::default(),
             retry_ns: RETRY_NS.0,
+            refused: None,
+            origin: Knowledge::default(),
+            seen_time_ns: 0,
+            has_restarted: false,
             lag: 0,
             last_heard_ns: None,
             error: None,
@@ -204,6 +244,25 @@ impl Copier {
         }
     }
 
+    /// Why nothing is copied at the moment.
+    pub fn error(&self) -> Option<&ApiError> {
+        self.error.as_ref()
+    }
+
+    /// Whether the source began again with a recreated origin since this was last asked.
+    pub fn take_restarted(&mut self) -> bool {
+        std::mem::take(&mut self.has_restarted)
+    }
+
+    /// How much of the stream that is read now the log has, if its position is `logged`.
+    pub fn copied_seq(&self, logged: &Position) -> u64 {
+        let is_same = logged.identity.is_empty() || logged.identity == self.handed.identity;
+        match is_same || self.setup.is_mirror {
+            true => logged.seq,
+            false => 0,
+        }
+    }
+
     /// Does what is due. `token` gives a fresh subject token, `copied_seq` is how far the log says the
     /// origin has been copied.
     pub fn run(
@@ -215,8 +274,14 @@ impl Copier {
     ) {
         match &self.phase {
             Phase::Waiting { until_ns } if *until_ns <= now_ns => self.ask(now_ns, token, out),
-            Phase::Asking { until_ns, .. } if *until_ns <= now_ns => self.retry(now_ns),
-            Phase::Following { silent_at_ns, .. } if *silent_at_ns <= now_ns => self.retry(now_ns),
+            Phase::Asking { until_ns, .. } if *until_ns <= now_ns => {
+                self.patience.answer_expired();
+                self.lose(now_ns, "the origin's JetStream API does not answer");
+            }
+            Phase::Following { silent_at_ns, .. } if *silent_at_ns <= now_ns => {
+                self.patience.silence_expired();
+                self.lose(now_ns, "no message or heartbeat arrives from the origin");
+            }
             _ => {}
         }
         let is_acknowledging = self.is_acknowledging;
@@ -243,42 +308,6 @@ impl Copier {
         }
     }
 
-    /// The origin's answer to the request.
-    pub fn answer(&mut self, now_ns: i64, headers: &[u8], payload: &[u8]) {
-        let Phase::Asking { deliver, .. } = &self.phase else {
-            return;
-        };
-        match request::read_answer(&self.setup, payload) {
-            Ok(request::Agreement {
-                num_pending,
-                is_acknowledging,
-            }) => {
-                let deliver = deliver.clone();
-                self.is_acknowledging = is_acknowledging;
-                if !self.setup.is_mirror {
-                    self.handed.identity = request::identity(headers);
-                }
-                self.phase = Phase::Following {
-                    deliver,
-                    consumer_seq: 0,
-                    silent_at_ns: now_ns.saturating_add(SILENCE_NS),
-                };
-                self.lag = num_pending;
-                self.error = None;
-                self.last_heard_ns = Some(now_ns);
-            }
-            Err(error) => {
-                if error.err_code == ApiError::consumer_stream_identity_mismatch("").err_code {
-                    // Another stream has the origin's name now, and is copied from its beginning.
-                    self.handed = Position::default();
-                    self.seen_seq = 0;
-                }
-                self.error = Some(error);
-                self.retry(now_ns);
-            }
-        }
-    }
-
     /// A message that came to the deliver subject.
     pub fn message(&mut self, now_ns: i64, delivered: Delivered) {
         let Phase::Following {
@@ -289,8 +318,10 @@ impl Copier {
         else {
             return;
         };
-        *silent_at_ns = now_ns.saturating_add(SILENCE_NS);
-        self.last_heard_ns = Some(now_ns);
+        if let Some(heard_ns) = self.last_heard_ns.replace(now_ns) {
+            self.patience.heard(now_ns - heard_ns);
+        }
+        *silent_at_ns = now_ns.saturating_add(self.patience.silence_ns);
         let (is_next, copy) = match message::kind(&delivered) {
             Kind::FlowControl => {
                 self.flow_control = Some(FlowControl {
@@ -389,6 +420,12 @@ impl Copier {
     /// Begins anew at `position`: the stream could not take a stretch, because of `error`.
     pub fn begin_anew(&mut self, now_ns: i64, position: Position, error: Option<ApiError>) {
         self.lag += self.handed.seq.saturating_sub(position.seq);
+        if self.setup.is_external() {
+            // Each attempt sends a whole window over the link again.
+            let again = self.refused.filter(|(seq, _)| *seq == position.seq);
+            self.retry_ns = again.map_or(RETRY_NS.0, |(_, ns)| (2 * ns).min(RETRY_NS.1));
+            self.refused = Some((position.seq, self.retry_ns));
+        }
         self.seen_seq = position.seq;
         self.handed = position;
         self.error = error.or_else(|| self.error.take());
@@ -417,29 +454,13 @@ impl Copier {
         }
     }
 
-    fn ask(&mut self, now_ns: i64, mut token: impl FnMut() -> String, out: &mut Vec<Send>) {
-        let deliver = match &self.setup.source.consumer {
-            Some(consumer) => consumer.deliver_subject.clone(),
-            None => request::deliver_subject(&self.setup, &token()),
-        };
-        out.push(request::request(
-            &self.setup,
-            &self.handed,
-            &deliver,
-            &mut token,
-        ));
-        self.phase = Phase::Asking {
-            deliver,
-            until_ns: now_ns.saturating_add(ANSWER_NS),
-        };
-    }
-
     /// Asks the origin again after a pause that grows while it fails.
     fn retry(&mut self, now_ns: i64) {
         self.lag += self.waiting.len() as u64;
         self.waiting.clear();
         self.waiting_bytes = 0;
         self.flow_control = None;
+        self.origin.has_info = false;
         self.seen_seq = self.handed.seq;
         self.phase = Phase::Waiting {
             until_ns: now_ns.saturating_add(self.retry_ns),
@@ -448,7 +469,7 @@ impl Copier {
     }
 
     fn take(&mut self, seq: u64, time_ns: i64, delivered: Delivered) {
-        self.seen_seq = seq;
+        (self.seen_seq, self.seen_time_ns) = (seq, time_ns);
         let subject = &delivered.subject;
         let rewritten = self
             .transforms

@@ -167,6 +167,10 @@ fn is_in_use(
     let wanted =
         wanted.filter(|setup| setup.source.name == origin && setup.source.consumer.is_none());
     let wanted: Vec<String> = wanted.map(|setup| setup.consumer_name()).collect();
+    if wanted.is_empty() && reader.domain != domain {
+        // A stream across a leafnode link, on servers without a domain. It deletes the consumer itself.
+        return true;
+    }
     let is_there = |name: &String| kept.iter().any(|other| other.name == *name);
     wanted.contains(&consumer.name) || !wanted.iter().all(is_there)
 }

@@ -3,6 +3,8 @@
 //! The rules are in [`jetstream::copier`]; here its requests are sent, its messages are received
 //! and its stretches are proposed.
 
+mod external;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +18,7 @@ use parking_lot::Mutex;
 use super::Leadership;
 use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId};
 use crate::replica::Replica;
+use external::{Reachability, Retired};
 
 /// Stretches of one source that the log has not applied.
 const MAX_IN_FLIGHT: usize = 16;
@@ -29,6 +32,7 @@ const BUSY_NS: i64 = 10_000_000;
 #[derive(Default)]
 pub struct Copying {
     sources: Vec<Running>,
+    retired: Retired,
     /// Makes the subjects of this leadership differ.
     tokens: u64,
     /// Whether the stream has been as far as what it mirrors during this leadership.
@@ -43,6 +47,10 @@ struct Running {
     /// A stretch that the log did not take, and when it is tried again.
     held: Option<(Copied, i64)>,
     in_flight: usize,
+    /// Present for an external origin.
+    reachability: Option<Reachability>,
+    /// The reason of a stall that was logged last.
+    logged: Option<ApiError>,
 }
 
 /// What has come from the origin.
@@ -63,7 +71,7 @@ enum Letter {
 impl Copying {
     /// Whether the stream neither mirrors nor sources anything.
     pub fn is_idle(&self) -> bool {
-        self.sources.is_empty()
+        self.sources.is_empty() && self.retired.is_empty()
     }
 
     /// Copies what the stream's configuration names now.
@@ -77,6 +85,17 @@ impl Copying {
             self.sources
                 .push(running.unwrap_or_else(|| Running::new(replica, setup)));
         }
+        for running in before {
+            self.retired.add(running.copier.setup());
+        }
+    }
+
+    /// The stream was deleted: external origins need not keep anything for it.
+    pub fn release_origins(&mut self, replica: &Replica) {
+        for running in self.sources.drain(..) {
+            self.retired.add(running.copier.setup());
+        }
+        self.retired.release(replica, &[]);
     }
 
     /// Takes note of what the log made of stretches.
@@ -100,8 +119,14 @@ impl Copying {
     pub fn run(&mut self, replica: &Replica, leadership: &Arc<Leadership>) {
         for running in &mut self.sources {
             running.receive(replica.now_ns());
+            running.follow_link(replica, leadership);
             running.send(replica, leadership, &mut self.tokens);
             running.propose(replica);
+            running.log(replica);
+        }
+        if !self.retired.is_empty() {
+            let copiers: Vec<&Copier> = self.sources.iter().map(|one| &one.copier).collect();
+            self.retired.release(replica, &copiers);
         }
     }
 
@@ -143,7 +168,7 @@ impl Copying {
             Some((_, until_ns)) => *until_ns,
             None => running.copier.next_deadline(),
         });
-        deadlines.min()
+        deadlines.chain(self.retired.next_deadline()).min()
     }
 
     /// What the API tells of all origins, in the order of the configuration.
@@ -151,7 +176,8 @@ impl Copying {
         let now_ns = replica.now_ns();
         let infos = self.sources.iter().map(|running| {
             let position = replica.read(|machine| machine.position(running.copier.key()));
-            running.copier.info(now_ns, position.seq)
+            let copier = &running.copier;
+            copier.info(now_ns, copier.copied_seq(&position))
         });
         infos.collect()
     }
@@ -168,7 +194,49 @@ impl Running {
             deliveries: None,
             held: None,
             in_flight: 0,
+            reachability: None,
+            logged: None,
         }
+    }
+
+    fn follow_link(&mut self, replica: &Replica, leadership: &Leadership) {
+        let setup = self.copier.setup();
+        if !setup.is_external() {
+            return;
+        }
+        let watch = || Reachability::watch(replica, setup, leadership.inbox.wake.clone());
+        if let Some(is_reachable) = self.reachability.get_or_insert_with(watch).take_change() {
+            self.copier.link_changed(replica.now_ns(), is_reachable);
+        }
+    }
+
+    /// Logs each new reason of a stall, and its end. Origins in the same account are often created after their copies.
+    fn log(&mut self, replica: &Replica) {
+        let has_restarted = self.copier.take_restarted();
+        let error = self.copier.error();
+        if !has_restarted && error == self.logged.as_ref() {
+            return;
+        }
+        let ((account, stream), setup) = (replica.key(), self.copier.setup());
+        let origin = &setup.source.name;
+        let api = setup.source.external.as_ref().map(|external| &external.api);
+        if has_restarted {
+            tracing::warn!(
+                account,
+                stream,
+                origin,
+                api,
+                "origin stream was recreated; sourcing it from its first message"
+            );
+        }
+        match error {
+            _ if api.is_none() || error == self.logged.as_ref() => {}
+            Some(error) => {
+                tracing::warn!(account, stream, origin, api, %error, "mirror or source is stalled")
+            }
+            None => tracing::info!(account, stream, origin, api, "mirror or source resumed"),
+        }
+        self.logged = error.cloned();
     }
 
     fn receive(&mut self, now_ns: i64) {
@@ -195,7 +263,8 @@ impl Running {
             short_hash(unique.as_bytes())
         };
         let mut sends = Vec::new();
-        let copied = replica.read(|machine| machine.position(self.copier.key()).seq);
+        let logged = replica.read(|machine| machine.position(self.copier.key()));
+        let copied = self.copier.copied_seq(&logged);
         self.copier.run(replica.now_ns(), copied, token, &mut sends);
         let account = replica.account();
         for send in sends {
@@ -221,7 +290,11 @@ impl Running {
                     }
                 }
             };
-            replica.env.bus.publish(&account, &[message]);
+            let is_request = message.reply.is_some();
+            let missed = replica.env.bus.deliver(&account, &[message]);
+            if is_request && !missed.is_empty() {
+                self.copier.undelivered(replica.now_ns());
+            }
         }
         match self.copier.deliver_subject() {
             Some(subject) if self.deliveries.is_none() => {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use jetstream::consumer::End;
 use parking_lot::Mutex;
 
+use super::Leadership;
 use super::remote_pulls::RemotePulls;
-use super::{Copying, Leadership};
 use crate::replica::Replica;
 
 /// What this server has of a stream.
@@ -56,7 +56,11 @@ impl LocalStream {
         leadership.is_over.send_replace(true);
         let mut out = Vec::new();
         crate::blocking::lock(&leadership.consumers).end(self, why, &mut out);
-        *leadership.copying.lock() = Copying::default();
+        let mut copying = std::mem::take(&mut *leadership.copying.lock());
+        if why == End::ConsumerDeleted {
+            copying.release_origins(self);
+        }
+        drop(copying);
         self.env.bus.publish(&self.account(), &out);
     }
 }

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use wire::headers::Builder;
 
-use super::{HEARTBEAT_NS, INACTIVE_NS, Send, Setup};
+use super::origin::SOURCING_LEVEL;
+use super::{HEARTBEAT_NS, Send, Setup};
 use crate::api::consumer::ResetRequest;
 use crate::consumer::config::DeliverPolicy;
 use crate::consumer::{AckPolicy, ConsumerConfig};
 use crate::error::ApiError;
-use crate::level::API_LEVEL;
 use crate::stream::Position;
 
 /// An origin never acknowledges, so this only has to be long. Nanoseconds.
@@ -41,6 +42,8 @@ struct Agreed {
     deliver_subject: String,
     #[serde(default)]
     ack_policy: AckPolicy,
+    #[serde(default)]
+    sourcing: bool,
 }
 
 /// Where the origin is to deliver.
@@ -49,7 +52,7 @@ pub(super) fn deliver_subject(setup: &Setup, token: &str) -> String {
     let external = setup.source.external.as_ref();
     match external.map(|external| external.deliver.as_str()) {
         None | Some("") => format!("$JS.{kind}.{token}"),
-        Some(prefix) => format!("{prefix}.{kind}.{token}"),
+        Some(prefix) => format!("{}.{kind}.{token}", prefix.trim_end_matches('.')),
     }
 }
 
@@ -59,55 +62,80 @@ pub(super) struct Agreement {
     pub num_pending: u64,
     /// It keeps messages until it hears that they are stored.
     pub is_acknowledging: bool,
+    /// The origin dropped the `sourcing` field, which it does not know.
+    pub is_legacy: bool,
 }
 
-/// Asks for the origin's messages after `position`: for a consumer, or for the one that there is to
-/// start there.
-pub(super) fn request(
-    setup: &Setup,
-    position: &Position,
-    deliver: &str,
-    token: &mut impl FnMut() -> String,
-) -> Send {
-    let api = match &setup.source.external {
-        Some(external) if !external.api.is_empty() => external.api.as_str(),
-        _ => "$JS.API",
-    };
+/// What a request for a consumer depends on besides the source's configuration.
+pub(super) struct Terms<'a> {
+    pub position: &'a Position,
+    pub deliver: &'a str,
+    /// The origin does not know sourcing consumers.
+    pub is_legacy: bool,
+    /// The origin drops the consumer if nobody listens for so long, nanoseconds.
+    pub inactive_ns: i64,
+}
+
+/// Where to ask for a consumer of this name, or for the reset of the durable one.
+pub(super) fn subject(setup: &Setup, name: &str) -> String {
     let origin = &setup.source.name;
-    let (subject, payload) = match &setup.source.consumer {
-        Some(durable) => {
-            let next = (position.seq > 0).then(|| ResetRequest {
-                seq: position.seq + 1,
-            });
-            let payload = next.map_or_else(Vec::new, |next| crate::json::to_vec(&next));
-            let name = &durable.name;
-            (format!("{api}.CONSUMER.RESET.{origin}.{name}"), payload)
-        }
-        None => {
-            let config = consumer(setup, position, deliver);
-            let subject = match config.filter_subject.as_str() {
-                "" => format!("{api}.CONSUMER.CREATE.{origin}"),
-                filter => format!("{api}.CONSUMER.CREATE.{origin}.{}.{filter}", config.name),
-            };
-            let body = Body {
-                stream_name: origin,
-                config,
-            };
-            (subject, crate::json::to_vec(&body))
-        }
-    };
-    let headers = Builder::new()
-        .add("Nats-Required-Api-Level", API_LEVEL.to_string())
-        .add(IDENTITY, &position.identity);
+    setup.api_subject(
+        &match (&setup.source.consumer, &setup.source.filters()[..]) {
+            (Some(durable), _) => format!("CONSUMER.RESET.{origin}.{}", durable.name),
+            (None, [filter]) => format!("CONSUMER.CREATE.{origin}.{name}.{filter}"),
+            (None, _) => format!("CONSUMER.CREATE.{origin}"),
+        },
+    )
+}
+
+/// Asks for the origin's stream info.
+pub(super) fn info(setup: &Setup, token: &str) -> Send {
     Send::Request {
-        subject,
-        reply: format!("$JSC.R.{}", token()),
-        headers: headers.build().into(),
+        subject: setup.api_subject(&format!("STREAM.INFO.{}", setup.source.name)),
+        reply: format!("$JSC.R.{token}"),
+        headers: Bytes::new(),
+        payload: Bytes::new(),
+    }
+}
+
+/// Asks for the origin's messages after the position: for a consumer, or for the one that there is to
+/// start there.
+pub(super) fn request(setup: &Setup, terms: &Terms<'_>, token: &str) -> Send {
+    let position = terms.position;
+    let mut name = setup.consumer_name();
+    if terms.is_legacy {
+        // Such an origin would take the request for an update of the last consumer.
+        name = format!("{name}_{token}");
+    }
+    let payload = match &setup.source.consumer {
+        // nats-server resets before it compares identities, which would skip messages of a recreated stream. Without a
+        // sequence the consumer goes back to its first unacknowledged message.
+        Some(_) if position.seq == 0 || setup.is_external() => Vec::new(),
+        Some(_) => crate::json::to_vec(&ResetRequest {
+            seq: position.seq + 1,
+        }),
+        None => crate::json::to_vec(&Body {
+            stream_name: &setup.source.name,
+            config: consumer(setup, terms, &name),
+        }),
+    };
+    let headers = match terms.is_legacy {
+        true => Vec::new(),
+        false => Builder::new()
+            .add("Nats-Required-Api-Level", SOURCING_LEVEL.to_string())
+            .add(IDENTITY, &position.identity)
+            .build(),
+    };
+    Send::Request {
+        subject: subject(setup, &name),
+        reply: format!("$JSC.R.{token}"),
+        headers: headers.into(),
         payload: payload.into(),
     }
 }
 
-fn consumer(setup: &Setup, position: &Position, deliver: &str) -> ConsumerConfig {
+fn consumer(setup: &Setup, terms: &Terms<'_>, name: &str) -> ConsumerConfig {
+    let position = terms.position;
     let source = &setup.source;
     let kind = if setup.is_mirror { "mirror" } else { "src" };
     let mut metadata = BTreeMap::from([
@@ -118,16 +146,16 @@ fn consumer(setup: &Setup, position: &Position, deliver: &str) -> ConsumerConfig
         metadata.insert(format!("_nats.{kind}.domain"), setup.domain.clone());
     }
     let mut config = ConsumerConfig {
-        name: setup.consumer_name(),
+        name: name.to_owned(),
         ack_policy: AckPolicy::None,
         ack_wait_ns: ACK_WAIT_NS,
         max_deliver: 1,
         flow_control: true,
-        deliver_subject: deliver.to_owned(),
+        deliver_subject: terms.deliver.to_owned(),
         idle_heartbeat_ns: HEARTBEAT_NS,
-        inactive_threshold_ns: INACTIVE_NS,
+        inactive_threshold_ns: terms.inactive_ns,
         direct: true,
-        sourcing: true,
+        sourcing: !terms.is_legacy,
         metadata,
         ..ConsumerConfig::default()
     };
@@ -162,6 +190,7 @@ pub(super) fn read_answer(setup: &Setup, payload: &[u8]) -> Result<Agreement, Ap
     let agreement = Agreement {
         num_pending: answer.num_pending,
         is_acknowledging: acknowledges,
+        is_legacy: !acknowledges && agreed.is_some_and(|agreed| !agreed.sourcing),
     };
     if let Some(durable) = &setup.source.consumer {
         let delivers = agreed.is_some_and(|agreed| {

@@ -215,7 +215,12 @@ fn a_lost_message_or_a_silent_origin_makes_it_ask_again() {
     ask(&mut copier, 3 * SECOND);
     agree(&mut copier, 3 * SECOND);
     let mut out = Vec::new();
-    copier.run(3 * SECOND + SILENCE_NS, 0, String::new, &mut out);
+    copier.run(
+        3 * SECOND + patience::SILENCE_NS.0,
+        0,
+        String::new,
+        &mut out,
+    );
     assert_eq!(copier.deliver_subject(), None);
 }
 

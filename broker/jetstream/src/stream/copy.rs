@@ -37,13 +37,11 @@ pub struct Position {
 impl StreamMachine {
     /// How far the mirror or source with this key has been copied.
     pub fn position(&self, source: &str) -> Position {
+        let mut position = self.copied.get(source).cloned().unwrap_or_default();
         if self.is_mirror_of(source) {
-            return Position {
-                seq: self.store.last_seq(),
-                ..Position::default()
-            };
+            position.seq = self.store.last_seq();
         }
-        self.copied.get(source).cloned().unwrap_or_default()
+        position
     }
 
     fn is_mirror_of(&self, source: &str) -> bool {
@@ -86,6 +84,11 @@ impl StreamMachine {
     ) -> Result<Option<ApiError>, messages::Error> {
         if copied.after > self.store.last_seq() {
             return Ok(None);
+        }
+        if !copied.identity.is_empty() {
+            // Only leaders read it, so replicas of a release that does not keep it apply the same messages.
+            let position = self.copied.entry(copied.source.clone()).or_default();
+            position.identity.clone_from(&copied.identity);
         }
         for copy in &copied.messages {
             if copy.seq <= self.store.last_seq() {

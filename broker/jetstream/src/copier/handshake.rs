@@ -1,0 +1,245 @@
+//! From asking the origin to following it, and the reasons for which that fails.
+
+use super::origin::Info;
+use super::request::{self, Terms};
+use super::{Copier, INACTIVE_NS, Phase, RETRY_NS, Send};
+use crate::error::ApiError;
+use crate::stream::Position;
+
+const RECREATED: &str = "the origin stream was recreated and reuses sequences that this mirror already has; \
+                         recreate the mirror, or give the origin a higher first sequence";
+const UNSAFE: &str = "the origin has workqueue or interest retention, and its server would remove messages before \
+                      they are stored here; upgrade it to nats-server 2.14 or later, or use limits retention";
+
+impl Copier {
+    pub(super) fn ask(
+        &mut self,
+        now_ns: i64,
+        mut token: impl FnMut() -> String,
+        out: &mut Vec<Send>,
+    ) {
+        let deliver = if self.origin.needs_info && !self.origin.has_info {
+            out.push(request::info(&self.setup, &token()));
+            None
+        } else {
+            let deliver = match &self.setup.source.consumer {
+                Some(consumer) => consumer.deliver_subject.clone(),
+                None => request::deliver_subject(&self.setup, &token()),
+            };
+            let terms = Terms {
+                position: &self.handed,
+                deliver: &deliver,
+                is_legacy: self.origin.is_legacy,
+                // The consumer has to outlast its answer's way here.
+                inactive_ns: INACTIVE_NS.max(2 * self.patience.answer_ns),
+            };
+            out.push(request::request(&self.setup, &terms, &token()));
+            Some(deliver)
+        };
+        self.phase = Phase::Asking {
+            deliver,
+            since_ns: now_ns,
+            until_ns: now_ns.saturating_add(self.patience.answer_ns),
+        };
+    }
+
+    /// The origin's answer to the request.
+    pub fn answer(&mut self, now_ns: i64, headers: &[u8], payload: &[u8]) {
+        let Phase::Asking {
+            deliver, since_ns, ..
+        } = &self.phase
+        else {
+            return;
+        };
+        let deliver = deliver.clone();
+        self.patience.answered(now_ns - since_ns);
+        let outcome = match deliver {
+            _ if wire::headers::status(headers).is_some_and(|status| status.code == 503) => {
+                return self.undelivered(now_ns);
+            }
+            Some(deliver) => self.read_agreement(now_ns, deliver, headers, payload),
+            None => Info::read(payload).and_then(|info| self.read_info(now_ns, &info)),
+        };
+        if let Err(error) = outcome {
+            self.error = Some(error);
+            self.retry(now_ns);
+        }
+    }
+
+    /// The request reached nobody.
+    pub fn undelivered(&mut self, now_ns: i64) {
+        match self.phase {
+            Phase::Asking { deliver: None, .. } => {
+                // An account may import the consumer API alone.
+                self.origin.has_info = true;
+                self.phase = Phase::Waiting { until_ns: now_ns };
+            }
+            Phase::Asking { .. } if self.setup.is_external() => self.lose_link(now_ns),
+            _ => {}
+        }
+    }
+
+    /// The way to an external origin's API was lost, or there is a new one.
+    pub fn link_changed(&mut self, now_ns: i64, is_reachable: bool) {
+        self.patience.link_changed();
+        let until_ns = match self.phase {
+            _ if !is_reachable => return self.lose_link(now_ns),
+            Phase::Following { .. } => return,
+            Phase::Waiting { .. } => now_ns,
+            // The request may have gone to a link that was dead. Its answer counts until the next one is sent.
+            Phase::Asking {
+                ref mut until_ns, ..
+            } => {
+                *until_ns = now_ns.saturating_add(RETRY_NS.0).min(*until_ns);
+                self.retry_ns = RETRY_NS.0;
+                return;
+            }
+        };
+        self.retry_ns = RETRY_NS.0;
+        self.origin.has_info = false;
+        self.phase = Phase::Waiting { until_ns };
+    }
+
+    fn lose_link(&mut self, now_ns: i64) {
+        let api = self.setup.api_subject(">");
+        self.lose(
+            now_ns,
+            &format!(
+                "no responders on {api}: the link to the origin is down, or the API prefix is wrong"
+            ),
+        );
+    }
+
+    /// Asks again later. Within one JetStream system this is a failover, which is no error.
+    pub(super) fn lose(&mut self, now_ns: i64, reason: &str) {
+        if self.setup.is_external() {
+            self.error = Some(self.failure(reason));
+        }
+        self.retry(now_ns);
+    }
+
+    fn failure(&self, reason: &str) -> ApiError {
+        match self.setup.is_mirror {
+            true => ApiError::mirror_consumer_setup_failed(reason),
+            false => ApiError::source_consumer_setup_failed(reason),
+        }
+    }
+
+    fn read_agreement(
+        &mut self,
+        now_ns: i64,
+        deliver: String,
+        headers: &[u8],
+        payload: &[u8],
+    ) -> Result<(), ApiError> {
+        let may_be_legacy = self.setup.is_external()
+            && !self.origin.is_legacy
+            && self.setup.source.consumer.is_none();
+        let agreement = match request::read_answer(&self.setup, payload) {
+            Ok(agreement) => agreement,
+            Err(error) if is(&error, &ApiError::consumer_stream_identity_mismatch("")) => {
+                return self.replaced(now_ns, error);
+            }
+            Err(error)
+                if may_be_legacy
+                    && (is(&error, &ApiError::REQUIRED_API_LEVEL)
+                        || is(&error, &ApiError::invalid_json(""))) =>
+            {
+                self.origin.is_legacy = true;
+                return self.ask_for_info(now_ns, error);
+            }
+            Err(error) => return Err(error),
+        };
+        let identity = request::identity(headers);
+        if may_be_legacy && agreement.is_legacy {
+            // Nobody listens to this consumer, so it delivers nothing and expires.
+            self.origin.is_legacy = true;
+            return self.ask_for_info(now_ns, ApiError::REQUIRED_API_LEVEL);
+        }
+        if identity.is_empty() {
+            if self.setup.is_external() && !self.origin.has_info {
+                return self.ask_for_info(now_ns, ApiError::REQUIRED_API_LEVEL);
+            }
+        } else if self.handed.identity.is_empty() || self.handed.identity == identity {
+            self.handed.identity = identity;
+            self.origin = super::Knowledge::default();
+        } else {
+            return self.replaced(
+                now_ns,
+                ApiError::consumer_stream_identity_mismatch(identity),
+            );
+        }
+        self.is_acknowledging = agreement.is_acknowledging;
+        self.phase = Phase::Following {
+            deliver,
+            consumer_seq: 0,
+            silent_at_ns: now_ns.saturating_add(self.patience.silence_ns),
+        };
+        self.lag = agreement.num_pending;
+        self.error = None;
+        self.last_heard_ns = Some(now_ns);
+        Ok(())
+    }
+
+    /// Goes on with the origin's stream info, or fails with `error` if this attempt has had it.
+    fn ask_for_info(&mut self, now_ns: i64, error: ApiError) -> Result<(), ApiError> {
+        self.origin.needs_info = true;
+        if self.origin.has_info {
+            return Err(error);
+        }
+        self.phase = Phase::Waiting { until_ns: now_ns };
+        Ok(())
+    }
+
+    /// Another stream has the origin's name now.
+    fn replaced(&mut self, now_ns: i64, error: ApiError) -> Result<(), ApiError> {
+        if self.setup.is_mirror && self.handed.seq > 0 {
+            self.origin.is_replaced = true;
+            return self.ask_for_info(now_ns, self.failure(RECREATED));
+        }
+        self.restart();
+        Err(error)
+    }
+
+    /// Copies the origin from its beginning.
+    fn restart(&mut self) {
+        self.has_restarted |= self.handed.seq > 0;
+        self.handed = Position::default();
+        (self.seen_seq, self.seen_time_ns) = (0, 0);
+    }
+
+    fn read_info(&mut self, now_ns: i64, info: &Info) -> Result<(), ApiError> {
+        self.origin.is_legacy &= !info.supports_sourcing();
+        if self.origin.is_legacy && info.removes_what_is_read() {
+            return Err(self.failure(UNSAFE));
+        }
+        let (identity, known) = (info.identity(), &self.handed.identity);
+        let is_replaced = self.origin.is_replaced || !known.is_empty() && *known != identity;
+        if is_replaced && !info.continues(self.handed.seq, self.seen_time_ns) {
+            if self.setup.is_mirror && self.handed.seq > 0 {
+                return Err(self.failure(RECREATED));
+            }
+            self.restart();
+        }
+        if info.last_seq() < self.handed.seq {
+            let seq = self.handed.seq;
+            return Err(self.failure(&format!(
+                "the origin ends before sequence {seq}, which was already copied"
+            )));
+        }
+        if std::mem::take(&mut self.origin.is_replaced) {
+            // The next answer names it.
+            self.handed.identity.clear();
+        } else if self.setup.is_mirror || self.handed.identity.is_empty() {
+            // A source keeps the identity it has: the log takes another one for a new beginning.
+            self.handed.identity = identity;
+        }
+        self.origin.has_info = true;
+        self.phase = Phase::Waiting { until_ns: now_ns };
+        Ok(())
+    }
+}
+
+fn is(error: &ApiError, kind: &ApiError) -> bool {
+    error.err_code == kind.err_code
+}

@@ -1,0 +1,64 @@
+//! How long an origin may take. Behind a thin link one message can take longer than many heartbeats, and asking again
+//! only adds to what the link has to carry, so the timeouts of an external origin adapt.
+
+const SECOND: i64 = 1_000_000_000;
+/// Shortest and longest wait for the next message or heartbeat, nanoseconds.
+pub(super) const SILENCE_NS: (i64, i64) = (5 * SECOND, 600 * SECOND);
+/// Shortest and longest wait for an answer, nanoseconds.
+pub(super) const ANSWER_NS: (i64, i64) = (3 * SECOND, 60 * SECOND);
+/// The silence timeout shrinks by a second for this many seconds of steady traffic.
+const RECOVERY: i64 = 4;
+
+#[derive(Debug)]
+pub(super) struct Patience {
+    adapts: bool,
+    pub silence_ns: i64,
+    pub answer_ns: i64,
+}
+
+impl Patience {
+    pub(super) fn new(adapts: bool) -> Patience {
+        Patience {
+            adapts,
+            silence_ns: SILENCE_NS.0,
+            answer_ns: ANSWER_NS.0,
+        }
+    }
+
+    /// Something arrived, so long after what came before it.
+    pub(super) fn heard(&mut self, gap_ns: i64) {
+        let gap_ns = gap_ns.max(0);
+        self.set_silence((self.silence_ns - gap_ns / RECOVERY).max(gap_ns.saturating_mul(3)));
+    }
+
+    pub(super) fn silence_expired(&mut self) {
+        self.set_silence(2 * self.silence_ns);
+    }
+
+    /// A request was answered after this time.
+    pub(super) fn answered(&mut self, delay_ns: i64) {
+        self.set_answer(delay_ns.saturating_mul(2));
+        self.set_silence(self.silence_ns.max(delay_ns.saturating_mul(2)));
+    }
+
+    pub(super) fn answer_expired(&mut self) {
+        self.set_answer(2 * self.answer_ns);
+    }
+
+    /// A new link has no backlog.
+    pub(super) fn link_changed(&mut self) {
+        self.answer_ns = ANSWER_NS.0;
+    }
+
+    fn set_silence(&mut self, ns: i64) {
+        if self.adapts {
+            self.silence_ns = ns.clamp(SILENCE_NS.0, SILENCE_NS.1);
+        }
+    }
+
+    fn set_answer(&mut self, ns: i64) {
+        if self.adapts {
+            self.answer_ns = ns.clamp(ANSWER_NS.0, ANSWER_NS.1);
+        }
+    }
+}
