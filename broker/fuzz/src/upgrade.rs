@@ -38,6 +38,7 @@ fn check_answers(upgrade: &Upgrade) {
         }
     }
     let granted = Granted {
+        no_masking: upgrade.no_masking,
         compression: upgrade.compression,
         headers: &[],
     };

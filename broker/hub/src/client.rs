@@ -28,7 +28,7 @@ use wire::{
 };
 
 use self::login::Refusal;
-pub(crate) use self::login::max_payload;
+pub(crate) use self::login::{grant_responses, max_payload, set_expiry};
 use crate::{
     drive::{Next, Protocol},
     hub::Hub,

@@ -99,6 +99,17 @@ impl Hub {
         self.remember(snapshot);
     }
 
+    /// A leafnode connection ended: it is remembered among the closed connections.
+    pub(crate) fn forget_leaf(&self, connection: &Connection, remains: Remains) {
+        let reason = connection.close_reason();
+        let snapshot = closed(connection, reason, remains);
+        if connection.facts.lock().introduced {
+            self.tell(|| ClientEvent::Disconnected(snapshot.clone()));
+        }
+        self.count_past(connection, reason);
+        self.keep_closed(snapshot);
+    }
+
     /// A client connection ended before there was anything to say about it but where it came from.
     pub(crate) fn note_stranger(&self, connection: &Connection, reason: CloseReason) {
         self.remember(closed(connection, reason, Remains::default()));
@@ -106,6 +117,10 @@ impl Hub {
 
     fn remember(&self, snapshot: ConnectionSnapshot) {
         self.past.connections.fetch_add(1, Ordering::Relaxed);
+        self.keep_closed(snapshot);
+    }
+
+    fn keep_closed(&self, snapshot: ConnectionSnapshot) {
         let keep = self.limits().max_closed_clients;
         let mut closed = self.closed.lock();
         closed.push_back(snapshot);
@@ -131,7 +146,11 @@ impl Hub {
         add(&past.in_bytes, load(&connection.in_bytes));
         add(&past.stalls, load(&connection.stalls));
         let account = connection.facts.lock().account.clone();
-        if let Some(account) = &account {
+        // What links send is counted in their accounts as it leaves.
+        if let Some(account) = account
+            .as_ref()
+            .filter(|_| connection.kind == OriginKind::Client)
+        {
             add(&account.past_out_messages, messages);
             add(&account.past_out_bytes, bytes);
         }

@@ -155,6 +155,10 @@ impl<P: Protocol> Driver<P> {
         }
     }
 
+    pub fn connection(&self) -> &Arc<Connection> {
+        &self.connection
+    }
+
     /// Starts with bytes that were read before this driver existed.
     pub fn with_leftover(mut self, leftover: Vec<u8>) -> Driver<P> {
         self.unread = !leftover.is_empty();

@@ -84,20 +84,7 @@ impl Encrypted {
 
     /// What was agreed on, and what the other side showed.
     pub fn peer(&self) -> PeerTls {
-        let version = match self.session.protocol_version() {
-            Some(rustls::ProtocolVersion::TLSv1_2) => "1.2",
-            _ => "1.3",
-        };
-        let suite = self.session.negotiated_cipher_suite();
-        let cipher = suite
-            .and_then(|suite| suite.suite().as_str())
-            .unwrap_or_default();
-        let certificates = self.session.peer_certificates().unwrap_or_default();
-        PeerTls {
-            version,
-            cipher: cipher.replacen("TLS13_", "TLS_", 1),
-            certificates: certificates.iter().map(|der| der.to_vec()).collect(),
-        }
+        peer_of(&self.session)
     }
 
     /// Says that nothing follows, so that the other side knows that nothing was cut off.
@@ -219,6 +206,23 @@ impl AsyncWrite for Encrypted {
         this.say_goodbye();
         ready!(this.poll_drain(cx))?;
         Pin::new(&mut this.socket).poll_shutdown(cx)
+    }
+}
+
+pub(crate) fn peer_of(session: &rustls::CommonState) -> PeerTls {
+    let version = match session.protocol_version() {
+        Some(rustls::ProtocolVersion::TLSv1_2) => "1.2",
+        _ => "1.3",
+    };
+    let suite = session.negotiated_cipher_suite();
+    let cipher = suite
+        .and_then(|suite| suite.suite().as_str())
+        .unwrap_or_default();
+    let certificates = session.peer_certificates().unwrap_or_default();
+    PeerTls {
+        version,
+        cipher: cipher.replacen("TLS13_", "TLS_", 1),
+        certificates: certificates.iter().map(|der| der.to_vec()).collect(),
     }
 }
 

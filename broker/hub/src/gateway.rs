@@ -1,5 +1,393 @@
-//! Gateways.
+//! Gateways: links between the clusters of a super-cluster.
+//!
+//! Every server keeps one outbound connection to each other cluster. It sends messages on it, and hears on it what that
+//! whole cluster is interested in. Inbound connections are the same from the other side. Only interest-only mode is
+//! spoken, as by nats-server since 2.9.
+//!
+//! - `gateway` (here): the table of clusters, and what others ask of it.
+//! - [`dial`]: who keeps the outbound connections; [`session`]: the protocol of one connection.
 
+mod dial;
 mod options;
+mod session;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+use routing::{
+    batch,
+    connection::{Connection, wish},
+    snapshot::snapshot,
+};
+use tokio::{net::TcpListener, sync::watch};
+use wire::{CloseReason, ServerInfo, encode};
 
 pub use self::options::{GatewayOptions, GatewayRemote};
+use crate::{
+    hub::{Hub, Phase},
+    leaf::PROTOCOL,
+    link::{self, GatewayLink, GatewaySnapshot, Handshake, RemoteServer},
+    listener::learn_port,
+    route::{Passwords, addresses_of, host_and_port, split},
+};
+
+/// Other clusters that are known at once.
+const CLUSTERS_MAX: usize = 256;
+
+pub(crate) struct Gateways {
+    options: ArcSwapOption<GatewayOptions>,
+    port: AtomicU64,
+    passwords: Passwords,
+    table: Mutex<Table>,
+}
+
+#[derive(Default)]
+struct Table {
+    /// The listener is open, so other clusters may be told of it.
+    is_serving: bool,
+    /// Those that a task dials, by name.
+    clusters: BTreeMap<String, Cluster>,
+    /// Every connection with a session, by id.
+    connections: HashMap<u64, Entry>,
+}
+
+struct Cluster {
+    discovered: Vec<(String, u16)>,
+    error: String,
+    /// Wakes the task that dials it. Dropped to end it.
+    wake: watch::Sender<()>,
+}
+
+#[derive(Clone)]
+struct Entry {
+    connection: Arc<Connection>,
+    is_outbound: bool,
+    /// Present once it is established.
+    remote: Option<RemoteServer>,
+}
+
+impl Table {
+    fn links<'a>(&'a self, cluster: &'a str, is_outbound: bool) -> impl Iterator<Item = &'a Entry> {
+        self.connections.values().filter(move |entry| {
+            entry.is_outbound == is_outbound
+                && entry
+                    .remote
+                    .as_ref()
+                    .is_some_and(|remote| remote.cluster == cluster)
+        })
+    }
+}
+
+impl GatewayOptions {
+    fn remote(&self, name: &str) -> Option<&GatewayRemote> {
+        self.remotes.iter().find(|remote| remote.name == name)
+    }
+
+    fn allows(&self, name: &str) -> bool {
+        name != self.name && (!self.reject_unknown || self.remote(name).is_some())
+    }
+}
+
+impl Gateways {
+    pub fn new(options: Option<GatewayOptions>) -> Gateways {
+        Gateways {
+            port: AtomicU64::new(
+                options
+                    .as_ref()
+                    .map_or(0, |options| u64::from(options.port)),
+            ),
+            options: ArcSwapOption::from(options.map(Arc::new)),
+            passwords: Passwords::default(),
+            table: Mutex::default(),
+        }
+    }
+
+    pub fn connections(&self) -> Vec<Arc<Connection>> {
+        let table = self.table.lock();
+        table
+            .connections
+            .values()
+            .map(|entry| entry.connection.clone())
+            .collect()
+    }
+}
+
+impl Hub {
+    pub fn gateway(&self) -> Option<Arc<GatewayOptions>> {
+        self.gateways.options.load_full()
+    }
+
+    /// 0 without gateways.
+    pub fn gateway_port(&self) -> u16 {
+        self.gateways.port.load(Ordering::Relaxed) as u16
+    }
+
+    /// Dials the other clusters and accepts their servers until shutdown.
+    pub async fn serve_gateways(self: &Arc<Self>, listener: TcpListener) {
+        learn_port(&self.gateways.port, &listener);
+        self.gateways.table.lock().is_serving = true;
+        self.dial_configured_gateways();
+        self.discover_gateways_of_peers();
+        self.announce_to_routes();
+        self.accept_until(Phase::Stopped, listener, |socket, peer| {
+            tokio::spawn(session::accept(self.clone(), Handshake::new(socket, peer)));
+        })
+        .await;
+    }
+
+    /// Replaces everything but the name and where it listens. Does nothing on a server that started without gateways.
+    pub fn set_gateway(self: &Arc<Self>, options: GatewayOptions) {
+        let Some(before) = self.gateway() else {
+            return;
+        };
+        let options = Arc::new(GatewayOptions {
+            name: before.name.clone(),
+            host: before.host.clone(),
+            ..options
+        });
+        self.gateways.options.store(Some(options.clone()));
+        let mut table = self.gateways.table.lock();
+        table.clusters.retain(|name, _| {
+            let is_removed = before.remote(name).is_some() && options.remote(name).is_none();
+            options.allows(name) && !is_removed
+        });
+        for entry in table.connections.values() {
+            entry.connection.wish(wish::REAUTHENTICATE);
+        }
+        drop(table);
+        self.dial_configured_gateways();
+        self.announce_to_routes();
+        self.announce_to_gateways();
+    }
+
+    fn dial_configured_gateways(self: &Arc<Self>) {
+        for remote in self.gateway().iter().flat_map(|options| &options.remotes) {
+            self.discover_gateway(&remote.name, &[]);
+        }
+    }
+
+    /// Dials the clusters that the other servers of this one are connected to.
+    pub(crate) fn discover_gateways_of_peers(self: &Arc<Self>) {
+        for (name, addresses) in self.routes.advertised(|peer| &peer.gateways) {
+            self.discover_gateway(&name, &addresses);
+        }
+    }
+
+    /// Learns of a cluster or of more of its addresses, and dials it unless that is done already.
+    fn discover_gateway(self: &Arc<Self>, name: &str, addresses: &[String]) {
+        let Some(options) = self.gateway().filter(|options| options.allows(name)) else {
+            return;
+        };
+        let mut table = self.gateways.table.lock();
+        let found: Vec<_> = link::discovered(addresses).collect();
+        if let Some(cluster) = table.clusters.get_mut(name) {
+            let new: Vec<_> = found
+                .into_iter()
+                .filter(|address| !cluster.discovered.contains(address))
+                .collect();
+            if !new.is_empty() {
+                // The newest first, so that the oldest are cut.
+                cluster.discovered.splice(..0, new);
+                cluster.discovered.truncate(link::DISCOVERED_MAX);
+                cluster.wake.send_replace(());
+            }
+            return;
+        }
+        let can_be_dialled = !found.is_empty() || options.remote(name).is_some();
+        if table.is_serving && can_be_dialled && table.clusters.len() < CLUSTERS_MAX {
+            let (wake, woken) = watch::channel(());
+            let cluster = Cluster {
+                discovered: found,
+                error: String::new(),
+                wake,
+            };
+            table.clusters.insert(name.to_owned(), cluster);
+            tokio::spawn(dial::keep_connected(self.clone(), name.to_owned(), woken));
+        }
+    }
+
+    /// `host:port` of a cluster's servers, the configured ones first.
+    fn gateway_addresses(&self, name: &str, cluster: Option<&Cluster>) -> Vec<String> {
+        let options = self.gateway();
+        let configured = options
+            .iter()
+            .filter_map(|options| options.remote(name))
+            .flat_map(|remote| &remote.urls);
+        let mut addresses: Vec<String> = configured
+            .map(|url| host_and_port(&url.host, url.port))
+            .collect();
+        for (host, port) in cluster.iter().flat_map(|cluster| &cluster.discovered) {
+            let address = host_and_port(host, *port);
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        addresses
+    }
+
+    /// The clusters that this server has an outbound connection to, with their addresses.
+    pub(crate) fn connected_gateways(&self) -> Vec<(String, Vec<String>)> {
+        let table = self.gateways.table.lock();
+        let connected = table
+            .clusters
+            .iter()
+            .filter(|(name, _)| table.links(name, true).next().is_some());
+        connected
+            .map(|(name, cluster)| (name.clone(), self.gateway_addresses(name, Some(cluster))))
+            .collect()
+    }
+
+    /// Every other cluster, by name.
+    pub fn gateway_snapshots(&self) -> Vec<GatewaySnapshot> {
+        let Some(options) = self.gateway() else {
+            return Vec::new();
+        };
+        let table = self.gateways.table.lock();
+        let connected = table
+            .connections
+            .values()
+            .filter_map(|entry| Some(&entry.remote.as_ref()?.cluster));
+        let names: std::collections::BTreeSet<&String> =
+            table.clusters.keys().chain(connected).collect();
+        let links = |name, is_outbound| {
+            let mut links: Vec<GatewayLink> = table
+                .links(name, is_outbound)
+                .map(|entry| GatewayLink {
+                    connection: snapshot(&entry.connection),
+                    remote: entry.remote.clone().unwrap_or_default(),
+                })
+                .collect();
+            links.sort_unstable_by_key(|link| link.connection.cid);
+            links
+        };
+        let snapshots = names.into_iter().map(|name| {
+            let cluster = table.clusters.get(name);
+            GatewaySnapshot {
+                name: name.clone(),
+                is_configured: options.remote(name).is_some(),
+                addresses: self.gateway_addresses(name, cluster),
+                outbound: links(name, true).pop(),
+                inbound: links(name, false),
+                error: cluster.map_or(String::new(), |cluster| cluster.error.clone()),
+            }
+        });
+        snapshots.collect()
+    }
+
+    /// Where other clusters find this server.
+    pub(crate) fn own_gateway_urls(&self) -> Vec<String> {
+        let Some(options) = self
+            .gateway()
+            .filter(|_| self.gateways.table.lock().is_serving)
+        else {
+            return Vec::new();
+        };
+        let mut urls = addresses_of(
+            options.advertise.as_deref(),
+            &options.host,
+            self.gateway_port(),
+        );
+        urls.truncate(1);
+        if urls.is_empty() {
+            // A machine with nothing but loopback.
+            urls.push(host_and_port("127.0.0.1", self.gateway_port()));
+        }
+        urls
+    }
+
+    fn gateway_info(&self, options: &GatewayOptions) -> ServerInfo {
+        let mut urls = self.own_gateway_urls();
+        let own_url = urls.first().cloned().unwrap_or_default();
+        urls.extend(self.routes.advertised(|peer| &peer.gateway_urls));
+        urls.dedup();
+        let (host, port) = split(&own_url, self.gateway_port());
+        ServerInfo {
+            proto: PROTOCOL,
+            host,
+            port,
+            auth_required: options.user.is_some(),
+            tls_required: options.tls.is_some(),
+            tls_verify: options.tls.is_some(),
+            gateway: options.name.clone(),
+            gateway_url: own_url,
+            gateway_urls: urls,
+            gateway_nrp: true,
+            gateway_iom: true,
+            xkey: String::new(),
+            weir_link: link::VERSION,
+            ..self.base_info()
+        }
+    }
+
+    /// Tells the servers that dialled this one where this cluster is, and which others it is connected to.
+    pub(crate) fn announce_to_gateways(&self) {
+        let inbound = |entry: &&Entry| !entry.is_outbound && entry.remote.is_some();
+        let entries: Vec<Entry> = self
+            .gateways
+            .table
+            .lock()
+            .connections
+            .values()
+            .filter(inbound)
+            .cloned()
+            .collect();
+        self.announce_to(&entries);
+    }
+
+    fn announce_to(&self, inbound: &[Entry]) {
+        let Some(options) = self.gateway().filter(|_| !inbound.is_empty()) else {
+            return;
+        };
+        let others = self
+            .connected_gateways()
+            .into_iter()
+            .map(|(name, addresses)| ServerInfo {
+                server_id: self.options().server.server_id.clone(),
+                gateway: name,
+                gateway_urls: addresses,
+                gateway_cmd: wire::gateway::GOSSIP,
+                ..ServerInfo::default()
+            });
+        let infos: Vec<ServerInfo> = std::iter::once(self.gateway_info(&options))
+            .chain(others)
+            .collect();
+        batch::run(|| {
+            for Entry {
+                connection, remote, ..
+            } in inbound
+            {
+                let is_news = |info: &&ServerInfo| {
+                    remote
+                        .as_ref()
+                        .is_none_or(|remote| remote.cluster != info.gateway)
+                };
+                for info in infos.iter().filter(is_news) {
+                    connection.send(0, |out| encode::info(out, info));
+                }
+            }
+        });
+    }
+
+    /// Whether a server of this cluster has that name: names must be unique in a super-cluster.
+    fn check_gateway_server_name(&self, name: &str) -> Result<(), wire::Error> {
+        if name != self.server_name()
+            && self
+                .route_peers()
+                .iter()
+                .all(|peer| peer.server_name != name)
+        {
+            return Ok(());
+        }
+        Err(wire::Error::LinkRefused {
+            text: format!("Remote server has a duplicate name: {name:?}"),
+            reason: CloseReason::DuplicateServerName,
+        })
+    }
+}

@@ -14,6 +14,7 @@ use routing::{
     account::{Account, AccountLimits},
     mesh::Mesh,
     rate::Rate,
+    reply_routes::ReplyPrefix,
     sharing::Sharing,
 };
 use tokio::sync::watch;
@@ -22,6 +23,8 @@ use wire::CloseReason;
 use crate::{
     auth::Authenticator,
     closed::PastTotals,
+    gateway::Gateways,
+    leaf::Leaves,
     linger::Guests,
     mishap::Mishaps,
     options::{Advertised, JetStreamInfo, Limits, Options, TlsOptions},
@@ -65,6 +68,9 @@ pub struct Hub {
     pub(crate) mistakes: Rate,
     pub(crate) client_watcher: ArcSwapOption<ClientWatcher>,
     pub(crate) routes: Arc<Routes>,
+    pub(crate) leaves: Leaves,
+    pub(crate) gateways: Gateways,
+    pub(crate) link_changes: watch::Sender<u64>,
     pub(crate) client_port: AtomicU64,
     pub(crate) websocket_port: AtomicU64,
     phase: watch::Sender<Phase>,
@@ -84,16 +90,28 @@ impl Hub {
     /// watches over pings and deadlines.
     pub fn new(options: Options, authenticator: Arc<dyn Authenticator>) -> Arc<Hub> {
         let cluster = options.cluster.as_ref();
-        let mesh = Mesh::new(cluster.map(|cluster| cluster.permissions.clone()), None);
+        let gateway_name = options.gateway.as_ref().map(|gateway| &gateway.name);
+        let reply_prefix =
+            gateway_name.map(|name| ReplyPrefix::new(name, &options.server.server_id));
+        let mesh = Mesh::new(
+            cluster.map(|cluster| cluster.permissions.clone()),
+            reply_prefix,
+        );
         let router = Router::new(RouterOptions {
             server_name: options.server.server_name.clone(),
-            cluster_name: cluster.map(|cluster| cluster.name.clone()),
+            cluster_name: cluster
+                .map(|cluster| &cluster.name)
+                .or(gateway_name)
+                .cloned(),
             system_account: options.system_account.clone(),
             no_match_cache: options.no_match_cache,
             mesh: mesh.clone(),
         });
         let hub = Arc::new(Hub {
             router,
+            leaves: Leaves::new(options.leafnodes.clone()),
+            gateways: Gateways::new(options.gateway.clone()),
+            link_changes: watch::Sender::new(0),
             outbound: routing::outbound::Pool::new(options.limits.max_pending_total),
             limits: ArcSwap::from_pointee(options.limits.clone()),
             tls: ArcSwapOption::from(options.tls.clone().map(Arc::new)),
@@ -175,10 +193,19 @@ impl Hub {
         if let Ok(max) = usize::try_from(limits.max_connections) {
             self.keep_oldest(&account, max);
         }
+        let max = usize::try_from(limits.max_leafnodes).unwrap_or(usize::MAX);
+        for link in account.leaves().iter().skip(max) {
+            let error = wire::Error::MaxAccountConnections;
+            send_away(&link.connection, &error, error.close_reason());
+        }
     }
 
     fn kick_account(&self, account: &Arc<Account>, reason: CloseReason) {
-        for connection in self.members(account) {
+        let leaves = account
+            .leaves()
+            .into_iter()
+            .map(|link| link.connection.clone());
+        for connection in self.members(account).into_iter().chain(leaves) {
             match reason {
                 CloseReason::AuthenticationExpired => {
                     send_away(&connection, &wire::Error::AccountExpired, reason);
@@ -190,9 +217,10 @@ impl Hub {
 
     // Connections.
 
-    /// Ends one client connection. Returns whether it existed.
+    /// Ends one client or leafnode connection. Returns whether it existed.
     pub fn kick(&self, cid: u64, reason: CloseReason) -> bool {
-        let connection = self.clients.lock().get(&cid).cloned();
+        let client = self.clients.lock().get(&cid).cloned();
+        let connection = client.or_else(|| self.leaf_connections.lock().get(&cid).cloned());
         let Some(connection) = connection else {
             return false;
         };
@@ -231,6 +259,9 @@ impl Hub {
             connection.close(CloseReason::ServerShutdown);
         }
         self.routes.close_all();
+        for link in self.link_connections() {
+            link.close(CloseReason::ServerShutdown);
+        }
     }
 
     /// Resolves when every connection has ended and got what was on its way to it. Who ends the server should wait for that

@@ -1,8 +1,262 @@
-//! Leafnodes.
+//! Leafnodes: links that extend one account to another server or cluster, which has its own users and JetStream.
+//!
+//! - `leaf` (here): the table of links, and what others ask of it.
+//! - [`accept`] and [`solicit`]: the two sides of the handshake; [`remotes`]: who keeps dialling.
+//! - [`session`]: the protocol of one link; [`establish`]: how it is bound to an account.
 
+mod accept;
+mod establish;
 mod options;
+mod remotes;
+mod session;
+mod solicit;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use routing::{
+    batch,
+    connection::wish,
+    link::Link,
+    policy::LinkKind,
+    snapshot::{rtt, snapshot},
+};
+use wire::{ServerInfo, encode};
 
 pub use self::options::{
     ClientTls, HttpProxy, LeafListener, LeafOptions, LeafRemote, LeafUrl, Proof, RemoteTerms,
     Signer,
 };
+use self::remotes::Remote;
+use crate::{
+    hub::{Hub, Phase},
+    info::Door,
+    link::{self, LeafRemoteStatus, LeafSnapshot, RemoteServer},
+    options::Compression,
+    packed::CurrentLevel,
+    route::split,
+};
+
+/// The server protocol that includes message tracing.
+pub(crate) const PROTOCOL: i32 = 3;
+
+pub(crate) struct Leaves {
+    options: ArcSwap<LeafOptions>,
+    port: AtomicU64,
+    /// Accepted connections that have no session yet.
+    handshakes: AtomicUsize,
+    table: Mutex<Table>,
+    remotes: Mutex<Vec<Arc<Remote>>>,
+}
+
+#[derive(Default)]
+struct Table {
+    /// By connection id.
+    links: BTreeMap<u64, Established>,
+    /// The accepted ones, which a reconnecting server replaces.
+    by_identity: HashMap<Identity, u64>,
+}
+
+/// Name, cluster and account of the other server, and the account here.
+type Identity = [String; 4];
+
+#[derive(Clone)]
+struct Established {
+    link: Arc<Link>,
+    remote: RemoteServer,
+    remote_account: String,
+    is_solicited: bool,
+    is_isolated: bool,
+    compression: Negotiated,
+}
+
+/// What came of both sides' compression modes.
+#[derive(Clone, Default)]
+struct Negotiated {
+    own: Compression,
+    /// Empty if the peer knows no compression.
+    theirs: String,
+    /// `None` = not compressed.
+    level: Option<Arc<CurrentLevel>>,
+}
+
+impl Negotiated {
+    fn new(own: &Compression, theirs: &str, handshake: &link::Handshake) -> Negotiated {
+        let is_agreed = !handshake.is_deflated && own.agrees_with(theirs);
+        Negotiated {
+            own: own.clone(),
+            theirs: theirs.to_owned(),
+            level: is_agreed.then(|| CurrentLevel::new(own.level(theirs, handshake.round_trip))),
+        }
+    }
+
+    fn name(&self) -> &'static str {
+        match &self.level {
+            Some(level) => level.get().name(),
+            None if self.theirs.is_empty() => "not supported",
+            None => "off",
+        }
+    }
+
+    /// The mode that the second `INFO` names.
+    fn announced(&self) -> &'static str {
+        match self.own {
+            Compression::Auto(_) => self.own.name(),
+            _ => self.name(),
+        }
+    }
+}
+
+impl Leaves {
+    pub fn new(options: LeafOptions) -> Leaves {
+        let port = options
+            .listener
+            .as_ref()
+            .map_or(0, |listener| listener.port);
+        Leaves {
+            options: ArcSwap::from_pointee(options),
+            port: AtomicU64::new(u64::from(port)),
+            handshakes: AtomicUsize::new(0),
+            table: Mutex::default(),
+            remotes: Mutex::default(),
+        }
+    }
+
+    /// Makes every link compress as much as its round trip calls for.
+    pub fn adjust_compression(&self) {
+        for established in self.table.lock().links.values() {
+            let Negotiated { own, theirs, level } = &established.compression;
+            if let Some(level) = level {
+                level.set(own.level(theirs, rtt(&established.link.connection)));
+            }
+        }
+    }
+
+    pub fn count(&self) -> usize {
+        self.table.lock().links.len()
+    }
+}
+
+impl Hub {
+    pub fn leafnodes(&self) -> Arc<LeafOptions> {
+        self.leaves.options.load_full()
+    }
+
+    /// 0 without a listener.
+    pub fn leaf_port(&self) -> u16 {
+        self.leaves.port.load(Ordering::Relaxed) as u16
+    }
+
+    /// Replaces everything but where the listener listens. Remotes that are new are dialled, those that are gone are
+    /// disconnected, and accepted links are checked again.
+    pub fn set_leafnodes(self: &Arc<Self>, options: LeafOptions) {
+        let options = Arc::new(options);
+        self.leaves.options.store(options.clone());
+        self.set_leaf_remotes(&options.remotes);
+        for connection in self.leaf_connections.lock().values() {
+            connection.wish(wish::REAUTHENTICATE);
+        }
+        self.announce_to_routes();
+        self.announce_to_leaves();
+    }
+
+    /// The established links, by connection id.
+    pub fn leaf_snapshots(&self) -> Vec<LeafSnapshot> {
+        let links: Vec<Established> = self.leaves.table.lock().links.values().cloned().collect();
+        let snapshots = links.into_iter().map(|established| LeafSnapshot {
+            connection: snapshot(&established.link.connection),
+            is_spoke: established.link.kind == LinkKind::Hub,
+            compression: established.compression.name(),
+            remote: established.remote,
+            remote_account: established.remote_account,
+            is_solicited: established.is_solicited,
+            is_isolated: established.is_isolated,
+        });
+        snapshots.collect()
+    }
+
+    pub fn leaf_remotes(&self) -> Vec<LeafRemoteStatus> {
+        let remotes = self.leaves.remotes.lock();
+        remotes.iter().map(|remote| remote.status()).collect()
+    }
+
+    /// Where leafnodes find this server; empty if they are not to be told.
+    pub(crate) fn own_leaf_urls(&self) -> Vec<String> {
+        match &self.leafnodes().listener {
+            Some(listener) if !listener.no_advertise && self.phase() == Phase::Running => {
+                let mut urls = crate::route::addresses_of(
+                    listener.advertise.as_deref(),
+                    &listener.host,
+                    self.leaf_port(),
+                );
+                urls.truncate(1);
+                urls
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// What every `INFO` on a leafnode link says.
+    fn leaf_info(&self) -> ServerInfo {
+        let mut info = ServerInfo {
+            proto: PROTOCOL,
+            auth_required: true,
+            info_on_connect: true,
+            cluster: self.leaf_cluster_name(),
+            xkey: String::new(),
+            weir_link: link::VERSION,
+            ..self.base_info()
+        };
+        let options = self.leafnodes();
+        let Some(listener) = &options.listener else {
+            return info;
+        };
+        (info.host, info.port) = split(
+            listener.advertise.as_deref().unwrap_or(&listener.host),
+            self.leaf_port(),
+        );
+        info.tls_required = listener.tls.is_some();
+        info.tls_verify = listener.tls.as_ref().is_some_and(|tls| tls.verify);
+        if !listener.no_advertise {
+            info.leafnode_urls = self.own_leaf_urls();
+            info.leafnode_urls
+                .extend(self.routes.advertised(|peer| &peer.leaf_urls));
+            info.leafnode_urls.dedup();
+            info.ws_connect_urls = self.connect_urls(Door::WebSockets);
+        }
+        info
+    }
+
+    /// Empty for a standalone server.
+    fn leaf_cluster_name(&self) -> String {
+        self.cluster_name().unwrap_or_default()
+    }
+
+    /// Tells the leafnodes that dialled this server where the servers of its cluster are now.
+    pub(crate) fn announce_to_leaves(&self) {
+        let table = self.leaves.table.lock();
+        let accepted = table.links.values().filter(|link| !link.is_solicited);
+        let accepted: Vec<Arc<Link>> = accepted
+            .map(|established| established.link.clone())
+            .collect();
+        drop(table);
+        if accepted.is_empty() || self.phase() == Phase::Stopped {
+            return;
+        }
+        let mut line = Vec::new();
+        encode::info(&mut line, &self.leaf_info());
+        batch::run(|| {
+            for link in accepted {
+                link.connection
+                    .send(line.len(), |out| out.extend_from_slice(&line));
+            }
+        });
+    }
+}

@@ -21,6 +21,7 @@ mod listener;
 mod mishap;
 mod mistakes;
 mod options;
+mod packed;
 mod proxied;
 mod reload;
 mod route;

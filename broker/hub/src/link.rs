@@ -1,7 +1,217 @@
 //! What leafnode and gateway connections have in common.
+//!
+//! - [`handshake`]: a connection before its session starts; [`proxy`]: through an HTTP proxy.
+//! - [`jetstream`]: which JetStream subjects stay on their side.
+//! - [`status`]: what monitoring sees.
 
+mod handshake;
+pub(crate) mod jetstream;
+mod proxy;
 mod status;
 
+use std::{
+    io,
+    net::IpAddr,
+    sync::{Arc, atomic::Ordering},
+};
+
+use routing::{
+    connection::Connection,
+    protocol_log,
+    snapshot::{SubscriptionSnapshot, sub_snapshot},
+    subscription::Target,
+};
+use tokio::sync::watch;
+use wire::{
+    Error, ServerInfo, encode,
+    route::{Op, Parsed},
+};
+
+pub(crate) use self::handshake::{Handshake, within};
 pub use self::status::{
     GatewayLink, GatewaySnapshot, LeafRemoteStatus, LeafSnapshot, RemoteServer,
 };
+use crate::{drive::Next, hub::Hub, route::split};
+
+/// See [`ServerInfo::weir_link`].
+pub(crate) const VERSION: u64 = 1;
+/// Addresses of one remote that are learnt from it.
+pub(crate) const DISCOVERED_MAX: usize = 256;
+/// Characters of a peer's error that are kept.
+const ERROR_CHARS_MAX: usize = 512;
+
+/// The operations of a leafnode or gateway session.
+pub(crate) trait LinkSession {
+    fn connection(&self) -> &Arc<Connection>;
+    fn parse<'a>(&self, buf: &'a [u8]) -> Result<Parsed<'a>, Error>;
+    /// Acts on any operation but pings and pongs.
+    fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error>;
+    /// Notes why the link ends.
+    fn note_error(&mut self, text: String);
+
+    /// Acts on every complete operation of `buf`. Returns how many bytes are done with.
+    fn process_operations(&mut self, buf: &[u8]) -> (usize, Next) {
+        let connection = self.connection().clone();
+        let (mut done, mut messages, mut bytes) = (0, 0, 0);
+        let next = loop {
+            let op = match self.parse(&buf[done..]) {
+                Ok(Parsed::Complete { op, consumed }) => {
+                    done += consumed;
+                    op
+                }
+                Ok(Parsed::Incomplete { needed }) => break Next::Read { needed },
+                Err(error) => break self.fail(&error),
+            };
+            if let Op::Msg(message) = &op {
+                messages += 1;
+                bytes += message.message.len() as u64;
+            }
+            match op {
+                Op::Ping => connection.send_first(encode::pong),
+                Op::Pong => connection.note_pong(),
+                op => match self.operate(op) {
+                    Ok(None) => {}
+                    Ok(Some(next)) => break next,
+                    Err(error) => break self.fail(&error),
+                },
+            }
+            if connection.is_closed() {
+                break Next::Close;
+            }
+        };
+        connection
+            .in_messages
+            .fetch_add(messages, Ordering::Relaxed);
+        connection.in_bytes.fetch_add(bytes, Ordering::Relaxed);
+        protocol_log::received(&connection, &buf[..done]);
+        (done, next)
+    }
+
+    /// Tells the peer why the link ends, and ends it.
+    fn fail(&mut self, error: &Error) -> Next {
+        let text = error.text().unwrap_or_else(|| error.to_string());
+        let connection = self.connection();
+        connection.send(text.len(), |out| encode::err(out, &text));
+        connection.close(error.close_reason());
+        self.note_error(text);
+        Next::Close
+    }
+}
+
+pub(crate) fn parse_info(json: &[u8]) -> Result<ServerInfo, Error> {
+    ServerInfo::parse(json).map_err(|_| Error::Malformed { verb: "INFO" })
+}
+
+/// The text of a peer's `-ERR`, fit for a log line and a status.
+pub(crate) fn peer_error(text: &[u8]) -> String {
+    let text = String::from_utf8_lossy(text);
+    let letters = text.trim().trim_matches('\'').chars();
+    letters
+        .filter(|letter| !letter.is_control())
+        .take(ERROR_CHARS_MAX)
+        .collect()
+}
+
+pub(crate) fn refused(text: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, text.into())
+}
+
+/// Hosts and ports of the addresses that a peer advertises.
+pub(crate) fn discovered(addresses: &[String]) -> impl Iterator<Item = (String, u16)> {
+    let addresses = addresses.iter().map(|address| split(address, 0));
+    let is_host = |host: &str| {
+        let is_name = |letter: char| letter.is_ascii_alphanumeric() || ".-_:%".contains(letter);
+        (1..=253).contains(&host.len()) && host.chars().all(is_name)
+    };
+    let usable = addresses.filter(move |(host, port)| *port != 0 && is_host(host));
+    usable.take(DISCOVERED_MAX)
+}
+
+/// Whose certificate a server must show. Advertised addresses are often IP addresses, which certificates seldom name,
+/// so attempts alternate between the address and the first configured name.
+pub(crate) fn tls_name<'a>(
+    host: &'a str,
+    mut configured: impl Iterator<Item = &'a str> + Clone,
+    attempt: u64,
+) -> &'a str {
+    let is_name = |host: &&str| host.parse::<IpAddr>().is_err();
+    if is_name(&host) || configured.clone().any(|known| known == host) || attempt % 2 == 1 {
+        return host;
+    }
+    configured.find(is_name).unwrap_or(host)
+}
+
+/// Whether the failure of this attempt, counted from 1, is logged.
+pub(crate) fn is_reported(attempt: u64, one_of: u64) -> bool {
+    attempt == 1 || attempt.is_multiple_of(one_of)
+}
+
+impl Hub {
+    /// Changes whenever a leafnode or gateway link comes up or goes down.
+    pub fn link_changes(&self) -> watch::Receiver<u64> {
+        self.link_changes.subscribe()
+    }
+
+    pub(crate) fn note_link_change(&self) {
+        self.link_changes.send_modify(|count| *count += 1);
+    }
+
+    /// Every leafnode and gateway connection, established or not.
+    pub(crate) fn link_connections(&self) -> Vec<Arc<Connection>> {
+        let mut all: Vec<_> = self.leaf_connections.lock().values().cloned().collect();
+        all.extend(self.gateways.connections());
+        all
+    }
+
+    /// The interest that the peer of a leafnode or outbound gateway link has announced.
+    pub fn link_subscriptions(&self, connection_id: u64) -> Vec<SubscriptionSnapshot> {
+        let leaf = self.leaf_connections.lock().get(&connection_id).cloned();
+        let accounts = match leaf {
+            Some(leaf) => leaf.facts.lock().account.iter().cloned().collect(),
+            None => self.accounts(),
+        };
+        let mut found = Vec::new();
+        for account in accounts {
+            let tag = account.tag();
+            account.with_list(|list| {
+                list.for_each(|_, _, sub| {
+                    if matches!(&sub.target, Target::Link(remote) if remote.link.connection.id == connection_id) {
+                        found.push(sub_snapshot((account.name(), &tag), sub));
+                    }
+                });
+            });
+        }
+        found
+    }
+
+    /// The servers of the cluster, or what they advertise, have changed.
+    pub(crate) fn announce_to_links(self: &Arc<Self>) {
+        self.announce_to_leaves();
+        self.announce_to_gateways();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advertised_addresses_that_are_no_host_and_port_are_ignored() {
+        let addresses = ["a:1", "[::1]:2", "a", "a b:3", "a\r\nb:4", ":5"].map(str::to_owned);
+        let found: Vec<_> = discovered(&addresses).collect();
+        assert_eq!(found, [("a".to_owned(), 1), ("::1".to_owned(), 2)]);
+    }
+
+    #[test]
+    fn a_discovered_ip_address_is_tried_under_both_names() {
+        let name = |host, attempt| tls_name(host, ["10.0.0.1", "hub"].into_iter(), attempt);
+        assert_eq!(
+            [name("10.0.0.2", 0), name("10.0.0.2", 1)],
+            ["hub", "10.0.0.2"]
+        );
+        assert_eq!(
+            [name("10.0.0.1", 0), name("other", 0)],
+            ["10.0.0.1", "other"]
+        );
+    }
+}

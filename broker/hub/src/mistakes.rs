@@ -22,6 +22,13 @@ impl Hub {
         }
     }
 
+    /// Logs why a leafnode or gateway connection was refused or ended.
+    pub(crate) fn log_link_error(&self, line: impl Display) {
+        if self.mistakes.allows(LINES_PER_SECOND) {
+            tracing::error!("{line}");
+        }
+    }
+
     /// Logs why a client did not get as far as to say who it is.
     pub(crate) fn log_stranger(&self, peer: SocketAddr, cid: u64, why: impl Display) {
         if self.mistakes.allows(LINES_PER_SECOND) {

@@ -23,6 +23,9 @@ impl Hub {
         for client in &clients {
             client.wish(wish::REFRESH_LIMITS);
         }
+        for link in self.link_connections() {
+            link.wish(wish::REFRESH_LIMITS);
+        }
         clients.sort_unstable_by_key(|client| client.id);
         for client in clients.iter().skip(max) {
             send_away(
@@ -106,7 +109,7 @@ impl Hub {
 
     /// Checks the credentials of one account's clients again; see [`Hub::reauthenticate_all`].
     pub fn reauthenticate(&self, account: &str) {
-        for connection in self.clients.lock().values() {
+        for connection in self.with_logins() {
             let facts = connection.facts.lock();
             // A login in progress has no account yet, but may have been verified against the old claims.
             let is_affected = facts.is_logging_in
@@ -124,9 +127,16 @@ impl Hub {
     /// Checks every client's credentials again, after users, permissions or account claims have
     /// changed. Who is refused is disconnected; subscriptions no longer allowed end.
     pub fn reauthenticate_all(&self) {
-        for connection in self.clients.lock().values() {
+        for connection in self.with_logins() {
             connection.wish(wish::REAUTHENTICATE);
         }
+    }
+
+    /// Clients and leafnodes.
+    fn with_logins(&self) -> Vec<Arc<Connection>> {
+        let mut all: Vec<_> = self.clients.lock().values().cloned().collect();
+        all.extend(self.leaf_connections.lock().values().cloned());
+        all
     }
 }
 

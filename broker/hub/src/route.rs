@@ -13,7 +13,6 @@
 //! - [`handshake`]: what is said before a connection is a route; [`dialling`]: who keeps trying;
 //!   [`further`]: the connections beside the first.
 //! - [`admission`]: who is let in.
-//! - [`packed`]: compressed connections.
 //! - [`info`]: what servers say about themselves.
 
 mod admission;
@@ -21,7 +20,6 @@ mod dialling;
 mod further;
 mod handshake;
 mod info;
-mod packed;
 mod peer;
 mod pool;
 mod session;
@@ -44,14 +42,16 @@ use wire::{CloseReason, SubjectPermission};
 
 pub use self::info::join as host_and_port;
 pub use self::peer::{AsyncStream, PeerHello, PeerStreams};
-use self::{
+pub(crate) use self::{
     admission::Passwords,
-    info::PeerInfo,
+    info::{addresses_of, split},
+};
+use self::{
+    info::{Advertisements, PeerInfo},
     peer::Guest,
     pool::Pool,
     table::{Peer, Route, Table},
 };
-pub(crate) use self::{info::split, packed::Packed};
 use crate::{hub::Hub, options::ClusterOptions, snapshot::RouteSnapshot};
 
 /// A route came up, went down, or its server said something new about itself.
@@ -178,6 +178,17 @@ impl Routes {
         let table = self.table.lock();
         let firsts = table.peers.values().map(|peer| &peer.first);
         firsts.map(|route| route.connection.clone()).collect()
+    }
+
+    /// A list of what each other server says about itself, joined.
+    pub fn advertised<T: Clone>(&self, list: impl Fn(&Advertisements) -> &Vec<T>) -> Vec<T> {
+        let table = self.table.lock();
+        table
+            .peers
+            .values()
+            .flat_map(|peer| list(&peer.info.links))
+            .cloned()
+            .collect()
     }
 
     pub fn close_all(&self) {
@@ -355,7 +366,7 @@ mod tests {
 
     #[test]
     fn only_what_is_still_true_is_told_of_a_route() {
-        let routes = Routes::new(None, "");
+        let routes = Routes::new(None, "", Arc::default());
         let heard = Arc::new(Mutex::new(Vec::new()));
         let log = heard.clone();
         let watcher: RouteWatcher = Arc::new(move |event| log.lock().push(event.up));

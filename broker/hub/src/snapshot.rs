@@ -83,6 +83,7 @@ pub struct Totals {
     pub connections: usize,
     pub total_connections: u64,
     pub routes: usize,
+    pub leafnodes: usize,
     pub subscriptions: usize,
     pub in_messages: u64,
     pub in_bytes: u64,
@@ -167,7 +168,12 @@ impl Hub {
         totals.total_connections += clients.len() as u64;
         let routes = self.routes.connections();
         totals.routes = routes.len();
-        for connection in clients.iter().chain(&routes) {
+        totals.leafnodes = self.leaves.count();
+        for connection in clients
+            .iter()
+            .chain(&routes)
+            .chain(&self.link_connections())
+        {
             let out = connection.out.lock();
             totals.out_messages += out.messages;
             totals.out_bytes += out.bytes;

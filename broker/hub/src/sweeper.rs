@@ -18,7 +18,7 @@ use wire::{CloseReason, Error, encode};
 
 use crate::{
     hub::{Hub, Phase},
-    options::{ClusterOptions, Compression, Limits, WriteTimeout},
+    options::{ClusterOptions, Compression, Limits, LinkTimeouts, WriteTimeout},
 };
 
 /// How often connections are looked at; deadlines are as exact as this.
@@ -29,7 +29,10 @@ const ACTIVATION_TICKS: u32 = 8;
 const REPORT_TICKS: u32 = 4;
 /// The first ping comes early: it measures the round trip.
 const FIRST_PING_CLIENT_MS: u64 = 2000;
-const FIRST_PING_ROUTE_MS: u64 = 1000;
+const FIRST_PING_LINK_MS: u64 = 1000;
+/// Longest ping intervals of links: round trips decide compression and which cluster serves a queue group.
+const LEAF_PING_INTERVAL: Duration = Duration::from_secs(30);
+const GATEWAY_PING_INTERVAL: Duration = Duration::from_secs(15);
 /// A busy connection is not pinged, unless its round trip was measured longer ago than this.
 const RTT_STALE_US: u64 = 3_600_000_000;
 /// Longest pause between two clients that are sent away.
@@ -90,6 +93,18 @@ impl Demands {
         }
     }
 
+    fn of_links(limits: &Limits, own: &LinkTimeouts, interval_max: Duration) -> Demands {
+        Demands {
+            write_deadline: own.write_deadline.unwrap_or(limits.write_deadline),
+            write_timeout: own.write_timeout,
+            ping_interval: own
+                .ping_interval
+                .unwrap_or(limits.ping_interval.min(interval_max)),
+            ping_max: own.ping_max.unwrap_or(limits.ping_max),
+            always_pinged: true,
+        }
+    }
+
     fn of_routes(limits: &Limits, cluster: &ClusterOptions) -> Demands {
         Demands {
             write_deadline: cluster.write_deadline.unwrap_or(limits.write_deadline),
@@ -125,8 +140,25 @@ fn sweep(hub: &Hub) {
                 check(route, &of_routes);
             }
         }
+        let of_leaves = Demands::of_links(&limits, &hub.leafnodes().timeouts, LEAF_PING_INTERVAL);
+        let timeouts = hub
+            .gateway()
+            .map(|gateway| gateway.timeouts)
+            .unwrap_or_default();
+        let of_gateways = Demands::of_links(&limits, &timeouts, GATEWAY_PING_INTERVAL);
+        for link in &hub.link_connections() {
+            check(
+                link,
+                if link.kind == OriginKind::Leaf {
+                    &of_leaves
+                } else {
+                    &of_gateways
+                },
+            );
+        }
     });
     hub.routes.adjust_compression();
+    hub.leaves.adjust_compression();
 }
 
 fn check(connection: &Arc<Connection>, demands: &Demands) {
@@ -158,8 +190,8 @@ fn check(connection: &Arc<Connection>, demands: &Demands) {
 fn ping_when_due(connection: &Arc<Connection>, age_ms: u64, demands: &Demands) {
     let interval = demands.ping_interval;
     let first = match connection.kind {
-        OriginKind::Route => FIRST_PING_ROUTE_MS,
-        _ => FIRST_PING_CLIENT_MS,
+        OriginKind::Client => FIRST_PING_CLIENT_MS,
+        _ => FIRST_PING_LINK_MS,
     };
     let age_us = age_ms * 1000;
     let since_ping = age_us.saturating_sub(connection.last_ping_us.load(Ordering::Relaxed));
@@ -182,6 +214,13 @@ fn ping_when_due(connection: &Arc<Connection>, age_ms: u64, demands: &Demands) {
     if busy && measured {
         return;
     }
+    if crosses_wan(connection) && connection.pings_out.load(Ordering::Relaxed) > 0 {
+        // A pong may wait behind messages on a slow link. Any byte proves life, and while the socket is full the write
+        // deadline judges it.
+        if silent_ms * 1000 < interval_us || connection.is_blocked() {
+            connection.pings_out.store(0, Ordering::Relaxed);
+        }
+    }
     if connection.pings_out.load(Ordering::Relaxed) >= demands.ping_max {
         end(connection, Error::StaleConnection);
         return;
@@ -192,7 +231,14 @@ fn ping_when_due(connection: &Arc<Connection>, age_ms: u64, demands: &Demands) {
 fn ping(connection: &Arc<Connection>) {
     connection.pings_out.fetch_add(1, Ordering::Relaxed);
     store_now(&connection.last_ping_us, connection);
-    connection.send(0, encode::ping);
+    match crosses_wan(connection) {
+        true => connection.send_first(encode::ping),
+        false => connection.send(0, encode::ping),
+    }
+}
+
+fn crosses_wan(connection: &Connection) -> bool {
+    matches!(connection.kind, OriginKind::Leaf | OriginKind::Gateway)
 }
 
 fn store_now(to: &AtomicU64, connection: &Connection) {

@@ -9,15 +9,17 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use wire::CloseReason;
 
-use crate::{encrypted::Encrypted, route::Packed, websocket::WebSocket};
+use crate::{encrypted::Encrypted, packed::Packed, route::AsyncStream, websocket::WebSocket};
 
 /// A transport with a state of its own, which only the connection's task may touch. Plain sockets
 /// are in [`routing::connection::Connection`], where everybody can write to them.
 pub(crate) enum Transport {
     Tls(Box<Encrypted>),
     WebSocket(Box<WebSocket>),
-    /// A compressed route.
+    /// A compressed server link.
     Packed(Box<Packed>),
+    /// TLS inside a tunnel that is encrypted itself.
+    Tunnelled(Box<dyn AsyncStream>),
 }
 
 impl Transport {
@@ -25,7 +27,7 @@ impl Transport {
     pub fn say_goodbye(&mut self, reason: CloseReason) {
         match self {
             Transport::Tls(tls) => tls.say_goodbye(),
-            Transport::Packed(_) => {}
+            Transport::Packed(_) | Transport::Tunnelled(_) => {}
             Transport::WebSocket(websocket) => websocket.say_goodbye(reason),
         }
     }
@@ -41,6 +43,7 @@ impl AsyncRead for Transport {
             Transport::Tls(tls) => Pin::new(tls).poll_read(cx, room),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_read(cx, room),
             Transport::Packed(packed) => Pin::new(packed).poll_read(cx, room),
+            Transport::Tunnelled(stream) => Pin::new(stream).poll_read(cx, room),
         }
     }
 }
@@ -55,6 +58,7 @@ impl AsyncWrite for Transport {
             Transport::Tls(tls) => Pin::new(tls).poll_write(cx, bytes),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_write(cx, bytes),
             Transport::Packed(packed) => Pin::new(packed).poll_write(cx, bytes),
+            Transport::Tunnelled(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
     }
 
@@ -63,6 +67,7 @@ impl AsyncWrite for Transport {
             Transport::Tls(tls) => Pin::new(tls).poll_flush(cx),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_flush(cx),
             Transport::Packed(packed) => Pin::new(packed).poll_flush(cx),
+            Transport::Tunnelled(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
 
@@ -71,6 +76,7 @@ impl AsyncWrite for Transport {
             Transport::Tls(tls) => Pin::new(tls).poll_shutdown(cx),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_shutdown(cx),
             Transport::Packed(packed) => Pin::new(packed).poll_shutdown(cx),
+            Transport::Tunnelled(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }
 }

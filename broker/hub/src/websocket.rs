@@ -32,16 +32,43 @@ thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
 }
 
-/// What was agreed with the client.
+/// A message may be this many times as long as the largest payload.
+const PAYLOADS_PER_MESSAGE: u64 = 8;
+const MAX_MESSAGE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// Whose frames are masked: those of the side that dialled, unless two servers agree to save the work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Masking {
+    Theirs,
+    Own,
+    None,
+}
+
+/// What was agreed with the peer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Agreement {
     pub compression: bool,
+    pub masking: Masking,
     pub max_frame: usize,
     /// Bytes of one message from the client at most.
     pub max_message: u64,
 }
 
+impl Agreement {
+    pub fn new(compression: bool, masking: Masking, max_payload: usize) -> Agreement {
+        Agreement {
+            compression,
+            masking,
+            max_frame: usize::MAX,
+            max_message: (max_payload as u64)
+                .saturating_mul(PAYLOADS_PER_MESSAGE)
+                .min(MAX_MESSAGE_BYTES),
+        }
+    }
+}
+
 pub(crate) struct WebSocket {
+    is_compressed: bool,
     /// TCP, or TLS over it.
     stream: Box<dyn AsyncStream>,
     reader: Reader,
@@ -62,25 +89,33 @@ impl WebSocket {
     pub fn new(stream: Box<dyn AsyncStream>, agreement: Agreement, unread: Vec<u8>) -> WebSocket {
         let Agreement {
             compression,
+            masking,
             max_frame,
             max_message,
         } = agreement;
         WebSocket {
+            is_compressed: compression,
             stream,
             reader: Reader::new(ReaderOptions {
                 compression,
                 max_message,
-            }),
+            })
+            .requiring_masks(masking == Masking::Theirs),
             writer: Writer::new(WriterOptions {
                 compression,
                 max_frame,
-            }),
+            })
+            .masking(masking == Masking::Own),
             unread,
             frames: Vec::new(),
             written: 0,
             is_closing: false,
             is_ended: false,
         }
+    }
+
+    pub fn is_compressed(&self) -> bool {
+        self.is_compressed
     }
 
     pub fn say_goodbye(&mut self, reason: CloseReason) {

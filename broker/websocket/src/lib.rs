@@ -1,7 +1,7 @@
-//! The server's side of WebSocket (RFC 6455) with permessage-deflate (RFC 7692), without sockets.
+//! WebSocket (RFC 6455) with permessage-deflate (RFC 7692), without sockets.
 //!
 //! A connection starts with an HTTP request: [`Upgrade::parse`] reads it, [`upgrade::accept`] and
-//! [`upgrade::refuse`] answer it. After that [`Reader`] turns the bytes of the peer into the bytes
+//! [`upgrade::refuse`] answer it; [`client`] is the other side. After that [`Reader`] turns the bytes of the peer into the bytes
 //! that were meant, and [`Writer`] does the reverse. The stream inside is that of the NATS client
 //! protocol, so where a message begins and ends has no meaning: data are passed on as they arrive,
 //! and nothing is held until a message is whole.
@@ -24,6 +24,7 @@
     )
 )]
 
+pub mod client;
 mod close;
 mod deflate;
 mod header;

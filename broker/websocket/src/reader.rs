@@ -63,6 +63,7 @@ impl Failure {
 /// frame.
 pub struct Reader {
     options: ReaderOptions,
+    requires_masks: bool,
     /// The beginning of a header.
     header: [u8; header::MAX_BYTES],
     header_bytes: usize,
@@ -95,12 +96,22 @@ impl Reader {
     pub fn new(options: ReaderOptions) -> Reader {
         Reader {
             options,
+            requires_masks: true,
             header: [0; header::MAX_BYTES],
             header_bytes: 0,
             frame: None,
             message: None,
             control: Vec::new(),
             is_closed: false,
+        }
+    }
+
+    /// Whether an unmasked frame is an error, as it is from a client.
+    #[must_use]
+    pub fn requiring_masks(self, requires_masks: bool) -> Reader {
+        Reader {
+            requires_masks,
+            ..self
         }
     }
 
@@ -174,7 +185,10 @@ impl Reader {
     }
 
     fn start_frame(&mut self, header: Header) -> Result<(), Failure> {
-        let mask = header.mask.ok_or(Failure::Unmasked)?;
+        let mask = header
+            .mask
+            .or((!self.requires_masks).then_some([0; 4]))
+            .ok_or(Failure::Unmasked)?;
         match header.opcode {
             Opcode::Continuation if self.message.is_none() || header.compressed => {
                 return Err(Failure::Protocol);
@@ -350,7 +364,7 @@ fn close_code(payload: &[u8]) -> Result<Option<u16>, Failure> {
 }
 
 /// Masks or unmasks payload that starts `offset` bytes into its frame.
-fn unmask(payload: &mut [u8], mask: [u8; 4], offset: u64) {
+pub(crate) fn unmask(payload: &mut [u8], mask: [u8; 4], offset: u64) {
     let mut turned = mask;
     turned.rotate_left((offset % 4) as usize);
     let word = u64::from_ne_bytes([turned, turned].concat().try_into().unwrap_or_default());

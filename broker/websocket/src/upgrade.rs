@@ -11,11 +11,11 @@ use crate::origin::Origins;
 /// The longest request head that is read. Cookies may hold a user's token.
 pub const MAX_HEAD_BYTES: usize = 64 * 1024;
 /// Header lines of a request at most.
-const MAX_HEADERS: usize = 128;
+pub(crate) const MAX_HEADERS: usize = 128;
 /// What is hashed with the key (RFC 6455, section 1.3).
 const ACCEPT_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-const KEY_BYTES: usize = 16;
-const DEFLATE: &str = "permessage-deflate";
+pub(crate) const KEY_BYTES: usize = 16;
+pub(crate) const DEFLATE: &str = "permessage-deflate";
 
 /// What a request asks for.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
@@ -145,24 +145,34 @@ impl Upgrade {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Granted<'a> {
     pub compression: bool,
+    /// The peer need not mask its frames.
+    pub no_masking: bool,
     /// Configured header lines of the answer.
     pub headers: &'a [(String, String)],
 }
 
+pub(crate) fn accept_value(key: &str) -> String {
+    STANDARD.encode(
+        Sha1::new_with_prefix(key)
+            .chain_update(ACCEPT_SUFFIX)
+            .finalize(),
+    )
+}
+
 /// The answer that starts the connection.
 pub fn accept(upgrade: &Upgrade, granted: &Granted<'_>) -> String {
-    let digest = Sha1::new_with_prefix(upgrade.key.as_bytes())
-        .chain_update(ACCEPT_SUFFIX)
-        .finalize();
     let mut answer = format!(
         "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: {}\r\n",
-        STANDARD.encode(digest)
+        accept_value(&upgrade.key)
     );
     if granted.compression {
         let _ = write!(
             answer,
             "Sec-WebSocket-Extensions: {DEFLATE}; server_no_context_takeover; client_no_context_takeover\r\n"
         );
+    }
+    if granted.no_masking {
+        answer.push_str("Nats-No-Masking: true\r\n");
     }
     for (name, value) in granted.headers {
         let _ = write!(answer, "{name}: {value}\r\n");
@@ -188,11 +198,11 @@ pub fn refuse(refusal: Refusal) -> String {
     )
 }
 
-struct Headers<'a>(&'a [httparse::Header<'a>]);
+pub(crate) struct Headers<'a>(pub(crate) &'a [httparse::Header<'a>]);
 
 impl<'a> Headers<'a> {
     /// The values of all lines of this name that are text.
-    fn all(&self, name: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn all(&self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let named = self
             .0
             .iter()
@@ -200,14 +210,14 @@ impl<'a> Headers<'a> {
         named.filter_map(|header| std::str::from_utf8(header.value).ok())
     }
 
-    fn first(&self, name: &'a str) -> Option<&'a str> {
+    pub(crate) fn first(&self, name: &'a str) -> Option<&'a str> {
         self.all(name)
             .map(str::trim)
             .find(|value| !value.is_empty())
     }
 
     /// Whether a list of tokens holds this one.
-    fn has_token(&self, name: &'a str, token: &str) -> bool {
+    pub(crate) fn has_token(&self, name: &'a str, token: &str) -> bool {
         let mut tokens = self.all(name).flat_map(|value| value.split(','));
         tokens.any(|found| found.trim().eq_ignore_ascii_case(token))
     }
@@ -278,6 +288,7 @@ mod tests {
         );
         let headers = [("X-Test".to_owned(), "a b".to_owned())];
         let granted = Granted {
+            no_masking: false,
             compression: true,
             headers: &headers,
         };

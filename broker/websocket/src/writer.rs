@@ -1,7 +1,8 @@
-//! What a server sends: bytes in, frames out.
+//! What is sent: bytes in, frames out.
 
 use crate::deflate;
 use crate::header::{self, Header, Opcode};
+use crate::reader::unmask;
 
 /// Shorter data are not worth compressing; nats-server draws the line here too.
 const COMPRESS_MIN_BYTES: usize = 65;
@@ -15,15 +16,25 @@ pub struct WriterOptions {
     pub max_frame: usize,
 }
 
-/// Writes the frames of a server. Keeps nothing from one call to the next.
+/// Writes frames. Keeps nothing from one call to the next.
 #[derive(Debug, Clone, Copy)]
 pub struct Writer {
     options: WriterOptions,
+    masks: bool,
 }
 
 impl Writer {
     pub fn new(options: WriterOptions) -> Writer {
-        Writer { options }
+        Writer {
+            options,
+            masks: false,
+        }
+    }
+
+    /// Whether frames are masked, as those of a client are.
+    #[must_use]
+    pub fn masking(self, masks: bool) -> Writer {
+        Writer { masks, ..self }
     }
 
     /// Appends `data` as one binary message.
@@ -39,13 +50,13 @@ impl Writer {
 
     /// Answers a ping.
     pub fn pong(&self, payload: &[u8], out: &mut Vec<u8>) {
-        control(Opcode::Pong, payload, out);
+        self.control(Opcode::Pong, payload, out);
     }
 
     /// Ends the connection, or agrees to its end. A reason that is too long is cut.
     pub fn close(&self, code: Option<u16>, reason: &str, out: &mut Vec<u8>) {
         let Some(code) = code else {
-            control(Opcode::Close, &[], out);
+            self.control(Opcode::Close, &[], out);
             return;
         };
         let mut end = reason.len().min(header::MAX_CONTROL_BYTES - 2);
@@ -53,7 +64,7 @@ impl Writer {
             end -= 1;
         }
         let reason = reason.get(..end).unwrap_or_default();
-        control(
+        self.control(
             Opcode::Close,
             &[&code.to_be_bytes(), reason.as_bytes()].concat(),
             out,
@@ -65,15 +76,14 @@ impl Writer {
         let mut opcode = Opcode::Binary;
         loop {
             let (piece, after) = rest.split_at(rest.len().min(self.options.max_frame));
-            Header {
+            let header = Header {
                 last: after.is_empty(),
                 compressed: compressed && opcode == Opcode::Binary,
                 opcode,
                 mask: None,
                 length: piece.len() as u64,
-            }
-            .encode(out);
-            out.extend_from_slice(piece);
+            };
+            self.frame(header, piece, out);
             if after.is_empty() {
                 return;
             }
@@ -81,19 +91,28 @@ impl Writer {
             opcode = Opcode::Continuation;
         }
     }
-}
 
-fn control(opcode: Opcode, payload: &[u8], out: &mut Vec<u8>) {
-    let payload = payload.get(..header::MAX_CONTROL_BYTES).unwrap_or(payload);
-    Header {
-        last: true,
-        compressed: false,
-        opcode,
-        mask: None,
-        length: payload.len() as u64,
+    fn control(&self, opcode: Opcode, payload: &[u8], out: &mut Vec<u8>) {
+        let payload = payload.get(..header::MAX_CONTROL_BYTES).unwrap_or(payload);
+        let header = Header {
+            last: true,
+            compressed: false,
+            opcode,
+            mask: None,
+            length: payload.len() as u64,
+        };
+        self.frame(header, payload, out);
     }
-    .encode(out);
-    out.extend_from_slice(payload);
+
+    fn frame(&self, header: Header, payload: &[u8], out: &mut Vec<u8>) {
+        let mask = self.masks.then(rand::random);
+        Header { mask, ..header }.encode(out);
+        let start = out.len();
+        out.extend_from_slice(payload);
+        if let (Some(mask), Some(payload)) = (mask, out.get_mut(start..)) {
+            unmask(payload, mask, 0);
+        }
+    }
 }
 
 #[cfg(test)]

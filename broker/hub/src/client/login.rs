@@ -155,13 +155,7 @@ impl Session {
         self.restricted = login.permissions.rules().is_some();
         self.permissions = login.permissions.clone();
         grant_responses(&self.connection, login);
-        let deadline_ms = login.ends_at_s().map_or(u64::MAX, |at_s| {
-            let at_ms = u64::try_from(at_s).unwrap_or(0).saturating_mul(1000);
-            at_ms.saturating_sub(self.connection.started_unix_ms())
-        });
-        self.connection
-            .deadline_ms
-            .store(deadline_ms, Ordering::Relaxed);
+        set_expiry(&self.connection, login);
     }
 
     /// The strictest of what the user, its account and the server allow.
@@ -297,8 +291,17 @@ fn join(account: &Account) -> Result<(), Error> {
     Ok(())
 }
 
+/// Makes a connection end when its login does.
+pub(crate) fn set_expiry(connection: &Connection, login: &Login) {
+    let deadline_ms = login.ends_at_s().map_or(u64::MAX, |at_s| {
+        let at_ms = u64::try_from(at_s).unwrap_or(0).saturating_mul(1000);
+        at_ms.saturating_sub(connection.started_unix_ms())
+    });
+    connection.deadline_ms.store(deadline_ms, Ordering::Relaxed);
+}
+
 /// Requests in flight stay answerable if the user keeps its response permission.
-fn grant_responses(connection: &Connection, login: &Login) {
+pub(crate) fn grant_responses(connection: &Connection, login: &Login) {
     let mut grants = connection.replies.lock();
     match login.permissions.responses() {
         Some(_) => grants

@@ -11,7 +11,7 @@ pub struct LeafOptions {
     /// Without it, leafnodes are not accepted over WebSocket either.
     pub listener: Option<LeafListener>,
     pub remotes: Vec<LeafRemote>,
-    /// Pause between attempts to reach a remote. Up to as much again is added at random after a failure.
+    /// Pause between attempts to reach a remote. It varies by half at random.
     pub reconnect: Duration,
     /// No leafnode is told the interest of another.
     pub isolate: bool,

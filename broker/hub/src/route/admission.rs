@@ -10,7 +10,7 @@ use super::Routes;
 const HASHES_MAX: usize = 1;
 
 /// Passwords that servers gave, where the configuration has only a hash.
-pub(super) struct Passwords {
+pub(crate) struct Passwords {
     hashing: Semaphore,
     /// The last hash that a password was found for, with it: all members give the same.
     known: Mutex<Option<(String, String)>>,
@@ -26,7 +26,7 @@ impl Default for Passwords {
 }
 
 impl Passwords {
-    async fn is_right(&self, configured: &str, given: &str) -> bool {
+    pub async fn is_right(&self, configured: &str, given: &str) -> bool {
         if !is_bcrypt(configured) {
             return same_password(configured, given);
         }

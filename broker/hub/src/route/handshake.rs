@@ -16,7 +16,6 @@ use wire::{CloseReason, ConnectOptions, route::encode};
 
 use super::{
     info::{PeerInfo, info_line},
-    packed::{CurrentLevel, Packed},
     peer::{self, AsyncStream},
     pool::Share,
     session::{Role, RouteSession},
@@ -27,6 +26,7 @@ use crate::{
     hub::{Hub, Phase},
     listener::learn_port,
     options::ClusterOptions,
+    packed::{CurrentLevel, Packed},
     transport::Transport,
 };
 

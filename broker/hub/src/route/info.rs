@@ -52,10 +52,21 @@ pub(super) struct PeerInfo {
     pub export: Option<SubjectPermission>,
     /// It understands interest and messages that name a leafnode's site.
     pub knows_sites: bool,
+    pub links: Advertisements,
     /// The connections it wants.
     pub pool: Pool,
     /// What the connection carries, said by the server that dialled.
     pub share: Share,
+}
+
+/// What a server says about its leafnode and gateway listeners.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Advertisements {
+    pub leaf_urls: Vec<String>,
+    pub gateway_urls: Vec<String>,
+    /// The other clusters that it is connected to, with their addresses.
+    pub gateways: Vec<(String, Vec<String>)>,
 }
 
 /// A server some other server knows.
@@ -72,6 +83,7 @@ struct Own {
     address: String,
     peers: Vec<Known>,
     extra: Value,
+    links: Advertisements,
     pool: Pool,
     #[serde(skip_serializing_if = "Option::is_none")]
     share: Option<Share>,
@@ -112,6 +124,7 @@ impl PeerInfo {
             import: info.import,
             export: info.export,
             knows_sites: info.lnoc,
+            links: own.links,
             pool: own.pool,
             share: own.share.unwrap_or_default(),
         })
@@ -182,6 +195,11 @@ impl Hub {
         let port = self.routes.port.load(Ordering::Relaxed) as u16;
         let mut own = Own {
             extra: self.routes.extra.lock().clone(),
+            links: Advertisements {
+                leaf_urls: self.own_leaf_urls(),
+                gateway_urls: self.own_gateway_urls(),
+                gateways: self.connected_gateways(),
+            },
             pool: self.routes.wanted_pool(),
             share: share.cloned(),
             ..Own::default()
@@ -297,16 +315,21 @@ impl Hub {
         if self.advertised.load().nothing {
             return Vec::new();
         }
-        if let Some(advertise) = advertise {
-            return vec![with_port(advertise, port)];
-        }
-        match host.parse::<IpAddr>() {
-            Ok(ip) if ip.is_unspecified() => own_addresses()
-                .iter()
-                .map(|ip| join(&ip.to_string(), port))
-                .collect(),
-            _ => vec![join(host, port)],
-        }
+        addresses_of(advertise, host, port)
+    }
+}
+
+/// Where a listener can be reached: as it is advertised, or else at the addresses that it listens on.
+pub(crate) fn addresses_of(advertise: Option<&str>, host: &str, port: u16) -> Vec<String> {
+    if let Some(advertise) = advertise {
+        return vec![with_port(advertise, port)];
+    }
+    match host.parse::<IpAddr>() {
+        Ok(ip) if ip.is_unspecified() => own_addresses()
+            .iter()
+            .map(|ip| join(&ip.to_string(), port))
+            .collect(),
+        _ => vec![join(host, port)],
     }
 }
 

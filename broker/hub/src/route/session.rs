@@ -20,13 +20,13 @@ use wire::{
 
 use super::{
     info::{PeerInfo, info_line},
-    packed::CurrentLevel,
     pool::Share,
     table::{Peer, Registration, Route},
 };
 use crate::{
     drive::{Next, Protocol},
     hub::{Hub, Phase},
+    packed::CurrentLevel,
 };
 
 /// Interest that may arrive before the INFO with which the peer registers the route, in bytes.
@@ -147,6 +147,7 @@ impl Protocol for RouteSession {
             routes.notify(&peer.info, false);
             self.hub.announce_to_routes();
             self.hub.announce_to_clients();
+            self.hub.announce_to_links();
         }
     }
 }
@@ -319,6 +320,8 @@ impl RouteSession {
         self.hub.announce_to_routes();
         self.tell_interest();
         self.hub.announce_to_clients();
+        self.hub.announce_to_links();
+        self.hub.discover_gateways_of_peers();
         self.dial_strangers(&info);
     }
 
@@ -397,6 +400,19 @@ impl RouteSession {
         }
         if known.compression != info.compression {
             routes.negotiate_compression_anew();
+        }
+        if known.links != info.links {
+            self.hub.discover_gateways_of_peers();
+        }
+        let urls = |info: &PeerInfo| {
+            (
+                info.links.leaf_urls.clone(),
+                info.links.gateway_urls.clone(),
+                info.ws_connect_urls.clone(),
+            )
+        };
+        if urls(&known) != urls(&info) {
+            self.hub.announce_to_links();
         }
         let before = (known.connect_urls, known.ws_connect_urls);
         if before != (info.connect_urls.clone(), info.ws_connect_urls.clone()) {

@@ -9,9 +9,9 @@ use wire::CloseReason;
 use super::{
     Routes,
     info::PeerInfo,
-    packed::CurrentLevel,
     pool::{Pool, Share},
 };
+use crate::packed::CurrentLevel;
 use routing::connection::Connection;
 
 #[derive(Default)]

@@ -17,12 +17,13 @@ use websocket::{
     upgrade::{self, Granted, Parsed},
 };
 
-use super::{Agreement, WebSocket};
+use super::{Agreement, Masking, WebSocket};
 use crate::{
     drive::Driver,
     encrypted::Encrypted,
     hub::{Hub, Phase},
     linger,
+    link::Handshake,
     listener::{Greeting, Io, learn_port},
     options::TlsOptions,
     route::AsyncStream,
@@ -30,9 +31,8 @@ use crate::{
 
 /// Payload of a frame for a browser at most: they do better with short ones.
 const BROWSER_FRAME_BYTES: usize = 4096;
-/// A message may be this many times as long as the largest payload.
-const PAYLOADS_PER_MESSAGE: u64 = 8;
-const MAX_MESSAGE_BYTES: u64 = 64 * 1024 * 1024;
+/// How the path ends that leafnodes ask for.
+const LEAFNODE_PATH: &str = "/leafnode";
 /// Bytes of a request that are read at once.
 const REQUEST_BYTES: usize = 2048;
 
@@ -86,6 +86,7 @@ pub(crate) struct Greeted {
     pub websocket: Box<WebSocket>,
     pub tls: Option<Box<PeerTls>>,
     pub cookies: Box<CookieLogin>,
+    is_leaf: bool,
 }
 
 /// Why a connection did not become a WebSocket connection.
@@ -121,7 +122,8 @@ impl Hub {
         }
         // Small messages must not wait for each other; a socket that refuses the option works too.
         let _ = stream.set_nodelay(true);
-        let shake = shake_hands(&options, self.limits().max_payload, stream);
+        let accepts_leaves = self.leafnodes().listener.is_some();
+        let shake = shake_hands(&options, self.limits().max_payload, accepts_leaves, stream);
         let outcome = match timeout(options.handshake_timeout, Box::pin(shake)).await {
             Ok(outcome) => outcome,
             Err(_) => {
@@ -137,6 +139,9 @@ impl Hub {
             }
         };
         let peer = SocketAddr::new(forwarded_for.unwrap_or(peer.ip()), peer.port());
+        if greeted.is_leaf {
+            return Box::pin(self.accept_leaf(Handshake::over_websocket(greeted, peer))).await;
+        }
         let greeting = Greeting::for_websocket(&self, peer);
         let driver = self.start_client(Io::WebSocket(greeted), greeting, true);
         Box::pin(Driver::run(driver)).await;
@@ -160,6 +165,7 @@ impl Hub {
 async fn shake_hands(
     options: &WebSocketOptions,
     max_payload: usize,
+    accepts_leaves: bool,
     stream: TcpStream,
 ) -> Result<(Greeted, Option<IpAddr>), HandshakeError> {
     let (mut stream, tls): (Box<dyn AsyncStream>, _) = match &options.tls {
@@ -170,7 +176,7 @@ async fn shake_hands(
             (Box::new(stream), Some(facts))
         }
     };
-    let (upgrade, rest) = match read_request(&mut stream, options).await {
+    let (upgrade, rest) = match read_request(&mut stream, options, accepts_leaves).await {
         Ok(request) => request,
         Err(error) => {
             if let HandshakeError::Refused(refusal) = &error {
@@ -182,7 +188,9 @@ async fn shake_hands(
             return Err(error);
         }
     };
+    let is_leaf = upgrade.path.ends_with(LEAFNODE_PATH);
     let granted = Granted {
+        no_masking: is_leaf && upgrade.no_masking,
         compression: options.compression && upgrade.compression,
         headers: &options.headers,
     };
@@ -190,17 +198,15 @@ async fn shake_hands(
     stream.write_all(answer.as_bytes()).await?;
     stream.flush().await?;
     let is_browser = upgrade.origin.is_some();
-    let agreement = Agreement {
-        compression: granted.compression,
-        max_frame: if is_browser {
-            BROWSER_FRAME_BYTES
-        } else {
-            usize::MAX
-        },
-        max_message: (max_payload as u64)
-            .saturating_mul(PAYLOADS_PER_MESSAGE)
-            .min(MAX_MESSAGE_BYTES),
+    let masking = if granted.no_masking {
+        Masking::None
+    } else {
+        Masking::Theirs
     };
+    let mut agreement = Agreement::new(granted.compression, masking, max_payload);
+    if is_browser {
+        agreement.max_frame = BROWSER_FRAME_BYTES;
+    }
     let forwarded_for = upgrade
         .forwarded_for
         .as_deref()
@@ -208,6 +214,7 @@ async fn shake_hands(
     let greeted = Greeted {
         websocket: Box::new(WebSocket::new(stream, agreement, rest)),
         tls,
+        is_leaf,
         cookies: Box::new(cookie_login(&options.cookies, &upgrade)),
     };
     Ok((greeted, forwarded_for))
@@ -217,6 +224,7 @@ async fn shake_hands(
 async fn read_request(
     stream: &mut Box<dyn AsyncStream>,
     options: &WebSocketOptions,
+    accepts_leaves: bool,
 ) -> Result<(Upgrade, Vec<u8>), HandshakeError> {
     let mut bytes = Vec::with_capacity(REQUEST_BYTES);
     loop {
@@ -227,7 +235,7 @@ async fn read_request(
         let Parsed::Complete { upgrade, consumed } = Upgrade::parse(&bytes)? else {
             continue;
         };
-        if upgrade.path.ends_with("/leafnode") {
+        if upgrade.path.ends_with(LEAFNODE_PATH) && !accepts_leaves {
             return Err(Refusal::NotServed("leafnode").into());
         }
         if upgrade.path.ends_with("/mqtt") {

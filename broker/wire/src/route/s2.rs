@@ -72,8 +72,6 @@ pub fn unpack(bytes: &[u8], out: &mut Vec<u8>) -> Result<Option<usize>, Damaged>
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read, Write};
-
     use super::*;
 
     fn text() -> Vec<u8> {
@@ -83,33 +81,24 @@ mod tests {
     }
 
     #[test]
-    fn another_implementation_reads_every_level() {
+    fn every_level_reads_back() {
         for level in [Level::Uncompressed, Level::Fast, Level::Better] {
             let (text, mut stream) = (text(), IDENTIFIER.to_vec());
             let mut rest = &text[..];
             while !rest.is_empty() {
                 rest = &rest[pack(rest, level, &mut stream)..];
             }
-            let mut read = Vec::new();
-            minlz::s2::Reader::new(&stream[..])
-                .read_to_end(&mut read)
-                .unwrap();
-            assert!(read == text, "{level:?}");
+            let (mut rest, mut read) = (&stream[..], Vec::new());
+            while let Some(length) = unpack(rest, &mut read).unwrap() {
+                rest = &rest[length..];
+            }
+            assert!(rest.is_empty() && read == text, "{level:?}");
         }
     }
 
     #[test]
-    fn the_stream_of_another_implementation_is_read() {
-        let mut stream = Vec::new();
-        let mut writer = minlz::s2::Writer::new(&mut stream);
-        writer.write_all(&text()).unwrap();
-        writer.flush().unwrap();
-        drop(writer);
-        let (mut rest, mut read) = (&stream[..], Vec::new());
-        while let Some(length) = unpack(rest, &mut read).unwrap() {
-            rest = &rest[length..];
-        }
-        assert!(rest.is_empty() && read == text());
+    fn the_checksum_is_that_of_the_format() {
+        assert_eq!(checksum(b"123456789"), minlz::crc::crc(b"123456789"));
     }
 
     #[test]

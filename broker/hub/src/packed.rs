@@ -12,9 +12,9 @@ use std::{
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use wire::route::{block, compression::Level};
+use wire::route::{block, compression::Level, s2};
 
-use super::AsyncStream;
+use crate::route::AsyncStream;
 
 /// Room made for one read, in bytes.
 const READ_BYTES: usize = 64 * 1024;
@@ -37,10 +37,19 @@ impl CurrentLevel {
     }
 }
 
+#[derive(Clone, Copy)]
+enum Framing {
+    /// Of routes.
+    Blocks,
+    /// Of leafnodes.
+    S2,
+}
+
 /// Compresses what is written and unpacks what is read. Holds one block of each direction at most.
 pub(crate) struct Packed {
     stream: Box<dyn AsyncStream>,
     level: Arc<CurrentLevel>,
+    framing: Framing,
     /// Blocks that arrived, the last one perhaps in part.
     arrived: BytesMut,
     /// Content of the last block, and how much of it was read.
@@ -57,11 +66,21 @@ impl Packed {
         Packed {
             stream,
             level,
+            framing: Framing::Blocks,
             arrived: BytesMut::from(early),
             content: Vec::new(),
             read: 0,
             leaving: Vec::new(),
             written: 0,
+        }
+    }
+
+    /// The same in the S2 stream format.
+    pub fn s2(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Packed {
+        Packed {
+            framing: Framing::S2,
+            leaving: s2::IDENTIFIER.to_vec(),
+            ..Packed::new(stream, early, level)
         }
     }
 
@@ -98,7 +117,10 @@ impl AsyncRead for Packed {
             }
             this.content.clear();
             this.read = 0;
-            let unpacked = block::unpack(&this.arrived, &mut this.content);
+            let unpacked = match this.framing {
+                Framing::Blocks => block::unpack(&this.arrived, &mut this.content),
+                Framing::S2 => s2::unpack(&this.arrived, &mut this.content),
+            };
             if let Some(length) =
                 unpacked.map_err(|damaged| io::Error::new(ErrorKind::InvalidData, damaged))?
             {
@@ -109,7 +131,12 @@ impl AsyncRead for Packed {
                 this.content = Vec::new();
             }
             this.arrived.reserve(READ_BYTES);
-            if ready!(pin!(this.stream.read_buf(&mut this.arrived)).poll(cx))? == 0 {
+            let read = pin!(this.stream.read_buf(&mut this.arrived)).poll(cx);
+            if this.arrived.is_empty() {
+                // An idle link owns no buffer.
+                this.arrived = BytesMut::new();
+            }
+            if ready!(read)? == 0 {
                 return Poll::Ready(Ok(()));
             }
         }
@@ -124,7 +151,10 @@ impl AsyncWrite for Packed {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         ready!(this.poll_leave(cx))?;
-        let taken = block::pack(bytes, this.level.get(), &mut this.leaving);
+        let taken = match this.framing {
+            Framing::Blocks => block::pack(bytes, this.level.get(), &mut this.leaving),
+            Framing::S2 => s2::pack(bytes, this.level.get(), &mut this.leaving),
+        };
         // As far as it goes now; the rest leaves before the next block or with a flush.
         match this.poll_leave(cx) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),

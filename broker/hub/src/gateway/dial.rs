@@ -1,0 +1,219 @@
+//! One task per other cluster, which keeps the outbound connection to one of its servers.
+
+use std::{io, pin::pin, sync::Arc, time::Duration};
+
+use rand::seq::SliceRandom;
+use tokio::{sync::watch, time::sleep};
+use wire::{CloseReason, ConnectOptions, ServerInfo, route::encode};
+
+use super::{GatewayOptions, session::GatewaySession};
+use crate::{
+    hub::{Hub, Phase},
+    leaf::ClientTls,
+    link::{self, Handshake, refused},
+    options::RouteUrl,
+    route::host_and_port,
+};
+
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// An address that accepts connections but says nothing must not keep the others from being tried.
+const INFO_TIMEOUT: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A link that ends sooner counts as a failed attempt: a refusal comes only after the handshake.
+const ESTABLISHED_AFTER: Duration = Duration::from_secs(2);
+
+pub(super) async fn keep_connected(hub: Arc<Hub>, name: String, mut woken: watch::Receiver<()>) {
+    let (mut failures, mut was_connected) = (0, false);
+    while let Some(options) = hub.gateway() {
+        woken.mark_unchanged();
+        let mut failure = None;
+        for url in urls(&hub, &options, &name) {
+            let outcome = connect(&hub, &options, &name, &url, failures, woken.clone()).await;
+            if woken.has_changed().is_err() || hub.phase() == Phase::Stopped {
+                return;
+            }
+            failure = outcome
+                .err()
+                .map(|error| (host_and_port(&url.host, url.port), error));
+            let Some((_, error)) = &failure else {
+                break;
+            };
+            hub.note_gateway_error(&name, error.to_string());
+        }
+        match failure {
+            None => (failures, was_connected) = (0, true),
+            Some((address, error)) => {
+                failures += 1;
+                let one_of = if was_connected {
+                    options.reconnect_error_reports
+                } else {
+                    options.connect_error_reports
+                };
+                if link::is_reported(failures, one_of) {
+                    tracing::error!(
+                        "Error connecting to gateway {name:?} at {address} (attempt {failures}): {error}"
+                    );
+                }
+            }
+        }
+        if options.remote(&name).is_none()
+            && failures > u64::from(options.connect_retries)
+            && hub.forget_gateway(&name)
+        {
+            return;
+        }
+        let pause = match (failures, options.connect_backoff) {
+            (0, _) => PAUSE / 10,
+            (_, false) => PAUSE,
+            (_, true) => PAUSE_MAX.min(PAUSE * (1 << (failures - 1).min(5))),
+        };
+        tokio::select! {
+            () = sleep(pause.mul_f64(0.5 + 0.5 * rand::random::<f64>())) => {}
+            changed = woken.changed() => if changed.is_err() {
+                return;
+            },
+            () = hub.reached(Phase::Stopped) => return,
+        }
+    }
+}
+
+impl Hub {
+    pub(super) fn note_gateway_error(&self, name: &str, error: String) {
+        if let Some(cluster) = self.gateways.table.lock().clusters.get_mut(name) {
+            cluster.error = error;
+        }
+    }
+
+    /// Gives up a discovered cluster, unless one of its servers is connected to this one.
+    fn forget_gateway(&self, name: &str) -> bool {
+        let mut table = self.gateways.table.lock();
+        let is_gone = table.links(name, false).next().is_none();
+        if is_gone {
+            table.clusters.remove(name);
+        }
+        is_gone
+    }
+}
+
+/// The addresses for one round of attempts. Configured ones come first: advertised ones may be unreachable from here.
+fn urls(hub: &Hub, options: &GatewayOptions, name: &str) -> Vec<RouteUrl> {
+    let mut urls = options
+        .remote(name)
+        .map_or(Vec::new(), |remote| remote.urls.clone());
+    urls.shuffle(&mut rand::rng());
+    let table = hub.gateways.table.lock();
+    let mut discovered = table
+        .clusters
+        .get(name)
+        .map_or(Vec::new(), |cluster| cluster.discovered.clone());
+    discovered.shuffle(&mut rand::rng());
+    let user = urls.iter().find_map(|url| url.user.clone());
+    for (host, port) in discovered {
+        if urls
+            .iter()
+            .all(|url| (&url.host, url.port) != (&host, port))
+        {
+            let user = user.clone();
+            urls.push(RouteUrl { host, port, user });
+        }
+    }
+    urls
+}
+
+/// Runs one connection to its end. Fails if it did not become a link.
+async fn connect(
+    hub: &Arc<Hub>,
+    options: &GatewayOptions,
+    name: &str,
+    url: &RouteUrl,
+    attempt: u64,
+    mut woken: watch::Receiver<()>,
+) -> io::Result<()> {
+    let mut removed = pin!(async { while woken.changed().await.is_ok() {} });
+    let (handshake, info) = tokio::select! {
+        opened = Box::pin(open(hub, options, name, url, attempt)) => opened?,
+        () = &mut removed => return Ok(()),
+    };
+    let driver = GatewaySession::outbound(hub, handshake, &info);
+    let connection = driver.connection().clone();
+    let mut running = pin!(driver.run());
+    tokio::select! {
+        () = &mut running => {}
+        () = &mut removed => {
+            connection.close(CloseReason::ClientClosed);
+            running.await;
+        }
+    }
+    let table = hub.gateways.table.lock();
+    match table.clusters.get(name) {
+        Some(cluster) if connection.started_at.elapsed() < ESTABLISHED_AFTER => {
+            Err(refused(cluster.error.clone()))
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn open(
+    hub: &Hub,
+    options: &GatewayOptions,
+    name: &str,
+    url: &RouteUrl,
+    attempt: u64,
+) -> io::Result<(Handshake, ServerInfo)> {
+    let remote = options.remote(name);
+    let shared = options.tls.as_ref().map(|tls| ClientTls {
+        config: tls.client.clone(),
+        timeout: tls.timeout,
+    });
+    let tls = remote.and_then(|remote| remote.tls.clone()).or(shared);
+    let mut handshake = Handshake::dial(&url.host, url.port, DIAL_TIMEOUT).await?;
+    if let Some(tls) = &tls {
+        let configured = remote
+            .iter()
+            .flat_map(|remote| &remote.urls)
+            .map(|url| url.host.as_str());
+        handshake = handshake
+            .connect_tls(tls, link::tls_name(&url.host, configured, attempt))
+            .await?;
+    }
+    let info = handshake.read_info(INFO_TIMEOUT).await?;
+    if info.gateway.is_empty() {
+        return Err(refused(format!(
+            "Attempt to connect to gateway {name:?} using wrong port"
+        )));
+    }
+    if info.gateway != name {
+        return Err(refused(format!(
+            "the remote gateway's name is {:?}",
+            info.gateway
+        )));
+    }
+    if !info.gateway_iom {
+        return Err(refused(
+            "the remote gateway lacks interest-only mode: upgrade it to nats-server 2.9 or later",
+        ));
+    }
+    hub.check_gateway_server_name(&info.server_name)
+        .map_err(io::Error::other)?;
+    let (user, pass) = url
+        .user
+        .clone()
+        .or_else(|| options.user.clone())
+        .unwrap_or_default();
+    let connect = ConnectOptions {
+        verbose: false,
+        pedantic: false,
+        tls_required: tls.is_some(),
+        user,
+        pass,
+        name: hub.options().server.server_id.clone(),
+        gateway: options.name.clone(),
+        ..ConnectOptions::default()
+    };
+    let mut lines = Vec::new();
+    encode::connect(&mut lines, &connect);
+    wire::encode::info(&mut lines, &hub.gateway_info(options));
+    handshake.write(&lines).await?;
+    Ok((handshake, info))
+}

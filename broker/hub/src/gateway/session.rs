@@ -1,0 +1,428 @@
+//! The protocol of one gateway connection, outbound or inbound.
+
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
+
+use routing::{
+    connection::{Connection, traits},
+    delivery::OriginKind,
+    link::{Dialect, Link, inbound::InboundByAccount, subscriptions::RemoteSubscriptions},
+    policy::LinkKind,
+    protocol_log,
+    reply_routes::digest,
+};
+use wire::{
+    CloseReason, ConnectOptions, Error, ServerInfo,
+    route::{self, Interest, Op, Parsed},
+};
+
+use super::{Entry, GatewayOptions};
+use crate::{
+    drive::{Driver, Next, Protocol},
+    hub::{Hub, Phase},
+    link::{self, Handshake, LinkSession, RemoteServer, jetstream},
+};
+
+/// Bytes that may wait for another cluster before the connection is cut.
+const PENDING_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+pub(super) struct GatewaySession {
+    hub: Arc<Hub>,
+    connection: Arc<Connection>,
+    limits: route::Limits,
+    /// The other cluster; empty until an inbound connection names it.
+    cluster: String,
+    state: State,
+    error: Option<String>,
+    has_warned_of_mixing: bool,
+}
+
+enum State {
+    Stranger,
+    /// Inbound, after `CONNECT` and before `INFO`.
+    Authorized(Box<ConnectOptions>),
+    Inbound {
+        options: Box<ConnectOptions>,
+        link: Arc<Link>,
+        messages: InboundByAccount,
+    },
+    Outbound(RemoteSubscriptions),
+}
+
+/// Something has connected to the gateway port.
+pub(super) async fn accept(hub: Arc<Hub>, handshake: Handshake) {
+    let Some(options) = hub.gateway() else {
+        return;
+    };
+    let peer = handshake.peer;
+    match Box::pin(greet(&hub, &options, handshake)).await {
+        Ok(handshake) => {
+            let driver = GatewaySession::start(&hub, handshake, false, |_| {});
+            let limit_ms = options.auth_timeout.as_millis() as u64;
+            driver
+                .connection()
+                .deadline_ms
+                .store(limit_ms, Ordering::Relaxed);
+            driver.run().await;
+        }
+        // Whoever only looks whether the port is open makes no mistake.
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
+        Err(error) => {
+            hub.log_link_error(format_args!("{peer} - Gateway handshake failed: {error}"))
+        }
+    }
+}
+
+async fn greet(
+    hub: &Hub,
+    options: &GatewayOptions,
+    mut handshake: Handshake,
+) -> io::Result<Handshake> {
+    if let Some(tls) = &options.tls {
+        handshake = handshake.accept_tls(&tls.server, tls.timeout).await?;
+    }
+    handshake.write_info(&hub.gateway_info(options)).await?;
+    Ok(handshake)
+}
+
+impl GatewaySession {
+    /// Starts the session of a connection on which `CONNECT` and `INFO` have been sent.
+    pub fn outbound(
+        hub: &Arc<Hub>,
+        handshake: Handshake,
+        info: &ServerInfo,
+    ) -> Driver<GatewaySession> {
+        GatewaySession::start(hub, handshake, true, |session| {
+            let link = session.establish(info);
+            hub.mesh().add_outbound_gateway(link.clone());
+            session.state = State::Outbound(RemoteSubscriptions::new(link));
+            session.learn_addresses(info);
+            hub.note_gateway_error(&info.gateway, String::new());
+            let who = protocol_log::name(&session.connection);
+            tracing::info!(
+                "{who} - Outbound gateway connection to {:?} ({:?}) registered",
+                info.gateway,
+                info.server_id
+            );
+            hub.announce_to_routes();
+            hub.announce_to_gateways();
+            hub.note_link_change();
+        })
+    }
+
+    fn start(
+        hub: &Arc<Hub>,
+        handshake: Handshake,
+        is_outbound: bool,
+        prepare: impl FnOnce(&mut GatewaySession),
+    ) -> Driver<GatewaySession> {
+        let (endpoint, unread) = handshake.finish(
+            hub,
+            hub.next_id(),
+            OriginKind::Gateway,
+            PENDING_BYTES_MAX,
+            "",
+        );
+        let connection = endpoint.connection.clone();
+        let entry = Entry {
+            connection: connection.clone(),
+            is_outbound,
+            remote: None,
+        };
+        hub.gateways
+            .table
+            .lock()
+            .connections
+            .insert(connection.id, entry);
+        if hub.phase() == Phase::Stopped {
+            connection.close(CloseReason::ServerShutdown);
+        }
+        let mut session = GatewaySession {
+            hub: hub.clone(),
+            connection,
+            // A stranger cannot make this server buffer a message.
+            limits: route::Limits {
+                max_payload: 0,
+                ..route::Limits::default()
+            },
+            cluster: String::new(),
+            state: State::Stranger,
+            error: None,
+            has_warned_of_mixing: false,
+        };
+        prepare(&mut session);
+        Driver::new(endpoint, session, hub).with_leftover(unread)
+    }
+
+    fn establish(&mut self, info: &ServerInfo) -> Arc<Link> {
+        let remote = RemoteServer {
+            id: info.server_id.clone(),
+            name: info.server_name.clone(),
+            cluster: info.gateway.clone(),
+            domain: info.domain.clone(),
+            weir_link: info.weir_link,
+        };
+        let link = Arc::new(Link {
+            connection: self.connection.clone(),
+            kind: LinkKind::Gateway,
+            dialect: Dialect::Gateway {
+                local_name: self
+                    .hub
+                    .gateway()
+                    .map_or(String::new(), |options| options.name.clone()),
+                switched: Default::default(),
+            },
+            filter: jetstream::gateway_filter(&remote),
+            has_headers: info.headers,
+            reply_hash: digest(info.gateway.as_bytes()),
+        });
+        self.cluster.clone_from(&info.gateway);
+        self.limits.max_payload = PENDING_BYTES_MAX;
+        self.connection.facts.lock().name = info.server_name.as_str().into();
+        self.connection
+            .deadline_ms
+            .store(u64::MAX, Ordering::Relaxed);
+        self.connection.set_trait(traits::INTRODUCED, true);
+        if let Some(entry) = self
+            .hub
+            .gateways
+            .table
+            .lock()
+            .connections
+            .get_mut(&self.connection.id)
+        {
+            entry.remote = Some(remote);
+        }
+        link
+    }
+
+    /// What a cluster says about itself replaces what was heard of it.
+    fn learn_addresses(&self, info: &ServerInfo) {
+        if let Some(cluster) = self
+            .hub
+            .gateways
+            .table
+            .lock()
+            .clusters
+            .get_mut(&self.cluster)
+            && !info.gateway_urls.is_empty()
+        {
+            cluster.discovered = link::discovered(&info.gateway_urls).collect();
+        }
+    }
+
+    fn info(&mut self, info: &ServerInfo) -> Result<(), Error> {
+        match &mut self.state {
+            State::Stranger => return Err(Error::AuthorizationViolation),
+            State::Authorized(options) if options.gateway != info.gateway => {
+                return Err(Error::Malformed { verb: "INFO" });
+            }
+            State::Authorized(options) => {
+                let options = std::mem::take(options);
+                self.hub.check_gateway_server_name(&info.server_name)?;
+                self.register_inbound(options, info);
+            }
+            State::Inbound { .. } => {}
+            State::Outbound(_) if info.gateway == self.cluster => self.learn_addresses(info),
+            State::Outbound(_) if info.gateway_cmd == wire::gateway::GOSSIP => {
+                self.hub.discover_gateway(&info.gateway, &info.gateway_urls);
+            }
+            State::Outbound(_) => {}
+        }
+        Ok(())
+    }
+
+    fn register_inbound(&mut self, options: Box<ConnectOptions>, info: &ServerInfo) {
+        let link = self.establish(info);
+        let hub = &self.hub;
+        let who = protocol_log::name(&self.connection);
+        tracing::info!(
+            "{who} - Inbound gateway connection from {:?} ({:?}) registered",
+            info.gateway,
+            info.server_id
+        );
+        hub.mesh().add_listener(link.clone());
+        hub.mesh().announce_all(&link, &hub.accounts());
+        hub.discover_gateway(&info.gateway, &info.gateway_urls);
+        let table = hub.gateways.table.lock();
+        let entry = table.connections.get(&self.connection.id).cloned();
+        drop(table);
+        hub.announce_to(entry.as_slice());
+        hub.note_link_change();
+        self.state = State::Inbound {
+            options,
+            link,
+            messages: InboundByAccount::default(),
+        };
+    }
+
+    fn subscribe(&mut self, interest: &Interest<'_>) -> Result<(), Error> {
+        let name = std::str::from_utf8(interest.account.as_deref().unwrap_or_default());
+        let (State::Outbound(subscriptions), Ok(name), None) =
+            (&mut self.state, name, interest.origin)
+        else {
+            return Err(Error::Malformed { verb: "RS+" });
+        };
+        if jetstream::is_foreign_clustering(&interest.subject)
+            && self.hub.jetstream().is_on
+            && !std::mem::replace(&mut self.has_warned_of_mixing, true)
+        {
+            tracing::error!(
+                "Gateway {:?} runs nats-server's JetStream, which cannot form one system with Weir's. Only core NATS crosses this gateway; use a leafnode and domains to share streams",
+                self.cluster
+            );
+        }
+        subscriptions.add(&self.hub.known_account(name), interest);
+        Ok(())
+    }
+
+    async fn authorize(&self, connect: &ConnectOptions) -> Result<(), Error> {
+        let options = self.hub.gateway().ok_or(Error::WrongPort)?;
+        if connect.gateway.is_empty() {
+            return Err(Error::WrongPortGateway);
+        }
+        let certificates = self.connection.certificates();
+        let is_admitted = match (&options.admits, &options.user) {
+            (Some(admits), _) => admits(&certificates),
+            (None, Some((user, password))) => {
+                connect.user == *user
+                    && self
+                        .hub
+                        .gateways
+                        .passwords
+                        .is_right(password, &connect.pass)
+                        .await
+            }
+            (None, None) => true,
+        };
+        if !is_admitted
+            || options
+                .tls
+                .as_ref()
+                .is_some_and(|tls| !(tls.accepts)(&certificates))
+        {
+            return Err(Error::AuthorizationViolation);
+        }
+        match options.allows(&connect.gateway) {
+            true => Ok(()),
+            false => Err(Error::LinkRefused {
+                text: format!("Connection to gateway {:?} rejected", options.name),
+                reason: CloseReason::WrongGateway,
+            }),
+        }
+    }
+}
+
+impl LinkSession for GatewaySession {
+    fn connection(&self) -> &Arc<Connection> {
+        &self.connection
+    }
+
+    #[inline]
+    fn parse<'a>(&self, buf: &'a [u8]) -> Result<Parsed<'a>, Error> {
+        route::parse(buf, &self.limits)
+    }
+
+    #[inline]
+    fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
+        match (op, &mut self.state) {
+            (Op::Msg(message), State::Inbound { link, messages, .. })
+                if message.origin.is_none() =>
+            {
+                messages.receive(&self.hub, link, &message);
+            }
+            (Op::Err(text), _) => {
+                self.note_error(link::peer_error(text));
+                self.connection.close(CloseReason::ClientClosed);
+            }
+            (Op::Connect(json), State::Stranger) => {
+                let options = ConnectOptions::parse(json)
+                    .map_err(|_| Error::Malformed { verb: "CONNECT" })?;
+                return Ok(Some(Next::Login(Box::new(options))));
+            }
+            (_, State::Stranger) => return Err(Error::AuthorizationViolation),
+            (Op::Info(json), _) => self.info(&link::parse_info(json)?)?,
+            (Op::Sub(interest), _) => self.subscribe(&interest)?,
+            (Op::Unsub(interest), State::Outbound(subscriptions)) => {
+                subscriptions.remove(&interest)
+            }
+            (Op::Msg(_) | Op::Unsub(_) | Op::Connect(_), _) => return Err(Error::UnknownOperation),
+            // Whole accounts are switched off only in optimistic mode.
+            (
+                Op::AccountSub(_)
+                | Op::AccountUnsub(_)
+                | Op::Ping
+                | Op::Pong
+                | Op::Ok
+                | Op::Invalid,
+                _,
+            ) => {}
+        }
+        Ok(None)
+    }
+
+    fn note_error(&mut self, text: String) {
+        self.error.get_or_insert(text);
+    }
+}
+
+impl Protocol for GatewaySession {
+    fn process(&mut self, buf: &[u8]) -> (usize, Next) {
+        self.process_operations(buf)
+    }
+
+    async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
+        let options = options.unwrap_or_default();
+        self.authorize(&options)
+            .await
+            .map_err(|error| self.fail(&error))?;
+        self.state = State::Authorized(options);
+        Ok(())
+    }
+
+    /// Passwords, pinned certificates and the known clusters may be others now.
+    async fn login_again(&mut self) -> Result<(), Next> {
+        let (State::Authorized(options) | State::Inbound { options, .. }) = &self.state else {
+            return Ok(());
+        };
+        self.authorize(options)
+            .await
+            .map_err(|error| self.fail(&error))
+    }
+
+    // A gateway has no limits of a client.
+    fn refresh_limits(&mut self) {}
+
+    fn stalls(&self) -> bool {
+        // One slow client must not hold up every other client's messages.
+        false
+    }
+
+    fn end(&mut self) {
+        let (hub, connection) = (&self.hub, &self.connection);
+        connection.close(CloseReason::ClientClosed);
+        hub.mesh().forget(connection);
+        hub.gateways.table.lock().connections.remove(&connection.id);
+        let (who, reason) = (protocol_log::name(connection), connection.close_reason());
+        if let Some(error) = &self.error {
+            hub.log_link_error(format_args!("{who} - Gateway Error '{error}'"));
+        }
+        hub.count_past(connection, reason);
+        if let State::Outbound(subscriptions) = &mut self.state {
+            subscriptions.clear();
+            hub.note_gateway_error(
+                &self.cluster,
+                self.error
+                    .take()
+                    .unwrap_or_else(|| reason.name().to_owned()),
+            );
+            hub.announce_to_routes();
+        }
+        if connection.has_trait(traits::INTRODUCED) {
+            tracing::info!(gateway = ?self.cluster, "{who} - Gateway connection closed: {}", reason.name());
+            hub.note_link_change();
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Leafnodes that dial this server, up to the point where their session starts.
+
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Instant,
+};
+
+use tokio::net::TcpListener;
+use wire::ServerInfo;
+
+use super::{
+    LeafListener, Negotiated,
+    session::{LeafSession, Role},
+};
+use crate::{
+    hub::{Hub, Phase},
+    info,
+    link::{Handshake, refused, within},
+    listener::learn_port,
+    options::HandshakeFirst,
+};
+
+impl Hub {
+    /// Accepts leafnodes until lame duck mode or shutdown closes the listener.
+    pub async fn serve_leafnodes(self: &Arc<Self>, listener: TcpListener) {
+        learn_port(&self.leaves.port, &listener);
+        self.announce_to_routes();
+        self.accept_until(Phase::LameDuck, listener, |socket, peer| {
+            tokio::spawn(self.clone().accept_leaf(Handshake::new(socket, peer)));
+        })
+        .await;
+    }
+
+    pub(crate) async fn accept_leaf(self: Arc<Self>, handshake: Handshake) {
+        let (id, peer, nonce) = (self.next_id(), handshake.peer, info::nonce());
+        let pending = self.leaves.handshakes.fetch_add(1, Ordering::Relaxed);
+        let is_full = pending + self.leaf_connections.lock().len() >= self.limits().max_connections;
+        let greeted = match &self.leafnodes().listener {
+            _ if is_full => Err(refused("maximum connections exceeded")),
+            // Apart, so that a link that lives needs no memory for it.
+            Some(listener) => Box::pin(self.greet(listener, handshake, id, &nonce)).await,
+            None => Err(refused("leafnodes are not accepted")),
+        };
+        self.leaves.handshakes.fetch_sub(1, Ordering::Relaxed);
+        match greeted {
+            Ok((handshake, compression)) => {
+                LeafSession::start(&self, handshake, id, &nonce, Role::Accepted, compression)
+                    .run()
+                    .await;
+            }
+            // Whoever only looks whether the port is open makes no mistake.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
+            Err(error) => self.log_link_error(format_args!(
+                "{peer} - lid:{id} - Leafnode handshake failed: {error}"
+            )),
+        }
+    }
+
+    async fn greet(
+        &self,
+        listener: &LeafListener,
+        mut handshake: Handshake,
+        id: u64,
+        nonce: &str,
+    ) -> io::Result<(Handshake, Negotiated)> {
+        let mut info = ServerInfo {
+            client_id: id,
+            nonce: nonce.to_owned(),
+            ..self.leaf_info()
+        };
+        if !handshake.is_deflated {
+            listener
+                .compression
+                .name()
+                .clone_into(&mut info.compression);
+        }
+        let tls = listener.tls.as_ref().filter(|_| !handshake.is_websocket);
+        let is_tls_first = match tls.map(|tls| tls.handshake_first) {
+            None | Some(HandshakeFirst::No) => false,
+            Some(HandshakeFirst::Yes) => true,
+            Some(HandshakeFirst::Auto(pause)) => handshake.speaks_within(pause).await,
+        };
+        if !is_tls_first {
+            handshake.write_info(&info).await?;
+        }
+        if let Some(tls) = tls {
+            handshake = handshake.accept_tls(&tls.config, tls.timeout).await?;
+        }
+        if is_tls_first {
+            handshake.write_info(&info).await?;
+        }
+        let asked = Instant::now();
+        // A leafnode that wants compression says so in an INFO before its CONNECT.
+        let theirs = within(
+            listener.auth_timeout,
+            "authentication",
+            handshake.read_info_if_next(),
+        )
+        .await?;
+        handshake.round_trip = Some(asked.elapsed());
+        let theirs = theirs.map_or(String::new(), |info| info.compression);
+        let compression = Negotiated::new(&listener.compression, &theirs, &handshake);
+        if let Some(level) = &compression.level {
+            handshake = handshake.compress(level.clone());
+            compression.announced().clone_into(&mut info.compression);
+            handshake.write_info(&info).await?;
+        }
+        Ok((handshake, compression))
+    }
+}

@@ -1,0 +1,411 @@
+//! Binding a leafnode link to an account: who the peer is, and what may cross.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use identity::{Login, PermissionRules, Permissions, SubjectRules, authenticator::ConnectionKind};
+use routing::{
+    account::Account,
+    batch,
+    claimed::Claimed,
+    connection::traits,
+    link::{
+        Dialect, Link, Site, filter::Filter, inbound::Inbound, subscriptions::RemoteSubscriptions,
+    },
+    policy::LinkKind,
+    reply_routes::Hash,
+};
+use wire::{CloseReason, ConnectOptions, Error, ServerInfo, SubjectPermission, encode};
+
+use super::{
+    Established, Identity,
+    session::{Bound, LeafSession, Role},
+};
+use crate::{
+    auth::{AuthFailure, ConnectRequest},
+    client::{grant_responses, set_expiry},
+    drive::Protocol,
+    link::{RemoteServer, jetstream::leaf_filter},
+    reload::send_away,
+};
+
+/// Entries of a deny list that a leafnode sends; each costs time for every message.
+const DENIES_MAX: usize = 1024;
+
+/// What a handshake has found out.
+struct Peer {
+    server: RemoteServer,
+    account: String,
+    kind: LinkKind,
+    has_headers: bool,
+    is_isolated: bool,
+    /// What it may do, as if it were a client.
+    rules: PermissionRules,
+}
+
+fn refuse(text: impl Into<String>, reason: CloseReason) -> Error {
+    let text = text.into();
+    Error::LinkRefused { text, reason }
+}
+
+impl LeafSession {
+    pub async fn establish_accepted(&mut self, options: Box<ConnectOptions>) -> Result<(), Error> {
+        if !options.lang.is_empty() {
+            return Err(Error::WrongPortLeafNode);
+        }
+        if !options.gateway.is_empty() {
+            let text = format!(
+                "Rejecting connection from gateway {:?} on the leafnode port",
+                options.gateway
+            );
+            return Err(refuse(text, CloseReason::WrongGateway));
+        }
+        {
+            let mut facts = self.connection.facts.lock();
+            facts.name = options.name.as_str().into();
+            facts.version = options.version.as_str().into();
+            facts.claimed = Claimed::new(&options);
+            (facts.introduced, facts.is_logging_in) = (true, true);
+        }
+        let login = self.ask(&options, None).await?;
+        self.check_server(&options)?;
+        let account = self.hub.account(&login.account);
+        let mut rules = login.permissions.rules().cloned().unwrap_or_default();
+        let info = ServerInfo {
+            client_id: self.connection.id,
+            import: told(&rules.subscribe),
+            export: told(&rules.publish).filter(|_| rules.allow_responses.is_none()),
+            remote_account: account.name().to_owned(),
+            acc_is_sys: account.name() == self.hub.system_account(),
+            connect_info: true,
+            ..self.hub.leaf_info()
+        };
+        rules
+            .subscribe
+            .deny
+            .extend(options.deny_pub.iter().take(DENIES_MAX).cloned());
+        if self.compression.theirs.is_empty() && options.compress_mode == "off" {
+            self.compression.theirs.clone_from(&options.compress_mode);
+        }
+        let peer = Peer {
+            server: RemoteServer {
+                id: options.server_id.clone(),
+                name: options.name.clone(),
+                cluster: options.cluster.clone(),
+                domain: options.domain.clone(),
+                weir_link: options.weir_link,
+            },
+            account: options.remote_account.clone(),
+            kind: if options.is_hub {
+                LinkKind::Hub
+            } else {
+                LinkKind::Spoke
+            },
+            has_headers: options.headers,
+            is_isolated: options.isolate,
+            rules,
+        };
+        grant_responses(&self.connection, &login);
+        set_expiry(&self.connection, &login);
+        {
+            let mut facts = self.connection.facts.lock();
+            facts.is_logging_in = false;
+            (facts.login, facts.options) = (Some(Box::new(login)), Some(options));
+        }
+        batch::run(|| self.bind(account, peer, Some(&info)))
+    }
+
+    /// `granted` is the hub's answer to `CONNECT`.
+    pub fn establish_solicited(&mut self, granted: &ServerInfo) -> Result<(), Error> {
+        let Role::Solicited { remote, info } = &self.role else {
+            return Ok(());
+        };
+        let (remote, config) = (remote.clone(), remote.config.load_full());
+        let terms = &config.terms;
+        let peer = Peer {
+            server: RemoteServer {
+                id: info.server_id.clone(),
+                name: info.server_name.clone(),
+                cluster: info.cluster.clone(),
+                domain: info.domain.clone(),
+                weir_link: info.weir_link,
+            },
+            account: granted.remote_account.clone(),
+            kind: if terms.is_hub {
+                LinkKind::Spoke
+            } else {
+                LinkKind::Hub
+            },
+            has_headers: info.headers,
+            is_isolated: terms.isolate,
+            // What this side may import, the peer may publish to it.
+            rules: PermissionRules {
+                publish: rules(granted.import.as_ref(), &terms.deny_imports, true),
+                subscribe: rules(granted.export.as_ref(), &terms.deny_exports, false),
+                allow_responses: None,
+            },
+        };
+        self.connection
+            .deadline_ms
+            .store(u64::MAX, Ordering::Relaxed);
+        {
+            let mut facts = self.connection.facts.lock();
+            (facts.name, facts.introduced) = (peer.server.name.as_str().into(), true);
+        }
+        remote.note_established();
+        self.bind(self.hub.account(&terms.account), peer, None)
+    }
+
+    fn check_server(&self, options: &ConnectOptions) -> Result<(), Error> {
+        if options.cluster.contains(' ') {
+            return Err(refuse(
+                "cluster name cannot contain spaces",
+                CloseReason::ProtocolViolation,
+            ));
+        }
+        if options.cluster == "_" {
+            return Err(refuse(
+                "cluster name is reserved",
+                CloseReason::ProtocolViolation,
+            ));
+        }
+        if !options.cluster.is_empty() && options.cluster == self.hub.leaf_cluster_name() {
+            return Err(refuse(
+                "remote leafnode has same cluster name",
+                CloseReason::ClusterNamesIdentical,
+            ));
+        }
+        let leafnodes = self.hub.leafnodes();
+        match leafnodes
+            .listener
+            .as_ref()
+            .and_then(|listener| listener.min_version.as_ref())
+        {
+            Some(min) if version(&options.version) < version(min) => {
+                let text = format!("connection rejected since minimum version required is {min:?}");
+                Err(refuse(text, CloseReason::MinimumVersionRequired))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn ask(
+        &self,
+        options: &ConnectOptions,
+        login: Option<Login>,
+    ) -> Result<Login, AuthFailure> {
+        let is_websocket = self.connection.has_trait(traits::WEBSOCKET);
+        let (nonce, tls) = {
+            let facts = self.connection.facts.lock();
+            (facts.nonce.to_string(), facts.tls.as_deref().cloned())
+        };
+        let accepts = self
+            .hub
+            .leafnodes()
+            .listener
+            .as_ref()
+            .and_then(|listener| listener.accepts.clone());
+        if let (Some(accepts), Some(tls), false) = (accepts, &tls, is_websocket)
+            && !accepts(&tls.certificates)
+        {
+            return Err(AuthFailure::Violation);
+        }
+        let request = ConnectRequest {
+            cid: self.connection.id,
+            options: options.clone(),
+            kind: if is_websocket {
+                ConnectionKind::LeafNodeWs
+            } else {
+                ConnectionKind::LeafNode
+            },
+            nonce,
+            peer: self.connection.peer,
+            tls,
+            login,
+        };
+        self.hub.authenticator().authenticate(request).await
+    }
+
+    /// Credentials may have been revoked, or permissions changed. The peer learns new ones when it reconnects.
+    pub async fn check_again(&mut self) -> Result<(), Error> {
+        let (options, before) = {
+            let facts = self.connection.facts.lock();
+            (facts.options.clone(), facts.login.clone())
+        };
+        let (Some(options), Some(before), Some(bound)) = (options, before, &self.bound) else {
+            return Ok(());
+        };
+        let is_removed = bound.account.is_removed();
+        let login = self
+            .ask(&options, Some((*before).clone()))
+            .await
+            .map_err(|failure| match failure {
+                AuthFailure::UserRevoked => Error::UserRevoked,
+                AuthFailure::UserExpired => Error::UserExpired,
+                AuthFailure::AccountExpired => Error::AccountExpired,
+                failure => failure.into(),
+            })?;
+        if is_removed
+            || login.account != before.account
+            || login.permissions.rules() != before.permissions.rules()
+        {
+            return Err(refuse(
+                "account or permissions of the leafnode changed",
+                CloseReason::ClientClosed,
+            ));
+        }
+        set_expiry(&self.connection, &login);
+        self.connection.facts.lock().login = Some(Box::new(login));
+        self.refresh_limits();
+        Ok(())
+    }
+
+    /// `answer` goes before the interest.
+    fn bind(
+        &mut self,
+        account: Arc<Account>,
+        peer: Peer,
+        answer: Option<&ServerInfo>,
+    ) -> Result<(), Error> {
+        let (hub, connection) = (&self.hub, &self.connection);
+        let permissions = Permissions::try_new(peer.rules);
+        let permissions = permissions
+            .map_err(|error| refuse(error.to_string(), CloseReason::ProtocolViolation))?;
+        let is_isolated = peer.is_isolated || hub.leafnodes().isolate;
+        let site = match peer.server.cluster.as_str() {
+            "" if peer.server.id.is_empty() => format!("{}/{}", hub.server_name(), connection.id),
+            "" => format!("{}/{}", peer.server.id, peer.account),
+            cluster => cluster.to_owned(),
+        };
+        let has_siblings = hub.mesh().is_clustered() && peer.kind == LinkKind::Hub;
+        let ingress_group = has_siblings.then(|| {
+            [
+                b"_ingress_",
+                Site::new(hub.leaf_cluster_name().as_bytes()).as_bytes(),
+            ]
+            .concat()
+        });
+        let link = Arc::new(Link {
+            connection: connection.clone(),
+            kind: peer.kind,
+            dialect: Dialect::Leaf {
+                site: Site::new(site.as_bytes()),
+                is_isolated,
+                ingress_group: ingress_group.map(Into::into),
+            },
+            filter: Filter {
+                permissions,
+                ..leaf_filter(hub, account.name(), &peer.server)
+            },
+            has_headers: peer.has_headers && !hub.limits().no_header_support,
+            reply_hash: Hash::default(),
+        });
+        let identity = [
+            &peer.server.name,
+            &peer.server.cluster,
+            &peer.account,
+            account.name(),
+        ]
+        .map(str::to_owned);
+        let identity =
+            (answer.is_some() && !peer.server.name.is_empty() && !peer.account.is_empty())
+                .then_some(identity);
+        if let Some(identity) = &identity {
+            self.replace(identity, &account);
+        }
+        if let Some(answer) = answer {
+            connection.send(0, |out| encode::info(out, answer));
+        }
+        if !account.attach_leaf(&link) {
+            return Err(Error::MaxAccountConnections);
+        }
+        {
+            let mut facts = connection.facts.lock();
+            (facts.account, facts.was_let_in) = (Some(account.clone()), true);
+        }
+        let established = Established {
+            link: link.clone(),
+            remote: peer.server,
+            remote_account: peer.account,
+            is_solicited: answer.is_none(),
+            is_isolated,
+            compression: self.compression.clone(),
+        };
+        hub.leaves
+            .table
+            .lock()
+            .links
+            .insert(connection.id, established);
+        self.bound = Some(Box::new(Bound {
+            subscriptions: RemoteSubscriptions::new(link.clone()),
+            inbound: Inbound::new(hub, account.clone()),
+            account,
+            link,
+            identity,
+        }));
+        self.announce_established();
+        Ok(())
+    }
+
+    /// Ends the link that the same server had before: it may have broken without this side noticing.
+    fn replace(&self, identity: &Identity, account: &Account) {
+        let mut table = self.hub.leaves.table.lock();
+        let old = table
+            .by_identity
+            .insert(identity.clone(), self.connection.id);
+        let old = old.and_then(|id| Some(table.links.get(&id)?.link.clone()));
+        drop(table);
+        if let Some(old) = old {
+            let reason = CloseReason::DuplicateRemoteLeafNode;
+            account.detach_leaf(&old);
+            send_away(&old.connection, &refuse(reason.name(), reason), reason);
+        }
+    }
+}
+
+/// Rules as a leafnode is told them. An empty list would read as no restriction there.
+fn told(rules: &SubjectRules) -> Option<SubjectPermission> {
+    let mut deny = rules.deny.clone();
+    if rules.allow.as_ref().is_some_and(Vec::is_empty) {
+        deny.push(">".to_owned());
+    }
+    let allow = rules.allow.clone().unwrap_or_default();
+    (*rules != SubjectRules::default()).then_some(SubjectPermission { allow, deny })
+}
+
+/// What a hub grants, without what this side denies itself. Queue groups in the entries are for the hub to enforce.
+fn rules(
+    granted: Option<&SubjectPermission>,
+    denied: &[String],
+    may_name_queues: bool,
+) -> SubjectRules {
+    let granted = granted.cloned().unwrap_or_default();
+    let subject = |entry: &String| {
+        entry
+            .split_ascii_whitespace()
+            .next()
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let is_for_all = |entry: &&String| !(may_name_queues && entry.contains(' '));
+    SubjectRules {
+        allow: (!granted.allow.is_empty()).then(|| granted.allow.iter().map(subject).collect()),
+        deny: granted
+            .deny
+            .iter()
+            .filter(is_for_all)
+            .chain(denied)
+            .cloned()
+            .collect(),
+    }
+}
+
+/// Major, minor and patch number; what is missing or no number counts as 0.
+fn version(text: &str) -> [u64; 3] {
+    let mut numbers = text.trim_start_matches('v').split(['.', '-', '+']);
+    std::array::from_fn(|_| {
+        numbers
+            .next()
+            .and_then(|number| number.parse().ok())
+            .unwrap_or(0)
+    })
+}

@@ -1,0 +1,232 @@
+//! One task per configured remote, which keeps a link to one of its addresses.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use rand::seq::SliceRandom;
+use tokio::{sync::watch, time::sleep};
+use wire::{CloseReason, ServerInfo};
+
+use super::{
+    LeafRemote, LeafUrl,
+    session::{LeafSession, Role},
+    solicit::{Solicited, solicit},
+};
+use crate::{
+    hub::{Hub, Phase},
+    link::{self, LeafRemoteStatus},
+    route::host_and_port,
+};
+
+/// Pauses after errors that a retry will not cure, by a part of their text. They are nats-server's.
+const DELAYS: [(&str, Duration); 3] = [
+    ("Loop detected", MISCONFIGURED_DELAY),
+    ("same cluster name", MISCONFIGURED_DELAY),
+    ("minimum version required", Duration::from_secs(5)),
+];
+pub(super) const MISCONFIGURED_DELAY: Duration = Duration::from_secs(30);
+
+pub(super) struct Remote {
+    pub config: ArcSwap<LeafRemote>,
+    state: Mutex<State>,
+    is_removed: watch::Sender<bool>,
+}
+
+#[derive(Default)]
+struct State {
+    discovered: Vec<LeafUrl>,
+    is_connected: bool,
+    /// The present attempt became a link.
+    was_established: bool,
+    error: String,
+}
+
+impl Remote {
+    pub fn status(&self) -> LeafRemoteStatus {
+        let (config, state) = (self.config.load(), self.state.lock());
+        let urls = config.terms.urls.iter();
+        LeafRemoteStatus {
+            account: config.terms.account.clone(),
+            addresses: urls.map(|url| host_and_port(&url.host, url.port)).collect(),
+            is_connected: state.is_connected,
+            error: state.error.clone(),
+        }
+    }
+
+    pub fn note_established(&self) {
+        let mut state = self.state.lock();
+        (state.is_connected, state.was_established) = (true, true);
+        state.error.clear();
+    }
+
+    pub fn note_end(&self, error: String) {
+        let mut state = self.state.lock();
+        (state.is_connected, state.error) = (false, error);
+    }
+
+    /// Learns the other servers of the hub's cluster.
+    pub fn discover(&self, info: &ServerInfo) {
+        let config = self.config.load();
+        let Some(first) = config.terms.urls.first() else {
+            return;
+        };
+        let addresses = match first.websocket_path {
+            Some(_) => &info.ws_connect_urls,
+            None => &info.leafnode_urls,
+        };
+        if config.terms.ignore_discovered_servers || addresses.is_empty() {
+            return;
+        }
+        let is_new = |(host, port): &(String, u16)| {
+            config
+                .terms
+                .urls
+                .iter()
+                .all(|url| (&url.host, url.port) != (host, *port))
+        };
+        let urls = link::discovered(addresses)
+            .filter(is_new)
+            .map(|(host, port)| LeafUrl {
+                host,
+                port,
+                user: None,
+                websocket_path: first.websocket_path.clone(),
+            });
+        self.state.lock().discovered = urls.collect();
+    }
+
+    /// The addresses for one round of attempts. Configured ones come first: advertised ones may be unreachable from here.
+    fn round(&self) -> Vec<LeafUrl> {
+        let config = self.config.load();
+        let (mut urls, mut discovered) = (
+            config.terms.urls.clone(),
+            self.state.lock().discovered.clone(),
+        );
+        if !config.terms.no_randomize {
+            urls.shuffle(&mut rand::rng());
+            discovered.shuffle(&mut rand::rng());
+        }
+        urls.extend(discovered);
+        urls
+    }
+
+    async fn removed(&self) {
+        // The sender is a part of this.
+        let _ = self
+            .is_removed
+            .subscribe()
+            .wait_for(|is_removed| *is_removed)
+            .await;
+    }
+}
+
+impl Hub {
+    pub(super) fn set_leaf_remotes(self: &Arc<Self>, wanted: &[LeafRemote]) {
+        let mut remotes = self.leaves.remotes.lock();
+        let mut old = std::mem::take(&mut *remotes);
+        for config in wanted {
+            let known = old
+                .iter()
+                .position(|remote| remote.config.load().terms == config.terms);
+            let config = Arc::new(config.clone());
+            if let Some(known) = known {
+                old[known].config.store(config);
+                remotes.push(old.swap_remove(known));
+                continue;
+            }
+            let remote = Arc::new(Remote {
+                config: ArcSwap::new(config),
+                state: Mutex::default(),
+                is_removed: watch::Sender::new(false),
+            });
+            remotes.push(remote.clone());
+            tokio::spawn(keep_connected(self.clone(), remote));
+        }
+        for remote in old {
+            remote.is_removed.send_replace(true);
+        }
+    }
+}
+
+async fn keep_connected(hub: Arc<Hub>, remote: Arc<Remote>) {
+    let (mut failures, mut reported) = (0, hub.leafnodes().connect_error_reports);
+    for round in 0.. {
+        let urls = remote.round();
+        for (position, url) in urls.iter().enumerate() {
+            let is_established = connect(&hub, &remote, url, round).await;
+            if *remote.is_removed.borrow() || hub.phase() != Phase::Running {
+                return;
+            }
+            let (options, error) = (hub.leafnodes(), remote.state.lock().error.clone());
+            if is_established {
+                (failures, reported) = (0, options.reconnect_error_reports);
+            } else {
+                failures += 1;
+                if link::is_reported(failures, reported) {
+                    let address = host_and_port(&url.host, url.port);
+                    tracing::error!(
+                        "Error trying to connect as leafnode to remote server {address:?} (attempt {failures}): {error}"
+                    );
+                }
+            }
+            let pause = match DELAYS.iter().find(|(part, _)| error.contains(part)) {
+                Some((_, delay)) => *delay,
+                // The next address may work at once.
+                None if !is_established && position + 1 < urls.len() => Duration::ZERO,
+                // At random, so that the leafnodes of a hub that restarts do not all return together.
+                None => options.reconnect.mul_f64(0.5 + rand::random::<f64>()),
+            };
+            tokio::select! {
+                () = sleep(pause) => {}
+                () = remote.removed() => return,
+                () = hub.reached(Phase::LameDuck) => return,
+            }
+            if is_established {
+                break;
+            }
+        }
+        if urls.is_empty() {
+            return;
+        }
+    }
+}
+
+/// Runs one connection to its end. Returns whether it became a link.
+async fn connect(hub: &Arc<Hub>, remote: &Arc<Remote>, url: &LeafUrl, round: u64) -> bool {
+    let config = remote.config.load_full();
+    let configured = config.terms.urls.iter().map(|url| url.host.as_str());
+    let tls_name = link::tls_name(&url.host, configured, round);
+    let solicited = tokio::select! {
+        solicited = Box::pin(solicit(hub, &config, url, tls_name)) => solicited,
+        () = remote.removed() => return false,
+        () = hub.reached(Phase::Stopped) => return false,
+    };
+    let Solicited {
+        handshake,
+        info,
+        compression,
+    } = match solicited {
+        Ok(solicited) => solicited,
+        Err(error) => {
+            remote.note_end(error.to_string());
+            return false;
+        }
+    };
+    remote.discover(&info);
+    let role = Role::Solicited {
+        remote: remote.clone(),
+        info: Box::new(info),
+    };
+    let driver = LeafSession::start(hub, handshake, hub.next_id(), "", role, compression);
+    let connection = driver.connection().clone();
+    let mut running = pin!(driver.run());
+    tokio::select! {
+        () = &mut running => {}
+        () = remote.removed() => {
+            connection.close(CloseReason::ClientClosed);
+            running.await;
+        }
+    }
+    std::mem::take(&mut remote.state.lock().was_established)
+}

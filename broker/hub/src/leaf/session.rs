@@ -1,0 +1,338 @@
+//! The protocol of one leafnode link.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use routing::{
+    account::Account,
+    batch,
+    connection::{Connection, traits},
+    delivery::OriginKind,
+    link::{Link, inbound::Inbound, subscriptions::RemoteSubscriptions},
+    protocol_log,
+    snapshot::{Remains, snapshot},
+};
+use wire::{
+    CloseReason, ConnectOptions, Error, ServerInfo, leaf,
+    route::{self, CONTROL_LINE_FACTOR, Interest, Op, Parsed},
+};
+
+use super::{
+    Identity, Negotiated,
+    remotes::{MISCONFIGURED_DELAY, Remote},
+};
+use crate::{
+    client::max_payload,
+    drive::{Driver, Next, Protocol},
+    hub::{Hub, Phase},
+    link::{self, Handshake, LinkSession},
+    watch::ClientEvent,
+};
+
+/// Time for a hub to answer `CONNECT`, which may include a callout.
+pub(super) const ESTABLISH_TIMEOUT: Duration = Duration::from_secs(10);
+/// What servers add to a message that a client could just publish: headers of imports, traces and JetStream.
+const PAYLOAD_SLACK_BYTES: usize = 64 * 1024;
+/// Subscriptions of one accepted leafnode where no configured limit is lower.
+const SUBSCRIPTIONS_MAX: usize = 1_000_000;
+
+pub(super) enum Role {
+    Accepted,
+    Solicited {
+        remote: Arc<Remote>,
+        /// What the hub said before `CONNECT`.
+        info: Box<ServerInfo>,
+    },
+}
+
+pub(super) struct LeafSession {
+    pub hub: Arc<Hub>,
+    pub connection: Arc<Connection>,
+    pub role: Role,
+    pub compression: Negotiated,
+    pub bound: Option<Box<Bound>>,
+    max_control_line: usize,
+    /// 0 until the link is bound, so that a stranger cannot make this server buffer anything.
+    max_payload: usize,
+    max_subscriptions: usize,
+    error: Option<String>,
+}
+
+/// A link that is bound to its account.
+pub(super) struct Bound {
+    pub account: Arc<Account>,
+    pub link: Arc<Link>,
+    pub identity: Option<Identity>,
+    pub subscriptions: RemoteSubscriptions,
+    pub inbound: Inbound,
+}
+
+impl LeafSession {
+    pub fn start(
+        hub: &Arc<Hub>,
+        handshake: Handshake,
+        id: u64,
+        nonce: &str,
+        role: Role,
+        compression: Negotiated,
+    ) -> Driver<LeafSession> {
+        let (endpoint, unread) =
+            handshake.finish(hub, id, OriginKind::Leaf, hub.limits().max_pending, nonce);
+        let connection = endpoint.connection.clone();
+        let limit = match (&role, &hub.leafnodes().listener) {
+            (Role::Accepted, Some(listener)) => listener.auth_timeout,
+            _ => ESTABLISH_TIMEOUT,
+        };
+        connection
+            .deadline_ms
+            .store(limit.as_millis() as u64, Ordering::Relaxed);
+        hub.leaf_connections.lock().insert(id, connection.clone());
+        if hub.phase() == Phase::Stopped {
+            connection.close(CloseReason::ServerShutdown);
+        }
+        let mut session = LeafSession {
+            hub: hub.clone(),
+            connection,
+            role,
+            compression,
+            bound: None,
+            max_control_line: 0,
+            max_payload: 0,
+            max_subscriptions: 0,
+            error: None,
+        };
+        session.refresh_limits();
+        // Servers before 2.2.1 do not answer CONNECT.
+        if let Role::Solicited { info, .. } = &session.role
+            && !info.info_on_connect
+            && let Err(error) = batch::run(|| session.establish_solicited(&ServerInfo::default()))
+        {
+            session.fail(&error);
+        }
+        Driver::new(endpoint, session, hub).with_leftover(unread)
+    }
+
+    fn subscribe(&mut self, interest: &Interest<'_>) -> Result<(), Error> {
+        let bound = self.bound.as_mut().ok_or(Error::AuthorizationViolation)?;
+        if *interest.subject == *bound.account.loop_marker().as_bytes() {
+            let text = format!(
+                "Loop detected for leafnode account={:?} between {:?} and {:?}. Delaying attempt to reconnect for {MISCONFIGURED_DELAY:?}",
+                bound.account.name(),
+                self.hub.server_name(),
+                self.connection.facts.lock().name,
+            );
+            let reason = CloseReason::ProtocolViolation;
+            return Err(Error::LinkRefused { text, reason });
+        }
+        if bound.subscriptions.len() >= self.max_subscriptions
+            && !bound.subscriptions.contains(interest)
+        {
+            return Err(Error::MaxSubscriptions);
+        }
+        bound.subscriptions.add(&bound.account, interest);
+        Ok(())
+    }
+
+    fn receive(&mut self, message: &route::Message<'_>) -> Result<(), Error> {
+        let bound = self.bound.as_mut().ok_or(Error::AuthorizationViolation)?;
+        match (
+            bound.inbound.receive(&self.hub, &bound.link, message),
+            &self.role,
+        ) {
+            (Err(_), Role::Accepted) => Err(Error::PublishDenied {
+                subject: String::from_utf8_lossy(&message.subject).into_owned(),
+            }),
+            // What this side denies itself is no mistake of the hub's.
+            _ => Ok(()),
+        }
+    }
+
+    fn info(&mut self, json: &[u8]) -> Result<(), Error> {
+        let Role::Solicited { remote, .. } = &self.role else {
+            return Ok(());
+        };
+        let info = link::parse_info(json)?;
+        remote.discover(&info);
+        match info.connect_info && self.bound.is_none() {
+            true => self.establish_solicited(&info),
+            false => Ok(()),
+        }
+    }
+}
+
+impl LinkSession for LeafSession {
+    fn connection(&self) -> &Arc<Connection> {
+        &self.connection
+    }
+
+    #[inline]
+    fn parse<'a>(&self, buf: &'a [u8]) -> Result<Parsed<'a>, Error> {
+        leaf::parse(buf, self.max_control_line, self.max_payload).map_err(|error| match error {
+            Error::MaxPayload if self.bound.is_none() => Error::AuthorizationViolation,
+            error => error,
+        })
+    }
+
+    #[inline]
+    fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
+        match op {
+            Op::Msg(message) => self.receive(&message)?,
+            Op::Sub(interest) => self.subscribe(&interest)?,
+            Op::Unsub(interest) => {
+                let bound = self.bound.as_mut().ok_or(Error::AuthorizationViolation)?;
+                bound.subscriptions.remove(&interest);
+            }
+            Op::Connect(json) if matches!(self.role, Role::Accepted) && self.bound.is_none() => {
+                let options = ConnectOptions::parse(json)
+                    .map_err(|_| Error::Malformed { verb: "CONNECT" })?;
+                return Ok(Some(Next::Login(Box::new(options))));
+            }
+            Op::Connect(_) => return Err(Error::Malformed { verb: "CONNECT" }),
+            Op::Info(json) => self.info(json)?,
+            Op::Err(text) => {
+                let text = link::peer_error(text);
+                // nats-server keeps the link after these two.
+                if text.starts_with("maximum subscriptions") || text == "Invalid Subscription" {
+                    self.hub.log_link_error(format_args!(
+                        "{} - Leafnode Error '{text}'",
+                        protocol_log::name(&self.connection)
+                    ));
+                } else {
+                    self.note_error(text);
+                    self.connection.close(CloseReason::ClientClosed);
+                }
+            }
+            Op::Ping
+            | Op::Pong
+            | Op::Ok
+            | Op::Invalid
+            | Op::AccountSub(_)
+            | Op::AccountUnsub(_) => {}
+        }
+        Ok(None)
+    }
+
+    fn note_error(&mut self, text: String) {
+        self.error.get_or_insert(text);
+    }
+}
+
+impl Protocol for LeafSession {
+    fn process(&mut self, buf: &[u8]) -> (usize, Next) {
+        self.process_operations(buf)
+    }
+
+    async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
+        // From here on it is not the leafnode that is late: whoever is asked about it has a deadline of their own.
+        self.connection
+            .deadline_ms
+            .store(u64::MAX, Ordering::Relaxed);
+        let outcome = self.establish_accepted(options.unwrap_or_default()).await;
+        outcome.map_err(|error| self.fail(&error))
+    }
+
+    async fn login_again(&mut self) -> Result<(), Next> {
+        self.check_again().await.map_err(|error| self.fail(&error))
+    }
+
+    fn refresh_limits(&mut self) {
+        let server = self.hub.limits();
+        self.max_control_line = server.max_control_line.saturating_mul(CONTROL_LINE_FACTOR);
+        let Some(bound) = &self.bound else {
+            return;
+        };
+        let facts = self.connection.facts.lock();
+        let Some(login) = &facts.login else {
+            // A hub that this server chose to dial has checked its publishers.
+            self.max_payload = route::Limits::default().max_payload.min(server.max_pending);
+            self.max_subscriptions = usize::MAX;
+            return;
+        };
+        let allowed = max_payload(login, Some(&bound.account), &server);
+        self.max_payload = allowed
+            + if allowed == server.max_payload {
+                PAYLOAD_SLACK_BYTES
+            } else {
+                0
+            };
+        let limits = [
+            login
+                .limits
+                .max_subscriptions
+                .and_then(|max| usize::try_from(max).ok()),
+            usize::try_from(bound.account.limits().max_subscriptions).ok(),
+            Some(server.max_subscriptions).filter(|max| *max > 0),
+        ];
+        self.max_subscriptions = limits
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or(SUBSCRIPTIONS_MAX);
+    }
+
+    fn stalls(&self) -> bool {
+        // One slow client must not hold up every other client's messages.
+        false
+    }
+
+    fn end(&mut self) {
+        let (hub, connection) = (&self.hub, &self.connection);
+        connection.close(CloseReason::ClientClosed);
+        hub.leaf_connections.lock().remove(&connection.id);
+        let (who, reason) = (protocol_log::name(connection), connection.close_reason());
+        let remains = Remains::of(connection);
+        if let Some(error) = &self.error {
+            hub.log_link_error(format_args!("{who} - Leafnode Error '{error}'"));
+        }
+        if let Role::Solicited { remote, .. } = &self.role {
+            remote.note_end(
+                self.error
+                    .take()
+                    .unwrap_or_else(|| reason.name().to_owned()),
+            );
+        }
+        if let Some(mut bound) = self.bound.take() {
+            bound.account.detach_leaf(&bound.link);
+            bound.subscriptions.clear();
+            let mut table = hub.leaves.table.lock();
+            table.links.remove(&connection.id);
+            if let Some(identity) = bound
+                .identity
+                .filter(|identity| table.by_identity.get(identity) == Some(&connection.id))
+            {
+                table.by_identity.remove(&identity);
+            }
+            drop(table);
+            let (account, server) = (bound.account.name(), snapshot(connection).name);
+            tracing::info!(
+                account,
+                ?server,
+                "{who} - Leafnode connection closed: {}",
+                reason.name()
+            );
+            hub.note_link_change();
+        }
+        hub.forget_leaf(connection, remains);
+    }
+}
+
+impl LeafSession {
+    /// The link is bound, and its peer has been told the interest.
+    pub fn announce_established(&mut self) {
+        self.refresh_limits();
+        let connection = &self.connection;
+        connection.set_trait(traits::INTRODUCED, true);
+        let connected = snapshot(connection);
+        let (account, server) = (&connected.account, &connected.name);
+        tracing::info!(
+            account,
+            ?server,
+            "{} - Leafnode connection created",
+            protocol_log::name(connection)
+        );
+        self.hub.tell(|| ClientEvent::Connected(connected));
+        self.hub.note_link_change();
+    }
+}
