@@ -203,6 +203,14 @@ impl Hub {
         }
     }
 
+    /// Where leafnodes find the servers of this cluster.
+    pub fn leaf_urls(&self) -> Vec<String> {
+        let mut urls = self.own_leaf_urls();
+        urls.extend(self.routes.advertised(|peer| &peer.leaf_urls));
+        urls.dedup();
+        urls
+    }
+
     /// What every `INFO` on a leafnode link says.
     fn leaf_info(&self) -> ServerInfo {
         let mut info = ServerInfo {
@@ -225,10 +233,7 @@ impl Hub {
         info.tls_required = listener.tls.is_some();
         info.tls_verify = listener.tls.as_ref().is_some_and(|tls| tls.verify);
         if !listener.no_advertise {
-            info.leafnode_urls = self.own_leaf_urls();
-            info.leafnode_urls
-                .extend(self.routes.advertised(|peer| &peer.leaf_urls));
-            info.leafnode_urls.dedup();
+            info.leafnode_urls = self.leaf_urls();
             info.ws_connect_urls = self.connect_urls(Door::WebSockets);
         }
         info

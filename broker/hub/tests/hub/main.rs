@@ -3,9 +3,12 @@
 mod admission;
 mod client;
 mod compression;
+mod gateway;
 mod handlers;
 mod healing;
 mod hostile;
+mod leaf;
+mod links;
 mod login;
 mod pool;
 mod proxied;

@@ -1,0 +1,397 @@
+//! Leafnode links between hubs of this process, and with a raw socket as the leafnode.
+
+use hub::{
+    Access, Compression, CompressionLevel, Destination, Export, Import, Mapping, RemoteTerms,
+    ShareKind, Sharing,
+};
+use identity::{PermissionRules, SubjectRules};
+use tokio::net::TcpStream;
+
+use crate::support::{Client, Server, Users, eventually, options};
+
+async fn raw_leaf(terms: &RemoteTerms, connect: &str) -> Client<TcpStream> {
+    let stream = TcpStream::connect(("127.0.0.1", terms.urls[0].port))
+        .await
+        .unwrap();
+    let mut leaf = Client::new(stream);
+    assert_eq!(leaf.info().await["info_on_connect"], true);
+    leaf.send(format!("CONNECT {connect}\r\n")).await;
+    leaf
+}
+
+async fn bound_leaf(terms: &RemoteTerms, connect: &str) -> Client<TcpStream> {
+    let mut leaf = raw_leaf(terms, connect).await;
+    assert_eq!(leaf.info().await["connect_info"], true);
+    assert!(leaf.line().await.starts_with("LS+ $LDS."));
+    leaf
+}
+
+async fn error_of(mut leaf: Client<TcpStream>) -> String {
+    loop {
+        if let Some(text) = leaf.line().await.strip_prefix("-ERR ") {
+            return text.trim().trim_matches('\'').to_owned();
+        }
+    }
+}
+
+fn mapping(source: &str, subject: &str) -> Mapping {
+    let destination = Destination {
+        subject: subject.to_owned(),
+        weight_percent: 100,
+        cluster: None,
+    };
+    Mapping {
+        source: source.to_owned(),
+        destinations: vec![destination],
+    }
+}
+
+#[tokio::test]
+async fn messages_cross_in_both_directions_at_every_compression() {
+    for mode in [
+        Compression::Off,
+        Compression::Always(CompressionLevel::Fast),
+        Compression::Auto(Vec::new()),
+    ] {
+        let (hub, edge) = (Server::named("HUB").await, Server::named("EDGE").await);
+        let mut terms = hub
+            .accept_leaves(|options| {
+                options.listener.as_mut().unwrap().compression = Compression::Accept
+            })
+            .await;
+        terms.compression = mode.clone();
+        let (up, down) = (hub.hear("up", None), edge.hear("down", None));
+        edge.solicit(&[&terms]);
+        edge.learns("up").await;
+        hub.learns("down").await;
+        edge.say("up");
+        hub.say("down");
+        assert_eq!(up.until("up").await, ["up"]);
+        assert_eq!(down.until("down").await, ["down"]);
+        assert_eq!(
+            edge.hub.leaf_snapshots()[0].compression == "off",
+            mode == Compression::Off
+        );
+
+        edge.solicit(&[]);
+        eventually("interest ends with the link", || {
+            !hub.has_interest("down") && !edge.has_interest("up")
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn interest_is_announced_without_the_leafnodes_own() {
+    let hub = Server::named("HUB").await;
+    let terms = hub.accept_leaves(|_| {}).await;
+    let mut one = bound_leaf(&terms, r#"{"cluster":"one"}"#).await;
+    let mut sibling = bound_leaf(&terms, r#"{"cluster":"one"}"#).await;
+    let mut other = bound_leaf(&terms, r#"{"cluster":"other"}"#).await;
+    one.send("LS+ a\r\nLS+ work q 2\r\n").await;
+    other.expect("LS+ a\r\nLS+ work q 2\r\n").await;
+    other.send("LS+ work q 3\r\n").await;
+    sibling.expect("LS+ work q 3\r\n").await;
+    sibling.send("LS+ work q 5\r\nLMSG a 0\r\n\r\n").await;
+    other.expect("LS+ work q 7\r\n").await;
+    one.expect("LS+ work q 3\r\n").await;
+    one.sync().await;
+    drop(one);
+    let mut lines = [other.line().await, other.line().await];
+    lines.sort();
+    assert_eq!(lines, ["LS+ work q 5\r\n", "LS- a\r\n"]);
+}
+
+#[tokio::test]
+async fn isolation_holds_across_routes() {
+    let first = Server::in_cluster("H1", "hub", &[]).await;
+    let second = Server::in_cluster("H2", "hub", &[&first]).await;
+    let terms = (
+        first.accept_leaves(|_| {}).await,
+        second.accept_leaves(|options| options.isolate = true).await,
+    );
+    let (edge, isolated) = (Server::named("EDGE").await, Server::named("ISOLATED").await);
+    edge.hear("of.edge", None);
+    edge.solicit(&[&terms.0]);
+    isolated.solicit(&[&terms.1]);
+    second.learns("of.edge").await;
+    first.hear("of.hub", None);
+    isolated.learns("of.hub").await;
+    assert!(!isolated.has_interest("of.edge"));
+}
+
+#[tokio::test]
+async fn a_clustered_leafnode_gets_a_mapped_message_once() {
+    let hub = Server::named("HUB").await;
+    let terms = hub.accept_leaves(|_| {}).await;
+    let first = Server::in_cluster("E1", "edge", &[]).await;
+    let second = Server::in_cluster("E2", "edge", &[&first]).await;
+    let heard = second.hear("inside", None);
+    let ends = [&first, &second].map(|server| server.hear("end", None));
+    for server in [&first, &second] {
+        server
+            .hub
+            .set_mappings("$G", &[mapping("outside", "inside")])
+            .unwrap();
+        server.solicit(&[&terms]);
+    }
+    first.learns("inside").await;
+    eventually("both links", || {
+        let links = hub.hub.leaf_snapshots();
+        let has_all = |id| {
+            ["outside", "end"].map(|wanted| {
+                hub.hub
+                    .link_subscriptions(id)
+                    .iter()
+                    .any(|sub| sub.subject == wanted)
+            })
+        };
+        links.len() == 2
+            && links
+                .iter()
+                .all(|link| has_all(link.connection.cid) == [true; 2])
+    })
+    .await;
+    for _ in 0..50 {
+        hub.say("outside");
+    }
+    hub.say("end");
+    for end in &ends {
+        assert_eq!(end.until("end").await, ["end"]);
+    }
+    // Behind what the first server forwarded.
+    let routed = second.hear("routed", None);
+    first.learns("routed").await;
+    first.say("routed");
+    routed.until("routed").await;
+    assert_eq!(heard.count(), 50);
+}
+
+#[tokio::test]
+async fn an_imported_stream_reaches_a_leafnode_once_under_its_new_name() {
+    let hub = Server::named("HUB").await;
+    let export = Export {
+        kind: ShareKind::Stream,
+        subject: "news.>".to_owned(),
+        access: Access::Public,
+        responses: Default::default(),
+        response_threshold: Export::RESPONSE_THRESHOLD,
+        latency: None,
+        allow_trace: false,
+    };
+    let import = Import {
+        kind: ShareKind::Stream,
+        account: "A".to_owned(),
+        subject: "news.>".to_owned(),
+        local: Some("a.>".to_owned()),
+        share: false,
+        allow_trace: false,
+        activation: None,
+    };
+    hub.hub.set_sharing(
+        "A",
+        Sharing {
+            exports: vec![export],
+            imports: Vec::new(),
+        },
+    );
+    hub.hub.set_sharing(
+        "$G",
+        Sharing {
+            exports: Vec::new(),
+            imports: vec![import],
+        },
+    );
+    let mut leaf = bound_leaf(&hub.accept_leaves(|_| {}).await, "{}").await;
+    leaf.send("LS+ a.*\r\nLS+ a.b\r\nLS+ a.b q 1\r\n").await;
+    leaf.sync().await;
+    hub.say_in("A", "news.b");
+    leaf.expect("LMSG a.b | q 0\r\n\r\n").await;
+    leaf.sync().await;
+}
+
+#[tokio::test]
+async fn a_loop_is_named_and_broken() {
+    let (one, two) = (Server::named("ONE").await, Server::named("TWO").await);
+    let terms = (
+        one.accept_leaves(|_| {}).await,
+        two.accept_leaves(|_| {}).await,
+    );
+    let three = Server::named("THREE").await;
+    two.solicit(&[&terms.0]);
+    three.solicit(&[&terms.0, &terms.1]);
+    eventually("the loop is found", || {
+        let remotes = [two.hub.leaf_remotes(), three.hub.leaf_remotes()].concat();
+        remotes.iter().any(|remote| {
+            remote
+                .error
+                .starts_with("Loop detected for leafnode account=\"$G\" between")
+        })
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_leafnode_reaches_only_what_its_user_may() {
+    let only = |subject: &str| SubjectRules {
+        allow: Some(vec![subject.to_owned()]),
+        deny: Vec::new(),
+    };
+    let rules = PermissionRules {
+        publish: only("up.>"),
+        subscribe: only("down.>"),
+        allow_responses: None,
+    };
+    let hub = Server::with(
+        options("HUB"),
+        Users {
+            users: vec![("edge", "$G", rules)],
+        },
+    )
+    .await;
+    let terms = hub.accept_leaves(|_| {}).await;
+    let heard = hub.hear(">", None);
+    hub.hear("secret", None);
+    let mut leaf = bound_leaf(
+        &terms,
+        r#"{"user":"edge","headers":true,"deny_pub":["down.no"]}"#,
+    )
+    .await;
+    leaf.expect("LS+ >\r\n").await;
+    leaf.send("LS+ >\r\n").await;
+    leaf.sync().await;
+    for subject in ["secret", "down.no", "down.yes"] {
+        hub.say(subject);
+    }
+    leaf.expect("LMSG down.yes 0\r\n\r\n").await;
+    // A prefix in its reply subject must not divert what is published here.
+    leaf.send("LMSG $JS.LEADER.x 0\r\n\r\nLMSG $JS.API.INFO 0\r\n\r\nLMSG up.a _GR_.aaaaaa.bbbbbb.down.x 0\r\n\r\n").await;
+    leaf.sync().await;
+    hub.say("down.x");
+    leaf.expect("LMSG down.x 0\r\n\r\n").await;
+    leaf.send("LMSG forbidden 0\r\n\r\n").await;
+    assert_eq!(
+        error_of(leaf).await,
+        "Permissions Violation for Publish to \"forbidden\""
+    );
+    assert_eq!(
+        heard.all(),
+        ["secret", "down.no", "down.yes", "up.a", "down.x"]
+    );
+}
+
+#[tokio::test]
+async fn a_refused_leafnode_is_told_why() {
+    let mut options = options("HUB");
+    options.cluster = Some(crate::support::cluster());
+    let hub = Server::with(
+        options,
+        Users {
+            users: vec![("edge", "$G", PermissionRules::default())],
+        },
+    )
+    .await;
+    let terms = hub
+        .accept_leaves(|options| {
+            options.listener.as_mut().unwrap().min_version = Some("2.10.0".to_owned())
+        })
+        .await;
+    let good = r#""user":"edge","version":"2.10.1""#;
+    for (connect, then, reason) in [
+        (
+            r#""user":"other""#.to_owned(),
+            "",
+            "Authorization Violation",
+        ),
+        (
+            r#""lang":"go""#.to_owned(),
+            "",
+            "attempted to connect to leaf node port",
+        ),
+        (
+            r#""gateway":"g""#.to_owned(),
+            "",
+            "Rejecting connection from gateway",
+        ),
+        (
+            r#""user":"edge","version":"2.9.22""#.to_owned(),
+            "",
+            "connection rejected since minimum version",
+        ),
+        (
+            format!(r#"{good},"cluster":"test""#),
+            "",
+            "remote leafnode has same cluster name",
+        ),
+        (
+            format!(r#"{good},"deny_pub":["a..b"]"#),
+            "",
+            "invalid subject",
+        ),
+        (
+            good.to_owned(),
+            "LMSG a 99999999\r\n",
+            "Maximum Payload Violation",
+        ),
+        (good.to_owned(), "LS+ a q\r\n", "malformed"),
+        (
+            good.to_owned(),
+            "PUB a 0\r\n\r\n",
+            "Unknown Protocol Operation",
+        ),
+    ] {
+        let mut leaf = raw_leaf(&terms, &format!("{{{connect}}}")).await;
+        leaf.send(then).await;
+        let error = error_of(leaf).await;
+        assert!(error.starts_with(reason), "{connect} {then}: {error}");
+    }
+    let edge = Server::named("EDGE").await;
+    let mut wrong = terms.clone();
+    wrong.urls[0].port = hub.clients.port();
+    edge.solicit(&[&wrong]);
+    eventually("the reason", || {
+        edge.hub.leaf_remotes()[0].error == "attempted to connect to wrong port"
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_reconnecting_leafnode_replaces_its_stale_link() {
+    let hub = Server::named("HUB").await;
+    let terms = hub.accept_leaves(|_| {}).await;
+    let limits = hub::AccountLimits {
+        max_leafnodes: 1,
+        ..Default::default()
+    };
+    hub.hub.update_account("$G", &limits);
+    let connect = r#"{"name":"edge","remote_account":"$G"}"#;
+    let stale = bound_leaf(&terms, connect).await;
+    let _fresh = bound_leaf(&terms, connect).await;
+    assert_eq!(
+        error_of(stale).await,
+        "Duplicate Remote LeafNode Connection"
+    );
+    let another = raw_leaf(&terms, r#"{"name":"other"}"#).await;
+    assert_eq!(
+        error_of(another).await,
+        "maximum account active connections exceeded"
+    );
+}
+
+#[tokio::test]
+async fn a_leafnode_moves_to_a_discovered_server() {
+    let first = Server::in_cluster("H1", "hub", &[]).await;
+    let second = Server::in_cluster("H2", "hub", &[&first]).await;
+    let terms = first.accept_leaves(|_| {}).await;
+    let port = second.accept_leaves(|_| {}).await.urls[0].port;
+    eventually("the route has told the listener", || {
+        first.hub.leaf_urls().contains(&format!("127.0.0.1:{port}"))
+    })
+    .await;
+    let edge = Server::named("EDGE").await;
+    edge.solicit(&[&terms]);
+    let hub_name = || edge.hub.leaf_snapshots().pop().map(|link| link.remote.name);
+    eventually("the first link", || hub_name().as_deref() == Some("h1")).await;
+    drop(first);
+    eventually("the second link", || hub_name().as_deref() == Some("h2")).await;
+}
