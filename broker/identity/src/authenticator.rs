@@ -12,6 +12,7 @@ mod admission;
 pub mod callout;
 mod claims;
 mod configured;
+mod leafnodes;
 mod scope;
 mod time_and_place;
 
@@ -24,6 +25,7 @@ use wire::{CloseReason, ConnectOptions};
 use self::admission::Context;
 use self::callout::{Callout, Verdict};
 pub use self::configured::{is_bcrypt, same_password};
+pub use self::leafnodes::LeafRules;
 use crate::jwt::{self, AccountClaims, OperatorClaims};
 use crate::{DistinguishedName, Login, MalformedDeny, Permissions, nkey};
 
@@ -64,6 +66,10 @@ impl ConnectionKind {
             ConnectionKind::MqttWs => "MQTT_WS",
             ConnectionKind::InProcess => "IN_PROCESS",
         }
+    }
+
+    pub fn is_leafnode(self) -> bool {
+        matches!(self, ConnectionKind::LeafNode | ConnectionKind::LeafNodeWs)
     }
 
     /// The kind with this name, in any case.
@@ -213,12 +219,14 @@ pub struct Rules {
     pub accounts: Vec<String>,
     /// What counts for WebSocket clients in place of the shared secret and the user above.
     pub websocket: Option<WebSocketRules>,
+    pub leafnodes: LeafRules,
 }
 
 impl Rules {
     /// Every password and token.
     fn secrets(&self) -> impl Iterator<Item = &String> {
-        let passwords = self.users.iter().filter_map(|user| match &user.secret {
+        let users = self.users.iter().chain(&self.leafnodes.users);
+        let passwords = users.filter_map(|user| match &user.secret {
             Secret::Password(password) => Some(password),
             Secret::Nkey => None,
         });
@@ -354,7 +362,7 @@ impl Authenticator {
 
     /// Whether clients of this kind must authenticate.
     pub fn required_of(&self, kind: ConnectionKind) -> bool {
-        self.required() || self.has_own_rules(kind)
+        self.required() || self.has_own_rules(kind) || self.has_leaf_users(kind)
     }
 
     fn has_own_rules(&self, kind: ConnectionKind) -> bool {
@@ -364,12 +372,18 @@ impl Authenticator {
     /// Whether `INFO` tells clients of this kind that they must authenticate. It does not when there
     /// is a user for those that present nothing, unless that user is for this kind alone.
     pub fn announced_to(&self, kind: ConnectionKind) -> bool {
-        self.has_own_rules(kind) || self.required() && self.rules.no_auth_user.is_none()
+        self.has_own_rules(kind)
+            || self.has_leaf_users(kind)
+            || self.required() && self.rules.no_auth_user.is_none()
     }
 
     fn no_auth_user(&self, kind: ConnectionKind) -> Option<&str> {
         match &self.rules.websocket {
             Some(rules) if kind == ConnectionKind::WebSocket => rules.no_auth_user.as_deref(),
+            Some(WebSocketRules {
+                no_auth_user: Some(user),
+                ..
+            }) if kind == ConnectionKind::LeafNodeWs => Some(user),
             _ => self.rules.no_auth_user.as_deref(),
         }
     }
@@ -396,6 +410,7 @@ impl Authenticator {
     pub fn maps_certificates(&self, kind: ConnectionKind) -> bool {
         match kind {
             ConnectionKind::WebSocket => self.rules.map_websocket_certificates,
+            _ if kind.is_leafnode() => self.rules.leafnodes.map_certificates,
             _ => self.rules.map_certificates,
         }
     }
@@ -455,11 +470,14 @@ impl Authenticator {
         accounts: &dyn AccountLookup,
     ) -> Result<Verdict, AuthError> {
         let context = self.context(attempt, accounts)?;
+        if self.has_leaf_users(attempt.kind) {
+            return Ok(Verdict::Decided(self.admit_leaf_user(context)));
+        }
         if !self.required_of(attempt.kind) {
-            return Ok(Verdict::Decided(Ok(Login::unrestricted(
-                GLOBAL_ACCOUNT,
-                "",
-            ))));
+            let of_leafnodes = self.rules.leafnodes.account.as_deref();
+            let account = of_leafnodes.filter(|_| attempt.kind.is_leafnode());
+            let login = Login::unrestricted(account.unwrap_or(GLOBAL_ACCOUNT), "");
+            return Ok(Verdict::Decided(Ok(login)));
         }
         if !self.is_operator_mode() {
             let candidate = self.configured_candidate(attempt);
@@ -489,6 +507,8 @@ impl Authenticator {
             attempt,
             accounts,
             is_proxied,
+            requires_listed_kind: attempt.kind.is_leafnode()
+                && self.rules.leafnodes.require_connection_type,
         })
     }
 

@@ -38,7 +38,7 @@ pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
     let domain = Domain::of(options);
     let map = |account: &str, sharing: &Sharing, configured: &[options::Mapping]| {
         let mappings = domain.add_to(account, sharing, mappings(configured));
-        hub.set_mappings(account, &mappings)
+        hub.set_mappings(account, &domain.add_default_to(account, mappings))
     };
     hub.account(GLOBAL_ACCOUNT);
     map(GLOBAL_ACCOUNT, &Sharing::default(), &options.mappings)?;
@@ -56,7 +56,7 @@ pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
                 max_connections: limit(account.limits.max_connections),
                 max_subscriptions: limit(account.limits.max_subscriptions),
                 max_payload: limit(account.limits.max_payload_bytes),
-                ..AccountLimits::default()
+                max_leafnodes: limit(account.limits.max_leafnodes),
             },
         );
         let sharing = sharing::configured(account);

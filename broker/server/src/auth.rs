@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use hub::{AuthFailure, ConnectRequest};
 use identity::authenticator::callout::{Delegation, Verdict};
-use identity::authenticator::{Attempt, AuthError, Authenticator, ConnectionKind};
+use identity::authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
 use identity::{DistinguishedName, Login};
 use tokio::sync::Semaphore;
 
@@ -167,6 +167,15 @@ impl hub::Authenticator for Gate {
 
     fn nonce_required(&self) -> bool {
         self.rules.load().needs_nonce()
+    }
+
+    fn load_account<'a>(&'a self, name: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            // Configured accounts were checked with the options.
+            !self.rules.load().is_operator_mode()
+                || self.accounts.account(name).is_some()
+                || self.accounts.fetch(name).await
+        })
     }
 
     fn authenticate(&self, request: ConnectRequest) -> BoxFuture<'_, Result<Login, AuthFailure>> {

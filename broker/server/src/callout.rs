@@ -172,7 +172,7 @@ impl Callouts {
             user_nkey: user.to_owned(),
             client_info: asking_client(request),
             connect_opts: presented_options(delegation, request),
-            client_tls: presented_tls(hub, request),
+            client_tls: presented_tls(request),
         };
         let token = claims.encode(&self.server_key, now_s)?;
         let Some(recipient) = &delegation.xkey else {
@@ -249,9 +249,13 @@ fn asking_client(request: &ConnectRequest) -> AskingClient {
         id: request.cid,
         user: user.cloned().or(redacted).unwrap_or_default(),
         name: options.name.clone(),
-        kind: "Client".to_owned(),
+        kind: match request.kind.is_leafnode() {
+            true => "Leafnode".to_owned(),
+            false => "Client".to_owned(),
+        },
         r#type: match request.kind {
             ConnectionKind::WebSocket => "websocket".to_owned(),
+            ConnectionKind::LeafNode | ConnectionKind::LeafNodeWs => String::new(),
             _ => "nats".to_owned(),
         },
         nonce: match options.sig.is_empty() {
@@ -280,28 +284,15 @@ fn presented_options(delegation: &Delegation, request: &ConnectRequest) -> Prese
     }
 }
 
-/// What a service learns of TLS. Certificates are only ever taken when they were verified, if the
-/// server verifies at all.
-fn presented_tls(hub: &Hub, request: &ConnectRequest) -> Option<PresentedTls> {
+/// What a service learns of TLS. A handshake accepts a certificate only after verifying it.
+fn presented_tls(request: &ConnectRequest) -> Option<PresentedTls> {
     let tls = request.tls.as_ref()?;
-    let certificates: Vec<String> = tls.certificates.iter().map(|der| pem(der)).collect();
-    let verified = match request.kind {
-        ConnectionKind::WebSocket => hub.websocket().and_then(|websocket| {
-            let tls = websocket.tls.as_ref()?;
-            Some(tls.verify)
-        }),
-        _ => hub.tls().map(|tls| tls.verify),
-    };
-    let (certs, verified_chains) = match verified {
-        _ if certificates.is_empty() => (Vec::new(), Vec::new()),
-        Some(true) => (Vec::new(), vec![certificates]),
-        _ => (certificates, Vec::new()),
-    };
+    let chain: Vec<String> = tls.certificates.iter().map(|der| pem(der)).collect();
     Some(PresentedTls {
         version: tls.version.to_owned(),
         cipher: tls.cipher.clone(),
-        certs,
-        verified_chains,
+        certs: Vec::new(),
+        verified_chains: Vec::from_iter((!chain.is_empty()).then_some(chain)),
     })
 }
 

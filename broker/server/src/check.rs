@@ -11,15 +11,36 @@ use crate::resolver::Place;
 use crate::trust::Trust;
 use crate::{accounts, archive, logging, monitoring, operators, routes, start};
 
-/// Refuses every configuration that start-up refuses. Returns the digest of a valid one.
-pub fn configuration(flags: &Flags, source: &Source<'_>) -> anyhow::Result<String> {
+/// A configuration that start-up accepts.
+pub struct Valid {
+    pub digest: String,
+    /// What start-up would log as warnings.
+    pub warnings: Vec<String>,
+}
+
+/// Refuses every configuration that start-up refuses, and with `--test_reload` a file that a reload refuses.
+pub fn configuration(flags: &Flags, source: &Source<'_>) -> anyhow::Result<Valid> {
     let digest = Options::check(flags, source)?.config_digest;
     let options = Options::from_flags_and_file(flags, source)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    runtime.block_on(dry_run(options))?;
-    Ok(digest)
+    let warnings = start::warnings(&options).collect();
+    runtime.block_on(dry_run(options.clone()))?;
+    if let Some(file) = &flags.test_reload {
+        let flags = Flags {
+            config_file: Some(file.clone()),
+            ..flags.clone()
+        };
+        let reload = || {
+            let new = Options::from_flags_and_file(&flags, source)?;
+            options.reload_into(&new)?;
+            runtime.block_on(dry_run(new))
+        };
+        reload()
+            .with_context(|| format!("configuration file {} cannot be reloaded", file.display()))?;
+    }
+    Ok(Valid { digest, warnings })
 }
 
 async fn dry_run(mut options: Options) -> anyhow::Result<()> {

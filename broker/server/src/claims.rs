@@ -63,12 +63,17 @@ impl Claims {
                 max_connections: limits.conn,
                 max_subscriptions: limits.subs,
                 max_payload: limits.payload,
-                ..AccountLimits::default()
+                max_leafnodes: limits.leaf,
             },
         );
         let sharing = sharing::claimed(claims);
         let mappings = accounts::claimed_mappings(claims);
-        let mappings = self.domain.load().add_to(account, &sharing, mappings);
+        let domain = self.domain.load();
+        let mut mappings = domain.add_to(account, &sharing, mappings);
+        let allowance = allowance_of_claims(claims);
+        if allowance.is_none() {
+            mappings = domain.add_default_to(account, mappings);
+        }
         let imports = sharing::imported_services(&sharing);
         hub.set_sharing(account, sharing);
         if let Err(error) = hub.set_mappings(account, &mappings) {
@@ -78,7 +83,7 @@ impl Claims {
         if let Some(engine) = self.jetstream.get()
             && account != self.system_account
         {
-            match allowance_of_claims(claims) {
+            match allowance {
                 Some(allowance) => engine.enable_account(account, allowance),
                 None => engine.disable_account(account, imports),
             }

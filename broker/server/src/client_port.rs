@@ -7,7 +7,7 @@ use hub::{Advertised, HandshakeFirst, Limits, ServerFacts, TlsOptions, WriteTime
 use settings::{Options, options};
 
 use crate::ocsp::clients::Registry;
-use crate::{NATS_VERSION, accounts, routes, tls, websocket};
+use crate::{NATS_VERSION, accounts, gateways, leafnodes, routes, tls, websocket};
 
 /// Everything the hub is told when it starts.
 pub fn hub_options(
@@ -32,8 +32,8 @@ pub fn hub_options(
         limits: limits(options),
         tls: tls_options(options, known)?,
         cluster: routes::cluster_options(options)?,
-        leafnodes: hub::LeafOptions::default(),
-        gateway: None,
+        leafnodes: leafnodes::hub_options(options, known)?,
+        gateway: gateways::hub_options(options)?,
         websocket: websocket::hub_options(options, known)?,
         system_account: accounts::system_account(options),
         no_match_cache: options.disable_sublist_cache,
@@ -85,7 +85,18 @@ pub fn tls_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<O
         return Ok(None);
     };
     Ok(Some(TlsOptions {
-        config: tls::for_clients(configured, known).context("tls")?,
+        allow_non_tls: options.allow_non_tls,
+        ..accepting_tls(configured, known).context("tls")?
+    }))
+}
+
+/// Mandatory TLS on a listener for clients or leafnodes.
+pub fn accepting_tls(
+    configured: &options::Tls,
+    known: &Arc<Registry>,
+) -> anyhow::Result<TlsOptions> {
+    Ok(TlsOptions {
+        config: tls::for_clients(configured, known)?,
         verify: configured.verify || configured.verify_and_map,
         timeout: configured.timeout,
         handshake_first: match configured.handshake_first {
@@ -93,7 +104,7 @@ pub fn tls_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<O
             options::HandshakeFirst::Always => HandshakeFirst::Yes,
             options::HandshakeFirst::Fallback(wait) => HandshakeFirst::Auto(wait),
         },
-        allow_non_tls: options.allow_non_tls,
+        allow_non_tls: false,
         connection_rate_limit: configured.connection_rate_limit,
-    }))
+    })
 }

@@ -1,6 +1,8 @@
 //! Lets clients reach JetStream by the name of its domain: what they publish to `$JS.<domain>.API.…`
 //! is mapped to `$JS.API.…`, and the keys of buckets with it.
 
+use std::collections::BTreeMap;
+
 use hub::{Destination, Mapping, Sharing};
 use settings::Options;
 
@@ -27,6 +29,8 @@ const SYSTEM_SUBJECTS: &[(&str, &str)] = &[(">", "$JS.API.>")];
 pub struct Domain {
     name: Option<String>,
     system_account: String,
+    /// `default_js_domain`, by account.
+    defaults: BTreeMap<String, String>,
 }
 
 impl Domain {
@@ -35,6 +39,7 @@ impl Domain {
         Domain {
             name: name.filter(|name| options.jetstream.enabled && !name.is_empty()),
             system_account: system_account(options),
+            defaults: options.default_jetstream_domain.clone(),
         }
     }
 
@@ -57,19 +62,45 @@ impl Domain {
             false => SUBJECTS,
         };
         for (call, subject) in subjects {
-            let source = format!("$JS.{domain}.API.{call}");
-            if mappings.iter().all(|mapping| mapping.source != source) {
-                mappings.push(Mapping {
-                    source,
-                    destinations: vec![Destination {
-                        subject: (*subject).to_owned(),
-                        weight_percent: 100,
-                        cluster: None,
-                    }],
-                });
+            add(
+                &mut mappings,
+                format!("$JS.{domain}.API.{call}"),
+                (*subject).to_owned(),
+            );
+        }
+        mappings
+    }
+
+    /// For an account without JetStream: sends requests without a prefix to its `default_js_domain`.
+    pub fn add_default_to(&self, account: &str, mut mappings: Vec<Mapping>) -> Vec<Mapping> {
+        if let Some(domain) = self
+            .defaults
+            .get(account)
+            .filter(|domain| !domain.is_empty())
+        {
+            for (call, subject) in SUBJECTS {
+                add(
+                    &mut mappings,
+                    (*subject).to_owned(),
+                    format!("$JS.{domain}.API.{call}"),
+                );
             }
         }
         mappings
+    }
+}
+
+/// Adds a mapping unless the account has its own for `source`.
+fn add(mappings: &mut Vec<Mapping>, source: String, subject: String) {
+    if mappings.iter().all(|mapping| mapping.source != source) {
+        mappings.push(Mapping {
+            source,
+            destinations: vec![Destination {
+                subject,
+                weight_percent: 100,
+                cluster: None,
+            }],
+        });
     }
 }
 

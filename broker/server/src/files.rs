@@ -21,6 +21,10 @@ pub struct Ports {
     pub profile: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub websocket: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub leafnodes: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gateway: Vec<String>,
 }
 
 /// The URLs of one listener: one for each address of this host if it listens on all of them.

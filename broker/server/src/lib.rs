@@ -16,8 +16,10 @@ mod client_port;
 mod descriptors;
 mod domain;
 mod files;
+mod gateways;
 mod https;
 mod jetstream;
+mod leafnodes;
 mod limits;
 mod links;
 mod listen;
@@ -32,6 +34,7 @@ mod pulse;
 mod reload;
 mod resolver;
 mod routes;
+mod server_url;
 mod sharing;
 mod signals;
 mod sizing;
@@ -70,13 +73,7 @@ pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
             Err(error) => fail(&format!("{error:#}")),
         },
         Action::Test(flags) => match with_source(|source| check::configuration(&flags, source)) {
-            Ok(digest) => {
-                let file = flags.config_file.unwrap_or_default();
-                say(&format!(
-                    "weir-server: configuration file {} is valid ({digest})",
-                    file.display(),
-                ))
-            }
+            Ok(valid) => report_valid(&flags, &valid),
             Err(error) => fail(&format!("{error:#}")),
         },
         Action::Run(flags) => {
@@ -86,6 +83,26 @@ pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
             }
         }
     }
+}
+
+fn report_valid(flags: &Flags, valid: &check::Valid) -> ExitCode {
+    for warning in &valid.warnings {
+        eprintln!("weir-server: warning: {warning}");
+    }
+    if let Some(file) = &flags.config_file {
+        println!(
+            "weir-server: configuration file {} is valid ({})",
+            file.display(),
+            valid.digest
+        );
+    }
+    if let Some(file) = &flags.test_reload {
+        println!(
+            "weir-server: configuration file {} can be reloaded",
+            file.display()
+        );
+    }
+    ExitCode::SUCCESS
 }
 
 fn serve(flags: Flags, options: Options) -> ExitCode {

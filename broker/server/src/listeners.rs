@@ -9,12 +9,14 @@ use tokio::net::TcpListener;
 
 use crate::files::{self, Ports};
 use crate::listen::Reserved;
-use crate::{listen, routes, websocket};
+use crate::{gateways, leafnodes, listen, routes, websocket};
 
 /// Everything that serves messages; monitoring has sockets of its own.
 pub struct Listeners<Socket> {
     clients: Socket,
     routes: Option<Socket>,
+    leafnodes: Option<Socket>,
+    gateways: Option<Socket>,
     websockets: Option<Socket>,
 }
 
@@ -24,18 +26,19 @@ impl Listeners<Reserved> {
     pub async fn reserve(options: &mut Options) -> anyhow::Result<Self> {
         let clients = listen::reserve(&options.host, options.port, "client connections").await?;
         options.port = Port::Fixed(clients.address.port());
-        let routes = match options.cluster.port {
-            None => None,
-            Some(port) => {
-                let host = routes::host(options);
-                let listener = listen::reserve(host, port, "route connections").await?;
-                options.cluster.port = Some(Port::Fixed(listener.address.port()));
-                Some(listener)
-            }
-        };
+        let host = routes::host(options).to_owned();
+        let routes = reserve_if_set(&host, &mut options.cluster.port, "route connections").await?;
+        let host = leafnodes::host(options).to_owned();
+        let leafnodes =
+            reserve_if_set(&host, &mut options.leafnodes.port, "leafnode connections").await?;
+        let host = gateways::host(options).to_owned();
+        let gateways =
+            reserve_if_set(&host, &mut options.gateway.port, "gateway connections").await?;
         Ok(Listeners {
             clients,
             routes,
+            leafnodes,
+            gateways,
             websockets: websocket::reserve(options).await?,
         })
     }
@@ -44,6 +47,8 @@ impl Listeners<Reserved> {
     pub fn listen(self) -> anyhow::Result<Listeners<TcpListener>> {
         Ok(Listeners {
             routes: self.routes.map(Reserved::listen).transpose()?,
+            leafnodes: self.leafnodes.map(Reserved::listen).transpose()?,
+            gateways: self.gateways.map(Reserved::listen).transpose()?,
             websockets: self.websockets.map(Reserved::listen).transpose()?,
             clients: self.clients.listen()?,
         })
@@ -64,12 +69,20 @@ impl Listeners<TcpListener> {
             nats: urls(scheme(&options.tls), &self.clients)?,
             cluster: of_some(scheme(&options.cluster.tls), &self.routes)?,
             websocket: of_some(websocket::scheme(options), &self.websockets)?,
+            leafnodes: of_some(scheme(&options.leafnodes.tls), &self.leafnodes)?,
+            gateway: of_some(scheme(&options.gateway.tls), &self.gateways)?,
             ..Ports::default()
         })
     }
 
     /// Serves whoever connects until the hub stops, and connects this server with the others.
     pub fn serve(self, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
+        if let Some(listener) = self.gateways {
+            gateways::serve(listener, options, hub)?;
+        }
+        if let Some(listener) = self.leafnodes {
+            leafnodes::serve(listener, options, hub)?;
+        }
         if let Some(listener) = self.routes {
             tracing::info!("Cluster name is {}", routes::cluster_name(options));
             tracing::info!(
@@ -94,6 +107,19 @@ impl Listeners<TcpListener> {
         tokio::spawn(async move { hub.serve_clients(clients).await });
         Ok(())
     }
+}
+
+async fn reserve_if_set(
+    host: &str,
+    port: &mut Option<Port>,
+    purpose: &str,
+) -> anyhow::Result<Option<Reserved>> {
+    let Some(port) = port else {
+        return Ok(None);
+    };
+    let listener = listen::reserve(host, *port, purpose).await?;
+    *port = Port::Fixed(listener.address.port());
+    Ok(Some(listener))
 }
 
 fn scheme(tls: &Option<Tls>) -> &'static str {

@@ -327,7 +327,7 @@ impl Wanted {
 /// The certificates of the configuration that have to have a staple.
 fn wanted(options: &Options) -> anyhow::Result<Vec<Wanted>> {
     let websocket = &options.websocket;
-    let cluster = &options.cluster;
+    let (cluster, leafnodes, gateway) = (&options.cluster, &options.leafnodes, &options.gateway);
     let blocks = [
         ("Client", "tls", options.tls.as_ref()),
         (
@@ -342,6 +342,16 @@ fn wanted(options: &Options) -> anyhow::Result<Vec<Wanted>> {
             "Router",
             "cluster tls",
             cluster.tls.as_ref().filter(|_| cluster.port.is_some()),
+        ),
+        (
+            "Leafnode",
+            "leafnodes tls",
+            leafnodes.tls.as_ref().filter(|_| leafnodes.port.is_some()),
+        ),
+        (
+            "Gateway",
+            "gateway tls",
+            gateway.tls.as_ref().filter(|_| gateway.port.is_some()),
         ),
     ];
     let mut wanted = Vec::new();

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use anyhow::bail;
 use engine::Engine;
-use hub::{ClusterOptions, Hub, RouteUrl, TlsOptions, WebSocketOptions};
+use hub::{
+    ClusterOptions, GatewayOptions, Hub, LeafOptions, RouteUrl, TlsOptions, WebSocketOptions,
+};
 use identity::authenticator::{Authenticator, ConnectionKind};
 use monitor::Sources;
 use parking_lot::Mutex;
@@ -30,8 +32,8 @@ use crate::start::tell_warnings;
 use crate::switch::Switch;
 use crate::trust::Trust;
 use crate::{
-    accounts, archive, client_port, jetstream, monitoring, operators, routes, tls, websocket,
-    with_source,
+    accounts, archive, client_port, gateways, jetstream, leafnodes, monitoring, operators, routes,
+    tls, websocket, with_source,
 };
 
 /// The parts of a running server that follow its configuration.
@@ -62,6 +64,8 @@ pub struct Bound {
     pub port: Port,
     pub cluster_port: Option<Port>,
     pub websocket_port: Option<Port>,
+    pub leafnode_port: Option<Port>,
+    pub gateway_port: Option<Port>,
     pub system_account: Option<String>,
 }
 
@@ -72,6 +76,8 @@ impl Bound {
             port: options.port,
             cluster_port: options.cluster.port,
             websocket_port: options.websocket.port,
+            leafnode_port: options.leafnodes.port,
+            gateway_port: options.gateway.port,
             system_account: options.system_account.clone(),
         }
     }
@@ -81,6 +87,8 @@ impl Bound {
         options.port = self.port;
         options.cluster.port = self.cluster_port;
         options.websocket.port = self.websocket_port;
+        options.leafnodes.port = self.leafnode_port;
+        options.gateway.port = self.gateway_port;
         options.system_account.clone_from(&self.system_account);
         options
     }
@@ -94,6 +102,8 @@ struct Prepared {
     websocket: Option<WebSocketOptions>,
     cluster: Option<ClusterOptions>,
     routes: Vec<RouteUrl>,
+    leafnodes: LeafOptions,
+    gateway: Option<GatewayOptions>,
     /// Where account tokens are from now on, if it is elsewhere.
     place: Option<Place>,
 }
@@ -148,6 +158,7 @@ impl Reloader {
         self.parts.files.write(&after)?;
         self.parts.log.apply(&after.logging)?;
         self.switch_jetstream(&mut after);
+        self.parts.jetstream.announce_domain(&after);
         // If it could not be turned on, the next reload tries it again.
         new.jetstream.enabled = after.jetstream.enabled;
         self.apply(&before, &after, &plan, prepared);
@@ -193,6 +204,8 @@ impl Reloader {
             parts.hub.recheck_certificates(|kind, certificates| {
                 let tls = match kind {
                     ConnectionKind::WebSocket => after.websocket.tls.as_ref(),
+                    // `set_leafnodes` checks these.
+                    _ if kind.is_leafnode() => None,
                     _ => after.tls.as_ref(),
                 };
                 tls.is_none_or(|tls| tls::is_pinned(tls, certificates))
@@ -203,6 +216,11 @@ impl Reloader {
         }
         parts.hub.set_advertised(client_port::advertised(after));
         self.apply_to_accounts(before, after, prepared.rules, prepared.place);
+        // After the accounts, which new remotes may be bound to.
+        parts.hub.set_leafnodes(prepared.leafnodes);
+        if let Some(gateway) = prepared.gateway {
+            parts.hub.set_gateway(gateway);
+        }
         if changed.contains(&Part::Limits) {
             parts.hub.set_limits(client_port::limits(after));
         }
@@ -289,6 +307,8 @@ fn prepare(options: &Options, plan: &Plan, known: &Arc<Registry>) -> anyhow::Res
         websocket: websocket::hub_options(options, known)?,
         cluster: routes::cluster_options(options)?,
         routes: routes::urls(options)?,
+        leafnodes: leafnodes::hub_options(options, known)?,
+        gateway: gateways::hub_options(options)?,
         place: None,
     })
 }

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use anyhow::Context;
 use hub::{
-    Admission, ClusterOptions, Compression, CompressionLevel, RouteTls, RouteUrl, WriteTimeout,
+    Admission, ClusterOptions, Compression, CompressionLevel, LinkTimeouts, RouteTls, RouteUrl,
+    WriteTimeout,
 };
 use settings::Options;
 use settings::options::{self, RoutePool, Tls};
 
+use crate::server_url::ServerUrl;
 use crate::{accounts, tls};
 
 /// The name of clusters that nobody named.
@@ -42,13 +44,8 @@ pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOption
     // A user without a password has an empty one, and does not open the cluster to everybody.
     let password = authorization.password.clone().unwrap_or_default();
     let user = authorization.user.clone().map(|user| (user, password));
-    let tls = match &cluster.tls {
-        None => None,
-        Some(configured) => {
-            let hosts: Vec<String> = urls(options)?.into_iter().map(|url| url.host).collect();
-            Some(route_tls(configured, &hosts).context("cluster tls")?)
-        }
-    };
+    let tls = cluster.tls.as_ref();
+    let hosts: Vec<String> = urls(options)?.into_iter().map(|url| url.host).collect();
     let defaults = ClusterOptions::default();
     let attempts_max = match cluster.connect_retries {
         0 => defaults.attempts_max,
@@ -61,8 +58,11 @@ pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOption
         port: port.to_bind(),
         advertise: cluster.advertise.clone(),
         user,
-        tls,
-        admits: admission(options)?,
+        tls: tls
+            .map(|tls| route_tls(tls, &hosts))
+            .transpose()
+            .context("cluster tls")?,
+        admits: tls.and_then(|tls| admission(tls, &hosts, authorization.user.as_deref())),
         ping_interval: cluster.ping_interval.unwrap_or(defaults.ping_interval),
         auth_timeout: authorization.timeout.unwrap_or(defaults.auth_timeout),
         retry_max: Duration::from_secs(if cluster.connect_backoff { 30 } else { 1 }),
@@ -87,39 +87,31 @@ pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOption
     }))
 }
 
-fn route_tls(configured: &Tls, hosts: &[String]) -> anyhow::Result<RouteTls> {
-    let pinned = configured.clone();
+pub fn route_tls(configured: &Tls, hosts: &[String]) -> anyhow::Result<RouteTls> {
     Ok(RouteTls {
         server: tls::for_servers(configured)?,
         client: tls::between_servers(configured, hosts)?,
-        accepts: Arc::new(move |certificates| tls::is_pinned(&pinned, certificates)),
+        accepts: tls::pin_check(configured),
         timeout: configured.timeout,
     })
 }
 
-/// Who may dial a route, if certificates tell: servers whose certificate is for the host of a configured
-/// route (`verify_cert_and_check_known_urls`) or names the cluster's user (`verify_and_map`).
-fn admission(options: &Options) -> anyhow::Result<Option<Admission>> {
-    let Some(tls) = &options.cluster.tls else {
-        return Ok(None);
-    };
+/// Who may dial a route or gateway, if certificates tell: servers whose certificate is for one of the configured
+/// `hosts` (`verify_cert_and_check_known_urls`) or names the `user` (`verify_and_map`).
+pub fn admission(tls: &Tls, hosts: &[String], user: Option<&str>) -> Option<Admission> {
     let (by_url, by_user) = (tls.verify_cert_and_check_known_urls, tls.verify_and_map);
     if !by_url && !by_user {
-        return Ok(None);
+        return None;
     }
-    let hosts: Vec<String> = match by_url {
-        true => urls(options)?.into_iter().map(|url| url.host).collect(),
-        false => Vec::new(),
-    };
-    let user = options.cluster.authorization.user.clone();
-    let user = user.filter(|_| by_user);
-    Ok(Some(Arc::new(move |certificates| {
+    let hosts = if by_url { hosts.to_vec() } else { Vec::new() };
+    let user = user.filter(|_| by_user).map(str::to_owned);
+    Some(Arc::new(move |certificates| {
         let Some(own) = certificates.first() else {
             return false;
         };
         let is_known = |user: &String| tls::names(own).contains(user);
         hosts.iter().any(|host| tls::is_for_host(own, host)) || user.as_ref().is_some_and(is_known)
-    })))
+    }))
 }
 
 /// What a configured `write_timeout` means where it is `default` for this kind of connections.
@@ -131,7 +123,16 @@ pub fn write_timeout(configured: options::WriteTimeout, default: WriteTimeout) -
     }
 }
 
-fn compression(configured: &options::Compression) -> Compression {
+pub fn link_timeouts(configured: &options::LinkTimeouts) -> LinkTimeouts {
+    LinkTimeouts {
+        ping_interval: configured.ping_interval,
+        ping_max: configured.max_pings_out,
+        write_deadline: configured.write_deadline,
+        write_timeout: write_timeout(configured.write_timeout, WriteTimeout::Retry),
+    }
+}
+
+pub fn compression(configured: &options::Compression) -> Compression {
     match configured {
         options::Compression::Off => Compression::Off,
         options::Compression::Accept => Compression::Accept,
@@ -198,34 +199,7 @@ fn is_self(options: &Options, host: &str, port: u16) -> bool {
 }
 
 fn parse(url: &str) -> anyhow::Result<RouteUrl> {
-    let rest = url
-        .split_once("://")
-        .map_or(url, |(_, rest)| rest)
-        .trim_end_matches('/');
-    let (user, address) = match rest.rsplit_once('@') {
-        Some((user, address)) => {
-            let (name, password) = user.split_once(':').unwrap_or((user, ""));
-            let plain = |text| {
-                let plain = settings::unescaped(text).map_err(anyhow::Error::msg);
-                plain.context("invalid user or password in route URL")
-            };
-            (Some((plain(name)?, plain(password)?)), address)
-        }
-        None => (None, rest),
-    };
-    let (host, port) = match address.rsplit_once(':') {
-        Some((host, port)) if !port.contains(']') => (
-            host,
-            port.parse()
-                .with_context(|| format!("route {address} has no valid port"))?,
-        ),
-        _ => (address, DEFAULT_PORT),
-    };
-    let host = host
-        .trim_start_matches('[')
-        .trim_end_matches(']')
-        .to_owned();
-    Ok(RouteUrl { host, port, user })
+    Ok(ServerUrl::parse(url, "route", DEFAULT_PORT)?.into())
 }
 
 #[cfg(test)]

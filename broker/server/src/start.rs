@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use identity::nkey::{KeyPair, Kind};
 use settings::flags::Flags;
-use settings::options::Limits;
+use settings::options::{Limits, Tls};
 use settings::{Options, unserved};
 use tokio::time::timeout;
 
@@ -24,7 +24,7 @@ use crate::signals::{Signals, Wish};
 use crate::switch::Switch;
 use crate::system::{self, SystemServices};
 use crate::trust::Trust;
-use crate::{NATS_VERSION, accounts, client_port, descriptors, monitoring, tls};
+use crate::{NATS_VERSION, accounts, client_port, descriptors, leafnodes, monitoring, tls};
 
 /// Payloads over this size hold up others on the same connection for long.
 const ADVISABLE_PAYLOAD_BYTES: u32 = 8 * 1024 * 1024;
@@ -52,6 +52,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     if options.jetstream.enabled {
         jetstream.turn_on(&options).await.context("JetStream")?;
     }
+    jetstream.announce_domain(&options);
     let claims = Claims::follow(&options, &hub, jetstream.running(), &trust.resolver);
 
     let endpoint = monitoring::bind(&options).await?;
@@ -78,6 +79,10 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     }
     reloader.parts().files.write(&options)?;
     listeners.serve(&options, &hub)?;
+    hub.set_leafnodes(leafnodes::hub_options(
+        &options,
+        &reloader.parts().trust.known,
+    )?);
     tracing::info!("Server is ready");
 
     let follow = Following {
@@ -126,14 +131,17 @@ pub(crate) fn refuse_missing_system_account(
     bail!("error resolving system account: account missing: {name:?}; {remedy}")
 }
 
-/// Says what is odd about a configuration and keeps nothing from working.
+/// Logs what is odd about a configuration and keeps nothing from working.
 pub(crate) fn tell_warnings(options: &Options) {
-    let warnings = options.warnings.iter().map(ToString::to_string);
-    let warnings = warnings
+    warnings(options).for_each(|warning| tracing::warn!("{warning}"));
+}
+
+pub(crate) fn warnings(options: &Options) -> impl Iterator<Item = String> {
+    let of_file = options.warnings.iter().map(ToString::to_string);
+    of_file
         .chain(unserved::without_effect(options))
         .chain(tls::without_effect(options))
-        .chain(risks(options).map(str::to_owned));
-    warnings.for_each(|warning| tracing::warn!("{warning}"));
+        .chain(risks(options).map(str::to_owned))
 }
 
 /// What works and is not advisable.
@@ -147,10 +155,25 @@ fn risks(options: &Options) -> impl Iterator<Item = &'static str> {
     let nobody = "cluster tls has no certificate, so other servers will reject routes from this one: set cert_file and key_file";
     let trusts_anyone = between_servers.is_some_and(|tls| tls.insecure);
     let routes = "TLS certificate chain and hostname of solicited routes will not be verified. DO NOT USE IN PRODUCTION!";
+    let is_insecure = |tls: &Option<Tls>| tls.as_ref().is_some_and(|tls| tls.insecure);
+    let trusts_any_hub = options
+        .leafnodes
+        .enabled_remotes()
+        .any(|hub| is_insecure(&hub.tls));
+    let hubs = "TLS certificate chain and hostname of solicited leafnodes will not be verified. DO NOT USE IN PRODUCTION!";
+    let gateway = &options.gateway;
+    let trusts_any_gateway = is_insecure(&gateway.tls)
+        || gateway
+            .remotes
+            .iter()
+            .any(|remote| is_insecure(&remote.tls));
+    let gateways = "TLS certificate chain and hostname of solicited gateways will not be verified. DO NOT USE IN PRODUCTION!";
     let all = [
         (has_large_payloads, payloads),
         (is_nobody, nobody),
         (trusts_anyone, routes),
+        (trusts_any_hub, hubs),
+        (trusts_any_gateway, gateways),
     ];
     let real = all.into_iter().filter(|(is_real, _)| *is_real);
     real.map(|(_, text)| text)
@@ -289,7 +312,7 @@ impl Following<'_> {
 
 #[cfg(test)]
 mod tests {
-    use settings::options::{Account, Tls};
+    use settings::options::Account;
 
     use super::*;
 

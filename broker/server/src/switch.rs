@@ -102,6 +102,17 @@ impl Switch {
         Ok(())
     }
 
+    /// Announces the domain of a server without JetStream: it decides which API requests cross its leafnode links.
+    pub fn announce_domain(&self, options: &Options) {
+        let info = JetStreamInfo {
+            is_on: false,
+            domain: options.jetstream.domain.clone().unwrap_or_default(),
+        };
+        if self.running.get().is_none() && *self.hub.jetstream() != info {
+            self.hub.set_jetstream(info);
+        }
+    }
+
     /// Stops JetStream, so that it can be turned on again with everything it has. Does nothing if it is off.
     pub async fn turn_off(&self) {
         self.has_failed.store(false, Ordering::Relaxed);
@@ -110,7 +121,10 @@ impl Switch {
             return;
         };
         tracing::info!("Initiating JetStream Shutdown...");
-        self.hub.set_jetstream(JetStreamInfo::default());
+        self.hub.set_jetstream(JetStreamInfo {
+            is_on: false,
+            domain: self.hub.jetstream().domain.clone(),
+        });
         self.running.set(None);
         state.remains = jetstream.engine.remains();
         jetstream.shutdown().await;

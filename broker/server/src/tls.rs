@@ -87,18 +87,24 @@ fn client_verifier(
     tls: &Tls,
     provider: &Arc<CryptoProvider>,
 ) -> anyhow::Result<Option<Arc<dyn ClientCertVerifier>>> {
-    let verifier = match tls.verify || tls.verify_and_map {
+    let is_required = tls.verify || tls.verify_and_map;
+    let verifier = match is_required || tls.verify_optional {
         false => None,
         true => {
             let roots = Arc::new(roots(tls)?);
             let judge = tolerant(tls, &roots, provider)?;
             let builder = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
+            let builder = match is_required {
+                true => builder,
+                false => builder.allow_unauthenticated(),
+            };
             Some(stricter::judged_clients(builder.build()?, judge))
         }
     };
     if tls.pinned_certs.is_empty() {
         return Ok(verifier);
     }
+    let verifier = verifier.filter(|_| is_required);
     let verifier = verifier.context("pinned_certs requires verify and ca_file")?;
     Ok(Some(stricter::clients(verifier, pins::pinned(tls))))
 }
@@ -119,6 +125,22 @@ fn tolerant(
 /// The dialling side.
 pub fn client(tls: &Tls) -> anyhow::Result<Arc<ClientConfig>> {
     Ok(Arc::new(dialling(tls, |verifier| verifier)?))
+}
+
+/// The dialling side of a leafnode, which may look up the hub's certificate.
+pub fn to_hub(tls: &Tls, known: &Arc<Registry>) -> anyhow::Result<Arc<ClientConfig>> {
+    let Some(rules) = tls.ocsp_peer.as_ref().filter(|rules| rules.verify) else {
+        return client(tls);
+    };
+    let condition = ocsp::clients::not_revoked(rules, known, authorities(tls)?);
+    let config = dialling(tls, |verifier| stricter::servers(verifier, condition))?;
+    Ok(Arc::new(config))
+}
+
+/// Checks the certificates of a connected server against `pinned_certs`.
+pub fn pin_check(tls: &Tls) -> hub::Admission {
+    let tls = tls.clone();
+    Arc::new(move |certificates| is_pinned(&tls, certificates))
 }
 
 /// The dialling side between servers. Where this server proves that its own certificate is not
@@ -213,6 +235,8 @@ pub fn without_effect(options: &Options) -> Vec<String> {
     let blocks = [
         ("tls", &options.tls),
         ("cluster tls", &options.cluster.tls),
+        ("leafnodes tls", &options.leafnodes.tls),
+        ("gateway tls", &options.gateway.tls),
         ("websocket tls", &options.websocket.tls),
         ("resolver_tls", &options.resolver_tls),
     ];
@@ -223,7 +247,11 @@ pub fn without_effect(options: &Options) -> Vec<String> {
     let is_suite = |name: &str| is_newer(name) || suites.iter().any(|suite| is_named(suite, name));
     let is_group = |name: &str| groups.iter().any(|group| group.name() == curve(name));
     let mut unknown = Vec::new();
-    for (block, tls) in blocks {
+    let hubs = options.leafnodes.remotes.iter();
+    let hubs = hubs.map(|remote| ("leafnode remote tls", &remote.tls));
+    let clusters = options.gateway.remotes.iter();
+    let clusters = clusters.map(|remote| ("gateway remote tls", &remote.tls));
+    for (block, tls) in blocks.into_iter().chain(hubs).chain(clusters) {
         let Some(tls) = tls else { continue };
         let suites = tls.cipher_suites.iter().filter(|name| !is_suite(name));
         let groups = tls.curve_preferences.iter().filter(|name| !is_group(name));

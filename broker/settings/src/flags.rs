@@ -45,6 +45,8 @@ pub enum SignalCommand {
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Flags {
     pub config_file: Option<PathBuf>,
+    /// With `-t`: a file that the configuration should be reloadable to.
+    pub test_reload: Option<PathBuf>,
     pub host: Option<String>,
     pub port: Option<i64>,
     pub server_name: Option<String>,
@@ -199,6 +201,11 @@ fn action(parsed: Parsed) -> Result<Action, FlagError> {
     }
     if let Some(signal) = parsed.signal.filter(|signal| !signal.is_empty()) {
         return parse_signal(&signal).map(Action::Signal);
+    }
+    if !parsed.test && parsed.flags.test_reload.is_some() {
+        return Err(FlagError(
+            "--test_reload can only be used together with -t".into(),
+        ));
     }
     if !parsed.test {
         return Ok(Action::Run(parsed.flags));

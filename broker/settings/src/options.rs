@@ -3,13 +3,16 @@
 mod accounts;
 mod authorization;
 mod cluster;
+mod gateway;
 mod jetstream;
+mod leafnodes;
 mod limits;
 mod logging;
 mod ocsp;
 mod resolver;
 mod tls;
 mod validate;
+mod validate_links;
 mod websocket;
 
 use std::collections::BTreeMap;
@@ -27,8 +30,12 @@ pub use authorization::{
     SubjectPermission, User,
 };
 pub use cluster::{Cluster, ClusterAuthorization, Compression, RoutePool};
+pub use gateway::{Gateway, GatewayRemote};
 pub use jetstream::{Archive, BatchLimits, Cipher, JetStream, JetStreamLimits, SyncInterval};
-pub use limits::{Limits, WriteTimeout};
+pub use leafnodes::{
+    HttpProxy, LeafAuthorization, LeafRemote, LeafUser, Leafnodes, RemoteCredentials,
+};
+pub use limits::{Limits, LinkTimeouts, WriteTimeout};
 pub use logging::Logging;
 pub use ocsp::{Ocsp, OcspCache, OcspMode};
 pub use resolver::{DirectoryKind, OperatorSource, Resolver};
@@ -105,6 +112,8 @@ pub struct Options {
     /// Account to the domain its leafnode JetStream traffic goes to.
     pub default_jetstream_domain: BTreeMap<String, String>,
     pub cluster: Cluster,
+    pub leafnodes: Leafnodes,
+    pub gateway: Gateway,
     pub websocket: WebSocket,
 
     pub connect_error_reports: u64,
@@ -115,6 +124,9 @@ pub struct Options {
     pub proxy_protocol: bool,
     pub trusted_proxies: Vec<String>,
     pub feature_flags: BTreeMap<String, bool>,
+    pub max_connect_line_bytes: Option<i32>,
+    /// Signature algorithms of JWTs and nkeys, in lower case; all if empty.
+    pub allowed_algorithms: Vec<String>,
 
     /// Blocks that are understood but that this server does not serve.
     pub unserved: Vec<Unserved>,
@@ -159,6 +171,8 @@ impl Default for Options {
             jetstream: JetStream::default(),
             default_jetstream_domain: BTreeMap::new(),
             cluster: Cluster::default(),
+            leafnodes: Leafnodes::default(),
+            gateway: Gateway::default(),
             websocket: WebSocket::default(),
             connect_error_reports: 3600,
             reconnect_error_reports: 1,
@@ -168,6 +182,8 @@ impl Default for Options {
             proxy_protocol: false,
             trusted_proxies: Vec::new(),
             feature_flags: BTreeMap::new(),
+            max_connect_line_bytes: None,
+            allowed_algorithms: Vec::new(),
             unserved: Vec::new(),
             warnings: Vec::new(),
         }
@@ -177,10 +193,19 @@ impl Default for Options {
 impl Options {
     /// How long a client has to authenticate.
     pub fn authentication_timeout(&self) -> Duration {
-        let with_tls = |tls: &Tls| tls.timeout + Duration::from_secs(1);
-        let unless_set = || self.tls.as_ref().map_or(AUTHENTICATION_TIMEOUT, with_tls);
-        self.authorization.timeout.unwrap_or_else(unless_set)
+        authentication_timeout(self.authorization.timeout, self.tls.as_ref())
     }
+}
+
+fn authentication_timeout(configured: Option<Duration>, tls: Option<&Tls>) -> Duration {
+    let with_tls = |tls: &Tls| tls.timeout + Duration::from_secs(1);
+    configured.unwrap_or_else(|| tls.map_or(AUTHENTICATION_TIMEOUT, with_tls))
+}
+
+/// The scheme of a URL in lower case; empty if it has none.
+pub fn scheme_of(url: &str) -> String {
+    let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
+    scheme.to_ascii_lowercase()
 }
 
 /// The HTTP monitoring listeners. Both are off unless a port is given.
@@ -197,7 +222,7 @@ pub struct Monitoring {
 /// A block of the configuration whose spelling was checked but which this server cannot serve.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unserved {
-    /// The block as it was written: `mqtt`, `leafnodes`, `gateway`.
+    /// The block as it was written: `mqtt`, `jetstream.tpm`.
     pub block: String,
     pub position: Position,
 }

@@ -10,7 +10,10 @@ mod authorization;
 mod cluster;
 mod duration;
 mod exports;
+mod gateway;
 mod jetstream;
+mod leaf_remotes;
+mod leafnodes;
 mod mappings;
 mod nkey;
 mod ocsp;
@@ -35,6 +38,7 @@ use crate::value::{Entry, Map, Node, Value};
 use crate::{Position, Problem, Problems, Source};
 
 pub(crate) use scalars::parse_port;
+pub(crate) use subject::is_valid as is_valid_subject;
 pub(crate) use url::{cluster_url, is_url, redacted_url};
 
 impl Options {
@@ -156,6 +160,10 @@ impl<'a> Reader<'a> {
             );
         }
     }
+}
+
+pub(crate) fn is_account_key(text: &str) -> bool {
+    nkey::is_public(text, nkey::Kind::Account)
 }
 
 /// Fills a field if its value could be read.

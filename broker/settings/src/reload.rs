@@ -25,6 +25,8 @@ pub enum Part {
     /// Everything about the cluster but its routes.
     Cluster,
     Routes,
+    Leafnodes,
+    Gateway,
     /// Addresses that clients are told.
     Advertise,
     /// What is only shown or used to place replicas: tags, metadata.
@@ -134,6 +136,8 @@ impl Options {
             jetstream,
             default_jetstream_domain,
             cluster,
+            leafnodes,
+            gateway,
             websocket,
             connect_error_reports: _,
             reconnect_error_reports: _,
@@ -143,6 +147,8 @@ impl Options {
             proxy_protocol: _,
             trusted_proxies: _,
             feature_flags,
+            max_connect_line_bytes: _,
+            allowed_algorithms: _,
             unserved: _,
             warnings: _,
         } = old;
@@ -186,6 +192,11 @@ impl Options {
         let Cluster { host, port, .. } = cluster;
         self.cluster.host = host;
         self.cluster.port = port;
+        self.leafnodes.host = leafnodes.host;
+        self.leafnodes.port = leafnodes.port;
+        self.gateway.name = gateway.name;
+        self.gateway.host = gateway.host;
+        self.gateway.port = gateway.port;
     }
 }
 

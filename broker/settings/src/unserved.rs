@@ -4,6 +4,9 @@
 
 use crate::options::{Account, ClusterTraffic, JetStream, Options};
 
+/// The signature algorithms that are verified: those of version 1 and version 2 JWTs.
+pub(crate) const ED25519: [&str; 2] = ["ed25519", "ed25519-nkey"];
+
 /// The first such option, and what to do instead.
 pub fn find(options: &Options) -> Option<String> {
     let block = options.unserved.first()?;
@@ -22,7 +25,28 @@ pub fn without_effect(options: &Options) -> Vec<String> {
     };
     let compacts =
         set.meta_compact.is_some() || set.meta_compact_bytes.is_some() || set.meta_compact_sync;
+    let algorithms = &options.allowed_algorithms;
+    let has_others = algorithms
+        .iter()
+        .any(|name| !ED25519.contains(&name.as_str()));
+    let excludes_version_1 =
+        !algorithms.is_empty() && algorithms.iter().all(|name| name != "ed25519");
     let idle = [
+        (
+            has_others || excludes_version_1,
+            "allowed_algorithms",
+            "ed25519 and ed25519-nkey are always accepted, and no other algorithm is",
+        ),
+        (
+            options.max_connect_line_bytes.is_some(),
+            "max_connect_line",
+            "max_control_line also limits CONNECT",
+        ),
+        (
+            options.ocsp.allowed_clock_skew.is_some(),
+            "ocsp allowed_clockskew",
+            "the tolerance is fixed",
+        ),
         (
             options.profile_block_rate > 0,
             "prof_block_rate",
@@ -34,14 +58,9 @@ pub fn without_effect(options: &Options) -> Vec<String> {
             "the flags are specific to nats-server",
         ),
         (
-            !options.default_jetstream_domain.is_empty(),
-            "default_js_domain",
-            "leafnodes are not supported",
-        ),
-        (
-            set.extension_hint.is_some(),
-            "jetstream extension_hint",
-            "leafnodes are not supported",
+            options.gateway.has_permissions,
+            "gateway authorization permissions",
+            "permissions do not apply to gateways",
         ),
         (
             set.info_queue_limit.is_some(),

@@ -16,6 +16,7 @@ mod isolation;
 mod kills;
 mod leaving;
 mod limits;
+mod link_config;
 mod messages;
 mod moving;
 mod reference;

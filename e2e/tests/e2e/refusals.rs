@@ -112,7 +112,15 @@ async fn run(dir: &Path, config: &str, flags: &[&str]) -> (bool, String) {
 async fn the_configuration_test_refuses_what_start_refuses() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let cases = [
-        ("leafnodes { port: -1 }", "not supported"),
+        ("mqtt { port: -1 }", "not supported"),
+        (
+            "leafnodes { remotes: [{url: 'nats://127.0.0.1:1', account: A}] }",
+            "cannot find local account",
+        ),
+        (
+            "gateway { name: a, port: -1 }, cluster { name: b, port: -1 }",
+            "cluster name conflicts",
+        ),
         ("max_payload: 2MB, max_pending: 1MB", "max_pending"),
         ("no_auth_user: nobody", "no_auth_user"),
         ("system_account: MISSING", "account missing"),

@@ -15,6 +15,8 @@ pub(super) struct Context<'a> {
     pub accounts: &'a dyn AccountLookup,
     /// A trusted proxy signed the connection's nonce.
     pub is_proxied: bool,
+    /// The user has to list this connection type.
+    pub requires_listed_kind: bool,
 }
 
 /// The user that a client claims to be, and the conditions for being admitted as that user.
@@ -48,10 +50,11 @@ impl Candidate<'_> {
     pub fn admit(self, context: Context<'_>) -> Result<Login, AuthError> {
         let attempt = context.attempt;
         let mut login = self.login;
-        if self
-            .connection_kinds
-            .is_some_and(|kinds| !kinds.contains(&attempt.kind))
-        {
+        let is_kind_allowed = match self.connection_kinds {
+            Some(kinds) => kinds.contains(&attempt.kind),
+            None => !context.requires_listed_kind,
+        };
+        if !is_kind_allowed {
             return Err(AuthError::ConnectionKind(attempt.kind));
         }
         if self.proxy_required && !context.is_proxied {

@@ -95,7 +95,8 @@ impl Authenticator {
         let is_user_exempt = self
             .named_user(attempt)
             .is_some_and(|user| callout.auth_users.iter().any(|name| name == user));
-        if is_account_exempt {
+        // As in nats-server, `allowed_accounts` exempts no leafnode.
+        if is_account_exempt && !attempt.kind.is_leafnode() {
             return Verdict::Decided(decided);
         }
         if is_user_exempt {

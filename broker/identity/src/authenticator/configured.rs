@@ -71,9 +71,15 @@ impl Authenticator {
     /// A user without a password, where certificates tell users on another port, is not known by
     /// its name alone.
     fn needs_certificate(&self, user: &User, attempt: &Attempt<'_>) -> bool {
-        let kinds = [ConnectionKind::Standard, ConnectionKind::WebSocket];
+        let kinds = [
+            ConnectionKind::Standard,
+            ConnectionKind::WebSocket,
+            ConnectionKind::LeafNode,
+            ConnectionKind::LeafNodeWs,
+        ];
         let mut mapped = kinds
             .into_iter()
+            .filter(|kind| !self.has_leaf_users(*kind))
             .filter(|kind| self.maps_certificates(*kind) && user.allows(*kind));
         user.secret == Secret::Password(String::new())
             && self.no_auth_user(attempt.kind) != Some(&user.name)
@@ -155,7 +161,7 @@ impl Authenticator {
 }
 
 impl User {
-    fn candidate<'a>(&self, proof: Proof<'a>) -> Candidate<'a> {
+    pub(super) fn candidate<'a>(&self, proof: Proof<'a>) -> Candidate<'a> {
         let kinds = &self.allowed_connections;
         Candidate {
             login: Login {
@@ -171,7 +177,7 @@ impl User {
         }
     }
 
-    fn password_proof<'a>(&'a self, presented: &'a str) -> Proof<'a> {
+    pub(super) fn password_proof<'a>(&'a self, presented: &'a str) -> Proof<'a> {
         match &self.secret {
             Secret::Password(configured) => Proof::Secret {
                 configured,

@@ -10,7 +10,7 @@ use settings::Options;
 use settings::options::{self, Credentials};
 
 use super::system_account;
-use crate::websocket;
+use crate::{leafnodes, websocket};
 
 /// The user of clients that present nothing, where only the system account is configured.
 const ANYBODY: &str = "anybody";
@@ -73,6 +73,7 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
         callout: authorization.auth_callout.as_ref().map(callout),
         accounts: names(options),
         websocket: websocket::rules(options),
+        leafnodes: leafnodes::rules(options),
     }
 }
 

@@ -106,8 +106,10 @@ impl Registry {
 
 /// Nothing is kept where nobody is asked.
 fn rules(options: &Options) -> OcspCache {
-    let asks = [&options.tls, &options.websocket.tls]
+    let hubs = options.leafnodes.enabled_remotes().map(|hub| &hub.tls);
+    let asks = [&options.tls, &options.websocket.tls, &options.leafnodes.tls]
         .into_iter()
+        .chain(hubs)
         .flatten()
         .any(asks);
     let configured = &options.ocsp_cache;

@@ -72,6 +72,7 @@ impl World {
             port: Port::Random,
             tls: Some(self.tls()),
             ocsp: Ocsp {
+                allowed_clock_skew: None,
                 mode,
                 urls: Vec::new(),
             },

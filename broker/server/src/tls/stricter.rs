@@ -141,6 +141,10 @@ impl fmt::Debug for JudgedServers {
 }
 
 impl ClientCertVerifier for JudgedClients {
+    fn client_auth_mandatory(&self) -> bool {
+        self.verifier.client_auth_mandatory()
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.verifier.root_hint_subjects()
     }

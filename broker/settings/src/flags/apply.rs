@@ -21,6 +21,9 @@ impl Options {
         if !problems.is_empty() {
             return Err(Problems(problems));
         }
+        if options.cluster.name.is_none() {
+            options.cluster.name.clone_from(&options.gateway.name);
+        }
         options.validate()?;
         Ok(options)
     }

@@ -182,6 +182,13 @@ pub const TABLE: &[Definition] = &[
     ),
     text(
         Server,
+        &["test_reload"],
+        "FILE",
+        "with -t, also check that the configuration can be reloaded to this file",
+        |p, v| p.flags.test_reload = path(v),
+    ),
+    text(
+        Server,
         &["sl", "signal"],
         "SIGNAL[=PID]",
         "signal a running server: ldm, stop, quit, term, reopen or reload; PID may be a pid file",

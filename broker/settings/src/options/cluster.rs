@@ -64,3 +64,10 @@ pub enum Compression {
     /// Choose by round trip time: uncompressed, fast, better, best above each threshold.
     S2Auto(Vec<Duration>),
 }
+
+impl Compression {
+    /// `s2_auto` with the default thresholds.
+    pub fn auto() -> Self {
+        Compression::S2Auto([10, 50, 100].map(Duration::from_millis).to_vec())
+    }
+}

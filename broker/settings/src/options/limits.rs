@@ -62,3 +62,12 @@ pub enum WriteTimeout {
     Close,
     Retry,
 }
+
+/// How long a leafnode or gateway link may be silent or stuck. What is absent is as for clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LinkTimeouts {
+    pub ping_interval: Option<Duration>,
+    pub max_pings_out: Option<u32>,
+    pub write_deadline: Option<Duration>,
+    pub write_timeout: WriteTimeout,
+}

@@ -9,6 +9,7 @@ pub struct Ocsp {
     pub mode: OcspMode,
     /// Who is asked in place of those that the certificates name.
     pub urls: Vec<String>,
+    pub allowed_clock_skew: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -16,6 +16,8 @@ pub struct Tls {
     pub insecure: bool,
     /// Demand and verify a client certificate.
     pub verify: bool,
+    /// Verify a client certificate if there is one. `verify` takes precedence.
+    pub verify_optional: bool,
     /// Demand a client certificate and find the user by it.
     pub verify_and_map: bool,
     /// Routes and gateways only: the certificate must name a configured URL.
@@ -43,6 +45,7 @@ impl Default for Tls {
             certificates: Vec::new(),
             insecure: false,
             verify: false,
+            verify_optional: false,
             verify_and_map: false,
             verify_cert_and_check_known_urls: false,
             allow_insecure_cipher_suites: false,

@@ -16,6 +16,10 @@ impl Options {
             self.callout_accounts_exist(),
             self.clustered(),
             self.websocket(),
+            self.gateway_is_complete(),
+            self.remotes_are_complete(),
+            self.leafnode_accounts_exist(),
+            self.default_domains_apply(),
         ];
         let problems: Vec<Problem> = checks
             .into_iter()
@@ -58,10 +62,10 @@ impl Options {
         Ok(())
     }
 
-    /// Account names are arguments of the route protocol. A standalone server tolerates spaces, as
+    /// Account names are arguments of the route and gateway protocols. A standalone server tolerates spaces, as
     /// nats-server does, because its streams are stored under the account's name.
     fn account_names_are_words(&self) -> Result<(), String> {
-        let is_clustered = self.cluster.port.is_some();
+        let is_clustered = self.cluster.port.is_some() || self.gateway.port.is_some();
         let is_refused = |c: char| c.is_ascii_control() || (c == ' ' && is_clustered);
         let callout = self.authorization.auth_callout.iter();
         let configured = self.accounts.iter().map(|account| &account.name);
@@ -80,6 +84,8 @@ impl Options {
         let advertised = [
             ("client_advertise", &self.client_advertise),
             ("cluster advertise", &self.cluster.advertise),
+            ("leafnodes advertise", &self.leafnodes.advertise),
+            ("gateway advertise", &self.gateway.advertise),
             ("websocket advertise", &self.websocket.advertise),
         ];
         for (name, address) in advertised {
@@ -164,7 +170,12 @@ impl Options {
         if self.cluster.name.is_none() {
             return Err("jetstream cluster requires `cluster.name` to be set".into());
         }
-        Ok(())
+        match self.jetstream.extension_hint.as_deref() {
+            None | Some("will_extend" | "no_extend") => Ok(()),
+            Some(hint) => Err(format!(
+                "jetstream extension_hint must be 'will_extend' or 'no_extend', got {hint:?}"
+            )),
+        }
     }
 
     fn websocket(&self) -> Result<(), String> {

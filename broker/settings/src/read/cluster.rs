@@ -5,15 +5,29 @@ use std::time::Duration;
 use super::tls::Side;
 use super::{Reader, duration, is_url, redacted_url, set};
 use crate::options::{Cluster, ClusterAuthorization, Compression, Permissions, RoutePool};
-use crate::value::{Entry, Value};
+use crate::value::{Entry, Node, Value};
 
 /// Routes are pinged at least this often, whatever the file says.
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(30);
-/// Thresholds of `s2_auto` where the file gives none.
-const RTT_THRESHOLDS_MS: [u64; 3] = [10, 50, 100];
 const RTT_THRESHOLD_COUNT_MAX: usize = 4;
 /// The name servers give to leafnodes without a cluster.
 const RESERVED_NAME: &str = "_";
+
+/// The kind of link that a `compression` is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Linked {
+    Routes,
+    Leafnodes,
+}
+
+impl Linked {
+    fn when_on(self, auto: Compression) -> Compression {
+        match self {
+            Linked::Routes => Compression::S2Fast,
+            Linked::Leafnodes => auto,
+        }
+    }
+}
 
 impl Reader<'_> {
     pub fn cluster(&mut self, entry: &Entry, cluster: &mut Cluster) {
@@ -22,7 +36,7 @@ impl Reader<'_> {
         for entry in &map.entries {
             let key = entry.key.to_ascii_lowercase();
             match key.as_str() {
-                "name" => self.cluster_name(entry, cluster),
+                "name" => set(&mut cluster.name, self.cluster_name(entry, "cluster")),
                 "listen" => {
                     if let Some(listen) = self.listen(entry) {
                         cluster.host = listen.host;
@@ -62,7 +76,10 @@ impl Reader<'_> {
             "connect_backoff" => set(&mut cluster.connect_backoff, self.boolean(entry)),
             "pool_size" => set(&mut cluster.pool, self.pool(entry)),
             "accounts" => set(&mut cluster.accounts, self.strings(entry)),
-            "compression" => set(&mut cluster.compression, self.compression(entry)),
+            "compression" => set(
+                &mut cluster.compression,
+                self.compression(entry, Linked::Routes),
+            ),
             "ping_interval" => {
                 let interval = self.duration(entry);
                 if interval.is_some_and(|interval| interval > PING_INTERVAL_MAX) {
@@ -91,8 +108,8 @@ impl Reader<'_> {
         true
     }
 
-    fn cluster_name(&mut self, entry: &Entry, cluster: &mut Cluster) {
-        let name = self.name(entry, "cluster");
+    pub fn cluster_name(&mut self, entry: &Entry, block: &str) -> Option<Option<String>> {
+        let name = self.name(entry, block);
         if name
             .as_ref()
             .is_some_and(|name| name.as_deref() == Some(RESERVED_NAME))
@@ -100,7 +117,7 @@ impl Reader<'_> {
             let reason = format!("cluster name {RESERVED_NAME:?} is reserved");
             self.problem(&entry.value.position, reason);
         }
-        set(&mut cluster.name, name);
+        name
     }
 
     fn cluster_authorization(&mut self, entry: &Entry) -> Option<ClusterAuthorization> {
@@ -160,20 +177,24 @@ impl Reader<'_> {
         Some(permissions)
     }
 
+    pub fn url(&mut self, node: &Node, what: &str) -> Option<String> {
+        let url = self.string_node("url", node)?.trim().to_owned();
+        if !is_url(&url) {
+            let reason = format!("error parsing {what} url [{:?}]", redacted_url(&url));
+            self.problem(&node.position, reason);
+            return None;
+        }
+        Some(url)
+    }
+
     /// URLs without those that were given before.
     pub fn urls(&mut self, entry: &Entry, what: &str) -> Option<Vec<String>> {
         let mut urls: Vec<String> = Vec::new();
         for node in self.array(entry)? {
-            let Some(url) = self.string_node(&entry.key, node) else {
+            let Some(url) = self.url(node, what) else {
                 continue;
             };
-            let url = url.trim().to_owned();
-            if !is_url(&url) {
-                self.problem(
-                    &node.position,
-                    format!("error parsing {what} url [{:?}]", redacted_url(&url)),
-                );
-            } else if urls.contains(&url) {
+            if urls.contains(&url) {
                 self.warning(&node.position, format!("Duplicate {what} entry detected"));
             } else {
                 urls.push(url);
@@ -191,17 +212,12 @@ impl Reader<'_> {
     }
 
     /// A mode, a switch, or a block with a mode and thresholds.
-    fn compression(&mut self, entry: &Entry) -> Option<Compression> {
+    pub fn compression(&mut self, entry: &Entry, linked: Linked) -> Option<Compression> {
         let mut mode_entry = entry;
         let mut thresholds = Vec::new();
         match &entry.value.value {
-            Value::Bool(on) => {
-                return Some(if *on {
-                    Compression::S2Fast
-                } else {
-                    Compression::Off
-                });
-            }
+            Value::Bool(true) => return Some(linked.when_on(Compression::auto())),
+            Value::Bool(false) => return Some(Compression::Off),
             Value::Map(map) => {
                 let mut mode = None;
                 for entry in &map.entries {
@@ -222,18 +238,19 @@ impl Reader<'_> {
             }
         }
         let mode = self.string(mode_entry)?;
+        let auto = match thresholds.is_empty() {
+            true => Compression::auto(),
+            false => Compression::S2Auto(thresholds),
+        };
         let compression = match mode.to_ascii_lowercase().as_str() {
+            "" if linked == Linked::Leafnodes => auto,
             "" | "accept" => Compression::Accept,
             "off" | "disabled" | "false" | "not supported" | "not_supported" => Compression::Off,
-            "on" | "enabled" | "true" | "fast" | "s2_fast" => Compression::S2Fast,
+            "on" | "enabled" | "true" => linked.when_on(auto),
+            "fast" | "s2_fast" => Compression::S2Fast,
             "better" | "s2_better" => Compression::S2Better,
             "best" | "s2_best" => Compression::S2Best,
-            "auto" | "s2_auto" => {
-                if thresholds.is_empty() {
-                    thresholds = RTT_THRESHOLDS_MS.map(Duration::from_millis).to_vec();
-                }
-                Compression::S2Auto(thresholds)
-            }
+            "auto" | "s2_auto" => auto,
             _ => {
                 let reason = format!("unsupported compression mode {mode:?}");
                 self.problem(&mode_entry.value.position, reason);

@@ -64,7 +64,10 @@ impl Reader<'_> {
                 set(&mut jetstream.previous_encryption_key, self.text(entry));
             }
             "cipher" => set(&mut jetstream.cipher, self.cipher(entry).map(Some)),
-            "extension_hint" => set(&mut jetstream.extension_hint, self.text(entry)),
+            "extension_hint" => {
+                let hint = self.text(entry).flatten();
+                jetstream.extension_hint = hint.map(|hint| hint.to_ascii_lowercase());
+            }
             "archive" => set(&mut jetstream.archive, self.archive(entry).map(Some)),
             "max_rtt" => set(
                 &mut jetstream.max_rtt,

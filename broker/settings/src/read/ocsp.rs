@@ -18,13 +18,14 @@ impl Reader<'_> {
             };
             return Some(Ocsp {
                 mode,
-                urls: Vec::new(),
+                ..Ocsp::default()
             });
         }
         let mut ocsp = Ocsp::default();
         for entry in &self.map(entry)?.entries {
             match entry.key.to_ascii_lowercase().as_str() {
                 "mode" => set(&mut ocsp.mode, self.ocsp_mode(entry)),
+                "allowed_clockskew" => ocsp.allowed_clock_skew = self.seconds(entry),
                 "urls" => set(&mut ocsp.urls, self.string_array(entry)),
                 "url" => set(&mut ocsp.urls, self.string(entry).map(|url| vec![url])),
                 _ => self.unknown(entry),

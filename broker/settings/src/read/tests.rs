@@ -361,12 +361,12 @@ fn unserved_blocks_are_remembered_and_checked() {
         .iter()
         .map(|u| format!("{} {}", u.block, u.position))
         .collect();
-    assert_eq!(found, ["leaf main.conf:1:1", "mqtt main.conf:2:1"]);
+    assert_eq!(found, ["mqtt main.conf:2:1"]);
     check_errors("mqtt { prot: 1 }", &["1:8: unknown field \"prot\""]);
     check_errors("mqtt { port: x }", &["1:14: \"port\" must be an integer"]);
     check_errors(
         "gateway { gateways [ {name: g, urls: [':']} ] }",
-        &["error parsing remote url"],
+        &["error parsing gateway url"],
     );
     check_errors(
         "leafnodes { remotes: 1 }",

@@ -101,6 +101,10 @@ impl Reader<'_> {
     fn tls_verification(&mut self, key: &str, entry: &Entry, side: Side, tls: &mut Tls) -> bool {
         match key {
             "insecure" => set(&mut tls.insecure, self.boolean(entry)),
+            "verify" if matches!(&entry.value.value, Value::String(text) if text.eq_ignore_ascii_case("optional")) =>
+            {
+                tls.verify_optional = true;
+            }
             "verify" => {
                 if let Some(verify) = self.boolean(entry) {
                     // What implies it may have come before.
@@ -171,6 +175,10 @@ impl Reader<'_> {
             (Some(_), None) => self.problem(position, "missing 'key_file' in TLS configuration"),
             (None, Some(_)) => self.problem(position, "missing 'cert_file' in TLS configuration"),
             _ => {}
+        }
+        if tls.verify && tls.verify_optional {
+            let reason = "'verify: optional' cannot be combined with options that require a client certificate";
+            self.problem(position, reason);
         }
         if tls.cert_file.is_some() && !tls.certificates.is_empty() {
             let reason =

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{Reader, mappings, resolver, set, unserved};
 use crate::options::{DEFAULT_PORT, Limits, Options, Port, Tls};
+use crate::unserved::ED25519;
 use crate::value::{Entry, Map, Value};
 
 /// A lame duck server closes its clients over this time at least.
@@ -174,6 +175,16 @@ impl Reader<'_> {
                     self.nonzero::<i32>(entry).and_then(unsigned),
                 );
             }
+            "max_connect_line" => {
+                let bytes = self.nonzero::<i32>(entry);
+                if bytes.is_some_and(|bytes| bytes < 0) {
+                    self.problem(
+                        &entry.value.position,
+                        "max_connect_line value cannot be negative",
+                    );
+                }
+                options.max_connect_line_bytes = bytes;
+            }
             "max_payload" => self.max_payload(entry, limits),
             "max_pending" => set(&mut limits.max_pending_bytes, self.nonzero::<u64>(entry)),
             "max_closed_clients" => {
@@ -262,10 +273,22 @@ impl Reader<'_> {
             "allow_non_tls" => set(&mut options.allow_non_tls, self.boolean(entry)),
             "ocsp" => set(&mut options.ocsp, self.ocsp(entry)),
             "ocsp_cache" => set(&mut options.ocsp_cache, self.ocsp_cache(entry)),
+            "allowed_algorithms" => set(&mut options.allowed_algorithms, self.algorithms(entry)),
             "proxies" => set(&mut options.trusted_proxies, self.proxies(entry)),
             _ => return false,
         }
         true
+    }
+
+    /// Only Ed25519 signatures are verified, so a list without them would admit nobody.
+    fn algorithms(&mut self, entry: &Entry) -> Option<Vec<String>> {
+        let names = self.strings(entry)?;
+        let names: Vec<String> = names.iter().map(|name| name.to_lowercase()).collect();
+        if !names.iter().any(|name| ED25519.contains(&name.as_str())) {
+            let reason = "allowed_algorithms must include \"ed25519\" or \"ed25519-nkey\": no other is supported";
+            self.problem(&entry.value.position, reason);
+        }
+        Some(names)
     }
 
     /// TLS where clients connect.
@@ -277,6 +300,8 @@ impl Reader<'_> {
         match key {
             "jetstream" => self.jetstream(entry, options),
             "cluster" => self.cluster(entry, &mut options.cluster),
+            "leaf" | "leafnodes" => self.leafnodes(entry, &mut options.leafnodes),
+            "gateway" => self.gateway(entry, &mut options.gateway),
             "websocket" | "ws" => self.websocket(entry, &mut options.websocket),
             _ => return unserved::read(self, key, entry, options),
         }

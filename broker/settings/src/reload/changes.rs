@@ -1,7 +1,7 @@
 //! What the log says of each option that changes.
 
 use super::{Change, Part, Plan, show};
-use crate::options::{HandshakeFirst, JetStream, Limits, Options, WebSocket};
+use crate::options::{HandshakeFirst, JetStream, Leafnodes, Limits, Options, WebSocket};
 
 /// The changes from one configuration to another, in nats-server's words.
 pub fn between(old: &Options, new: &Options) -> Plan {
@@ -13,6 +13,10 @@ pub fn between(old: &Options, new: &Options) -> Plan {
     changes.tls(old, new);
     changes.websocket(&old.websocket, &new.websocket);
     changes.cluster(old, new);
+    changes.leafnodes(&old.leafnodes, &new.leafnodes);
+    changes.note(Part::Gateway, (&old.gateway, &new.gateway), |_| {
+        "gateway".to_owned()
+    });
     let is_on = (old.jetstream.enabled, new.jetstream.enabled);
     match is_on {
         (true, true) => {
@@ -333,6 +337,48 @@ impl Changes {
             "websocket authorization".to_owned()
         });
         self.note(Part::WebSocket, (old, new), |_| "websocket".to_owned());
+    }
+
+    fn leafnodes(&mut self, old: &Leafnodes, new: &Leafnodes) {
+        let logins = |options: &Leafnodes| {
+            let maps = options.tls.as_ref().is_some_and(|tls| tls.verify_and_map);
+            (
+                options.authorization.clone(),
+                maps,
+                options.require_connection_type,
+            )
+        };
+        self.note(Part::Accounts, (logins(old), logins(new)), |_| {
+            "LeafNode authorization".to_owned()
+        });
+        let mut remote = |what: &str, name: String| {
+            self.0.push(Change {
+                part: Part::Leafnodes,
+                text: format!("LeafNode Remote {name} {what}"),
+            });
+        };
+        for before in &old.remotes {
+            if !new.remotes.iter().any(|after| after.is_same_link(before)) {
+                remote("removed", before.name());
+            }
+        }
+        for after in &new.remotes {
+            let what = match old.remotes.iter().find(|before| before.is_same_link(after)) {
+                None => "added",
+                Some(before) if before == after => continue,
+                Some(before) if before.disabled == after.disabled => "changed",
+                Some(_) if after.disabled => "disabled",
+                Some(_) => "enabled",
+            };
+            remote(what, after.name());
+        }
+        let rest = Leafnodes {
+            authorization: new.authorization.clone(),
+            require_connection_type: new.require_connection_type,
+            remotes: new.remotes.clone(),
+            ..old.clone()
+        };
+        self.note(Part::Leafnodes, (&rest, new), |_| "LeafNode".to_owned());
     }
 
     fn cluster(&mut self, old: &Options, new: &Options) {

@@ -56,6 +56,15 @@ const FIXED: &[Fixed] = &[
         }
     }),
     ("cluster port", |options| show::port(options.cluster.port)),
+    ("leafnode host", |options| {
+        show::text(&options.leafnodes.host)
+    }),
+    ("leafnode port", |options| {
+        show::port(options.leafnodes.port)
+    }),
+    ("gateway name", |options| show::text(&options.gateway.name)),
+    ("gateway host", |options| show::text(&options.gateway.host)),
+    ("gateway port", |options| show::port(options.gateway.port)),
     ("jetstream storage directory", |options| {
         let dir = options.jetstream.store_dir.as_ref();
         dir.map(|dir| dir.display().to_string()).unwrap_or_default()

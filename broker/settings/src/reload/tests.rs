@@ -313,8 +313,8 @@ fn what_cannot_be_reloaded_fails_as_with_nats_server() {
     }
     let text = "config reload does not support moving to or from an account resolver";
     refused("", "resolver: MEMORY", text);
-    let text = "c:1:1: \"gateway\" is not supported by this version; remove it";
-    refused("", "gateway: {port: 1, name: a}", text);
+    let text = "c:1:1: \"mqtt\" is not supported by this version; remove it";
+    refused("", "mqtt: {port: 1}", text);
     // An option without words of its own.
     let text = "config reload not supported for one of the changed options";
     refused("jetstream: true", "jetstream: {max_concurrent_io: 7}", text);
@@ -376,4 +376,49 @@ fn the_same_configuration_changes_nothing_wherever_it_is_written() {
     let old = "accounts: {A: {users: [{user: a, password: a}]}}\ndebug: true";
     let new = "# moved\n\ndebug: true\naccounts: {A: {users: [{user: a, password: a}]}}";
     assert_eq!(plan(old, new), Plan::default());
+}
+
+#[test]
+fn leafnode_remotes_are_reloaded_and_logged_without_secrets() {
+    let remote =
+        |extra: &str| format!("leaf {{ remotes: [{{url: 'nats://u:secret@hub' {extra}}}] }}");
+    let cases = [
+        (String::new(), remote(""), "added"),
+        (remote(""), String::new(), "removed"),
+        (remote(""), remote(", deny_exports: x"), "changed"),
+        (remote(""), remote(", disabled: true"), "disabled"),
+        (remote(", disabled: true"), remote(""), "enabled"),
+    ];
+    for (old, new, what) in cases {
+        let text =
+            format!(r#"LeafNode Remote urls=["nats://[REDACTED]@hub"], account="$G" {what}"#);
+        check(&old, &new, Part::Leafnodes, &[&text]);
+    }
+}
+
+#[test]
+fn link_settings_are_reloaded_but_not_addresses_or_the_gateway_name() {
+    let leaf = "leaf { port: 1 }";
+    let new = "leaf { port: 1, authorization { user: u } }";
+    check(leaf, new, Part::Accounts, &["LeafNode authorization"]);
+    let new = "leaf { port: 1, compression: off }";
+    check(leaf, new, Part::Leafnodes, &["LeafNode"]);
+    let gateway = "gateway { name: a, port: 1 }";
+    let new = "gateway { name: a, port: 1, gateways: [{name: b, url: 'nats://b:1'}] }";
+    check(gateway, new, Part::Gateway, &["gateway"]);
+    for (old, new, text) in [
+        (leaf, "", "leafnode port: old=1, new=0"),
+        (
+            gateway,
+            "gateway { name: b, port: 1 }",
+            "gateway name: old=a, new=b",
+        ),
+        (
+            gateway,
+            "gateway { name: a, port: 2 }",
+            "gateway port: old=1, new=2",
+        ),
+    ] {
+        refused(old, new, &format!("config reload not supported for {text}"));
+    }
 }

@@ -24,10 +24,10 @@
     store_dir, storedir: [path, "", "Same as `store_dir` in `jetstream`. Set only one of them."]
     cluster: ["{Cluster}", "", Routes to the other servers of a cluster.]
     websocket, ws: ["{WebSocket}", "", Listener for WebSocket clients.]
-    gateway: [block, "", Gateways between clusters., unsupported]
-    leafnodes, leaf: [block, "", Leafnode connections., unsupported]
+    gateway: ["{Gateway}", "", Gateways to the other clusters of a super-cluster.]
+    leafnodes, leaf: ["{Leafnodes}", "", "Listener for leafnodes, and hubs to connect to."]
     mqtt: [block, "", Listener for MQTT clients., unsupported]
-    default_js_domain: [map of strings, "", JetStream domain of each account's leafnode traffic., ignored]
+    default_js_domain: [map of strings, "", "By account without JetStream: the domain that its `$JS.API` requests go to. An empty domain lets them cross leafnode links unchanged."]
     feature_flags: [map of booleans, "", Feature flags of nats-server., ignored]
 
 - title: Connection limits
@@ -36,6 +36,7 @@
     max_subscriptions, max_subs: [integer, unlimited, Maximum subscriptions per connection.]
     max_subscription_tokens, max_sub_tokens: [integer, unlimited, "Maximum tokens in the subject of a subscription, from 1 to 255."]
     max_control_line: [integer, "`4096`", Maximum bytes in a protocol line.]
+    max_connect_line: [integer, "", "Maximum bytes in `CONNECT`. `max_control_line` applies instead.", ignored]
     max_payload: [integer, "`1MB`", "Maximum bytes in a message, at most `max_pending`. `-1` means unlimited."]
     max_pending: [integer, "`64MB`", Bytes buffered for a client before it is closed as a slow consumer.]
     ping_interval: [duration, '`"2m"`', Interval between pings to a client.]
@@ -67,8 +68,8 @@
     logfile_max_num, log_max_num: [integer, unlimited, Number of log files to keep.]
     syslog: [boolean, "`false`", Log to the local syslog.]
     remote_syslog: [string, "", "Log to the syslog server at this `udp://`, `tcp://` or `unix://` URL."]
-    connect_error_reports: [integer, "`3600`", Log every Nth failed attempt to connect a route.]
-    reconnect_error_reports: [integer, "`1`", Log every Nth failed attempt to reconnect a route.]
+    connect_error_reports: [integer, "`3600`", "Log every Nth failed attempt to connect a route, gateway or leafnode remote."]
+    reconnect_error_reports: [integer, "`1`", Log every Nth failed attempt to reconnect one.]
 
 - title: Security
   options:
@@ -88,6 +89,7 @@
     allow_non_tls: [boolean, "`false`", "Accept plaintext clients although `tls` is set."]
     ocsp: ["boolean or {OCSP stapling}", "`true`", "OCSP stapling. `true` is mode `auto`, `false` is mode `never`."]
     ocsp_cache: ["boolean or {OCSP cache}", "`true`", "Cache of OCSP responses for `ocsp_peer`."]
+    allowed_algorithms: [strings, "", "Signature algorithms. Must include `ed25519` or `ed25519-nkey`; both are always accepted, and no other.", ignored]
     proxies: ["{Proxies}", "", Trusted proxies.]
 
 - title: JetStream
@@ -112,7 +114,7 @@
     max_buffered_size: [size, "`128MB`", Bytes of publishes that may be queued for a stream.]
     request_queue_limit: [integer, "`10000`", API requests that may be queued.]
     info_queue_limit: [integer, "", "Separate queue limit for info requests. `request_queue_limit` covers all requests.", ignored]
-    extension_hint: [string, "", Whether a leafnode extends a JetStream domain., ignored]
+    extension_hint: [string, "", "`will_extend` or `no_extend`: whether a leafnode extends the JetStream of its hub."]
     max_outstanding_catchup: [size, "", Bytes in flight to replicas that are catching up., ignored]
     max_concurrent_io: [integer, "", "Concurrent disk operations, from 4 to 8192.", ignored]
     meta_compact: [integer, "", Entries after which the meta log is compacted., ignored]
@@ -184,6 +186,124 @@
     token: [string, "", Routes cannot use tokens., unsupported]
     auth_callout, auth_hook: [block, "", Routes cannot use callouts., unsupported]
 
+- title: Leafnodes
+  block: true
+  options:
+    listen: [address, "", "Host and port for leafnodes, in place of `host` and `port`."]
+    host, net: [string, "`0.0.0.0`", Address on which leafnodes connect.]
+    port: [port, "", "Port on which leafnodes connect. Also required for leafnodes over WebSocket."]
+    advertise, leafnode_advertise: [string, "", "`HOST` or `HOST:PORT` that leafnodes are told in place of the listening address."]
+    no_advertise: [boolean, "`false`", Do not tell leafnodes about the other servers of the cluster.]
+    authorization: ["{Leafnode authorization}", "", "Credentials for leafnodes. Without any, leafnodes log in as clients do."]
+    require_connection_type: [boolean, "`false`", "Admit a client user as a leafnode only if its `allowed_connection_types` list `LEAFNODE` or `LEAFNODE_WS`. Weir only."]
+    tls: ["{TLS}", "", TLS for incoming leafnodes.]
+    min_version, minimum_version: [string, "", 'Refuse leafnodes older than this, at least `"2.8.0"`.']
+    compression: ["boolean, mode or {Compression}", "`s2_auto`", "Compression of incoming links. `true` is `s2_auto`."]
+    isolate_leafnode_interest, isolate: [boolean, "`false`", Do not propagate interest from one leafnode to another.]
+    remotes: ["list of {Leafnode remote}", "", Hubs to connect to.]
+    reconnect, reconnect_delay, reconnect_interval: [duration, '`"1s"`', Pause between attempts to reach a remote.]
+    dial_timeout: [duration, '`"1s"`', Time to establish a TCP connection to a remote.]
+    ping_interval: [duration, as for clients, Time between pings.]
+    ping_max: [integer, as for clients, Unanswered pings before a link is closed.]
+    write_deadline: [duration, as for clients, Time that a write may block.]
+    write_timeout: [string, "`default`", "Action at the write deadline: `close` or `retry`. `default` retries."]
+
+- title: Leafnode authorization
+  block: true
+  options:
+    user, username: [string, "", The one user of all leafnodes.]
+    password, pass: [string, "", "Its password, plain or as a bcrypt hash."]
+    nkey: [string, "", "Public user key of all leafnodes, in place of `user`."]
+    account: [string, "`$G`", "Account of `user` or `nkey`; without them, of all leafnodes if clients need no login."]
+    users: ["list of {Leafnode user}", "", "Users, in place of `user` and `nkey`. Not allowed in operator mode."]
+    proxy_required: [boolean, "`false`", These users must connect through a trusted proxy.]
+    timeout: [seconds, "`2`, or the TLS timeout plus 1", Time to authenticate.]
+
+- title: Leafnode user
+  block: true
+  options:
+    user, username: [string, "", "Name; with `verify_and_map`, a name in the certificate."]
+    password, pass: [string, "", "Password, plain or as a bcrypt hash."]
+    account: [string, "`$G`", Account that the link is bound to.]
+    proxy_required: [boolean, "`false`", The user must connect through a trusted proxy.]
+
+- title: Leafnode remote
+  block: true
+  options:
+    urls, url: [strings, "", "Servers of one hub: `nats://`, `tls://`, `ws://` or `wss://`, with optional credentials. The default port is 7422."]
+    account, local: [string, "`$G`", "Local account that the link is bound to. In operator mode, its public key."]
+    credentials, creds: [path, "", "Credentials file, read at each connect. `~` and environment variables are expanded."]
+    nkey, seed: [string, "", "User seed, in place of `credentials`."]
+    tls: ["{TLS}", the system's CA certificates, "Require TLS, with these settings."]
+    proxy: ["{HTTP proxy}", "", Proxy to connect through.]
+    hub: [boolean, "`false`", "This server is the hub, although it dials."]
+    deny_imports, deny_import: [strings, "", Subjects not received from the remote.]
+    deny_exports, deny_export: [strings, "", Subjects not sent to the remote.]
+    isolate_leafnode_interest, isolate: [boolean, "`false`", Do not tell the remote the interest of this server's other leafnodes.]
+    request_isolation: [boolean, "`false`", Ask the remote not to send the interest of its other leafnodes.]
+    compression: ["boolean, mode or {Compression}", "`s2_auto`", "Compression of the link. `true` is `s2_auto`."]
+    ws_compression, ws_compress, websocket_compression, websocket_compress: [boolean, "`false`", Offer WebSocket compression.]
+    ws_no_masking, websocket_no_masking: [boolean, "`false`", Ask to send WebSocket frames unmasked.]
+    no_randomize, dont_randomize: [boolean, "`false`", Try the URLs in order.]
+    ignore_discovered_servers: [boolean, "`false`", Use only the configured URLs.]
+    dial_timeout: [duration, "that of `leafnodes`", Time to establish a TCP connection.]
+    first_info_timeout: [duration, '`"1s"`', "Time to wait for the remote's `INFO`."]
+    jetstream_cluster_migrate, js_cluster_migrate: ["boolean or {Leader migration}", "`false`", Give up JetStream leadership while the link is down.]
+    disabled: [boolean, "`false`", Do not connect.]
+
+- title: Leader migration
+  block: true
+  options:
+    leader_migrate_delay: [duration, none, Time that the link must be down first.]
+
+- title: HTTP proxy
+  block: true
+  options:
+    url: [string, "", "`http://` or `https://` URL of a proxy that supports `CONNECT`."]
+    username: [string, "", User for basic authentication.]
+    password: [string, "", Its password.]
+    timeout: [duration, the dial timeout, Time to establish the tunnel.]
+    tls: ["{TLS}", the system's CA certificates, "TLS to an `https://` proxy: only files, `insecure`, `timeout`, versions, ciphers and curves."]
+
+- title: Gateway
+  block: true
+  options:
+    name: [string, "", "Name of this cluster. Required; must equal `name` in `cluster` if that is set."]
+    listen: [address, "", "Host and port for gateways, in place of `host` and `port`."]
+    host, net: [string, "`0.0.0.0`", Address on which gateways connect.]
+    port: [port, "", Port on which gateways connect. Required.]
+    advertise: [string, "", "`HOST` or `HOST:PORT` that other clusters are told in place of the listening address."]
+    authorization: ["{Gateway authorization}", "", "Credentials that peers must present, and that are sent to URLs without their own."]
+    tls: ["{TLS}", "", Mutual TLS for gateways.]
+    gateways: ["list of {Remote gateway}", "", "Clusters to connect to. This cluster's own entry is ignored."]
+    reject_unknown_cluster, reject_unknown: [boolean, "`false`", "Refuse clusters that are not in `gateways`."]
+    connect_retries: [integer, "`0`", Further attempts to reach a discovered cluster.]
+    connect_backoff: [boolean, "`false`", "Double the pause between attempts, up to 30 s."]
+    ping_interval: [duration, "as for clients, at most 15 s", Time between pings.]
+    ping_max: [integer, as for clients, Unanswered pings before a link is closed.]
+    write_deadline: [duration, as for clients, Time that a write may block.]
+    write_timeout: [string, "`default`", "Action at the write deadline: `close` or `retry`. `default` retries."]
+
+- title: Gateway authorization
+  block: true
+  options:
+    user, username: [string, "", User name.]
+    password, pass: [string, "", "Password, plain or as a bcrypt hash."]
+    timeout: [seconds, "`2`, or the TLS timeout plus 1", Time to authenticate.]
+    permissions, default_permissions, default_permission: ["{Permissions}", "", Permissions do not apply to gateways., ignored]
+    proxy_required: [boolean, "", Proxies do not apply to gateways., ignored]
+    users: [list, "", Gateways have one user., unsupported]
+    token: [string, "", Gateways have no tokens., unsupported]
+    auth_callout, auth_hook: [block, "", Gateways have no callouts., unsupported]
+
+- title: Remote gateway
+  block: true
+  options:
+    name: [string, "", Name of the cluster.]
+    url: [string, "", "URL of one of its servers, with optional credentials. The default port is 7222."]
+    urls: [list of strings, "", URLs of several.]
+    tls: ["{TLS}", "that of `gateway`", TLS for dialling this cluster.]
+
 - title: Compression
   block: true
   options:
@@ -227,7 +347,7 @@
     key_file: [path, "", Private key in PEM format.]
     certs, certificates: ["list of {Certificate}", "", "Several certificates, selected by SNI, in place of `cert_file`."]
     ca_file: [path, the system's CAs, CA certificates that verify peers.]
-    verify: [boolean, "`false`", Require and verify client certificates.]
+    verify: ["boolean or `optional`", "`false`", "Require and verify client certificates. `optional` verifies them only if presented."]
     verify_and_map: [boolean, "`false`", "Like `verify`, and identify the user by the certificate."]
     verify_cert_and_check_known_urls: [boolean, "`false`", "Like `verify`, and require that the certificate names the host of a configured route. Only in `cluster`."]
     insecure: [boolean, "`false`", Do not verify the certificate on outgoing connections.]
@@ -258,6 +378,7 @@
     mode: [string, "`auto`", "`auto` and `must` staple for Must-Staple certificates, `always` for all, `never` for none. With `must` and `always` the server stops if its certificate is revoked."]
     urls: [list of strings, from the certificate, OCSP responders to ask.]
     url: [string, from the certificate, A single OCSP responder.]
+    allowed_clockskew: [seconds, "", Tolerated clock skew of OCSP responses., ignored]
 
 - title: OCSP peer verification
   block: true
@@ -347,7 +468,7 @@
     max_connections, max_conn: [integer, unlimited, Maximum client connections.]
     max_subscriptions, max_subs: [integer, unlimited, Maximum subscriptions per connection.]
     max_payload, max_pay: [integer, the server's limit, Maximum bytes in a message.]
-    max_leafnodes, max_leafs: [integer, "", Maximum leafnode connections., ignored]
+    max_leafnodes, max_leafs: [integer, "", Maximum leafnode connections.]
 
 - title: Account JetStream limits
   block: true

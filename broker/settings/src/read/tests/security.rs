@@ -335,6 +335,7 @@ fn ocsp_is_a_switch_or_a_block() {
     assert_eq!(ok("").ocsp.mode, OcspMode::Auto);
     assert_eq!(ok("ocsp: false").ocsp.mode, OcspMode::Never);
     let always = Ocsp {
+        allowed_clock_skew: None,
         mode: OcspMode::Always,
         urls: vec!["http://ca".to_owned()],
     };

@@ -138,7 +138,7 @@ fn what_brokers_could_not_use_or_the_operator_needs_is_refused() {
             "the operator configures the routes",
         ),
         ("{ws: {port: 1, no_tls: true}}", "listeners.websocket"),
-        ("{leafnodes: {port: 7422}}", "not supported"),
+        ("{mqtt: {port: 1883}}", "not supported"),
         ("{include: other.conf}", "include"),
     ] {
         let refused = check("minimal", added).expect_err(added);

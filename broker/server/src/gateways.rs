@@ -1,0 +1,92 @@
+//! The `gateway` block in the hub's terms.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use hub::{ClientTls, GatewayOptions, GatewayRemote, Hub, RouteUrl, host_and_port};
+use settings::{Options, options};
+use tokio::net::TcpListener;
+
+use crate::server_url::ServerUrl;
+use crate::{routes, tls};
+
+/// The port of gateways whose URL names none.
+const DEFAULT_PORT: u16 = 7222;
+
+/// Where gateway connections are accepted.
+pub fn host(options: &Options) -> &str {
+    options.gateway.host.as_deref().unwrap_or("0.0.0.0")
+}
+
+/// Accepts and dials gateway connections until the hub stops.
+pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
+    let address = host_and_port(host(options), listener.local_addr()?.port());
+    tracing::info!("Gateway name is {}", routes::cluster_name(options));
+    tracing::info!("Listening for gateways connections on {address}");
+    let hub = hub.clone();
+    tokio::spawn(async move { hub.serve_gateways(listener).await });
+    Ok(())
+}
+
+/// `None` if this server is not part of a super-cluster. Reads the certificates.
+pub fn hub_options(options: &Options) -> anyhow::Result<Option<GatewayOptions>> {
+    let gateway = &options.gateway;
+    let (Some(name), Some(port)) = (&gateway.name, gateway.port) else {
+        return Ok(None);
+    };
+    let remotes = gateway.remotes.iter().map(|configured| {
+        remote(configured).with_context(|| format!("gateway {:?}", configured.name))
+    });
+    let remotes: Vec<GatewayRemote> = remotes.collect::<anyhow::Result<_>>()?;
+    let known: Vec<String> = remotes
+        .iter()
+        .flat_map(|remote| hosts(&remote.urls))
+        .collect();
+    let tls = gateway.tls.as_ref();
+    let password = gateway.password.clone().unwrap_or_default();
+    Ok(Some(GatewayOptions {
+        name: name.clone(),
+        host: host(options).to_owned(),
+        port: port.to_bind(),
+        advertise: gateway.advertise.clone(),
+        user: gateway.user.clone().map(|user| (user, password)),
+        tls: tls
+            .map(|tls| routes::route_tls(tls, &known))
+            .transpose()
+            .context("gateway tls")?,
+        admits: tls.and_then(|tls| routes::admission(tls, &known, gateway.user.as_deref())),
+        remotes,
+        reject_unknown: gateway.reject_unknown,
+        connect_retries: gateway.connect_retries,
+        connect_backoff: gateway.connect_backoff,
+        auth_timeout: gateway.authentication_timeout(),
+        timeouts: routes::link_timeouts(&gateway.timeouts),
+        connect_error_reports: options.connect_error_reports,
+        reconnect_error_reports: options.reconnect_error_reports,
+    }))
+}
+
+fn remote(configured: &options::GatewayRemote) -> anyhow::Result<GatewayRemote> {
+    let parse = |url: &String| Ok(ServerUrl::parse(url, "gateway", DEFAULT_PORT)?.into());
+    let urls: Vec<RouteUrl> = configured
+        .urls
+        .iter()
+        .map(parse)
+        .collect::<anyhow::Result<_>>()?;
+    let tls = match &configured.tls {
+        Some(tls) => Some(ClientTls {
+            config: tls::between_servers(tls, &hosts(&urls)).context("tls")?,
+            timeout: tls.timeout,
+        }),
+        None => None,
+    };
+    Ok(GatewayRemote {
+        name: configured.name.clone(),
+        urls,
+        tls,
+    })
+}
+
+fn hosts(urls: &[RouteUrl]) -> Vec<String> {
+    urls.iter().map(|url| url.host.clone()).collect()
+}

@@ -1,0 +1,96 @@
+//! The `leafnodes` block in the hub's terms.
+
+mod remotes;
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use hub::{Hub, LeafListener, LeafOptions, host_and_port};
+use identity::Permissions;
+use identity::authenticator::{ConnectionKind, GLOBAL_ACCOUNT, LeafRules, Secret, User};
+use settings::Options;
+use settings::options::Port;
+use tokio::net::TcpListener;
+
+use crate::ocsp::clients::Registry;
+use crate::{client_port, routes, tls};
+
+/// Where leafnodes are accepted.
+pub fn host(options: &Options) -> &str {
+    options.leafnodes.host.as_deref().unwrap_or("0.0.0.0")
+}
+
+/// Accepts leafnodes until the hub stops.
+pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
+    let address = host_and_port(host(options), listener.local_addr()?.port());
+    tracing::info!("Listening for leafnode connections on {address}");
+    let hub = hub.clone();
+    tokio::spawn(async move { hub.serve_leafnodes(listener).await });
+    Ok(())
+}
+
+/// Reads the certificates. Credentials files are read at each connect.
+pub fn hub_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<LeafOptions> {
+    let leafnodes = &options.leafnodes;
+    let listener = leafnodes.port.map(|port| listener(options, port, known));
+    let defaults = options.default_jetstream_domain.iter();
+    let open = defaults.filter(|(_, domain)| domain.is_empty());
+    Ok(LeafOptions {
+        listener: listener.transpose()?,
+        remotes: remotes::of(leafnodes, known)?,
+        reconnect: leafnodes.reconnect,
+        isolate: leafnodes.isolate,
+        timeouts: routes::link_timeouts(&leafnodes.timeouts),
+        open_jetstream_accounts: open.map(|(account, _)| account.clone()).collect(),
+        connect_error_reports: options.connect_error_reports,
+        reconnect_error_reports: options.reconnect_error_reports,
+    })
+}
+
+fn listener(options: &Options, port: Port, known: &Arc<Registry>) -> anyhow::Result<LeafListener> {
+    let leafnodes = &options.leafnodes;
+    let configured = leafnodes.tls.as_ref();
+    let encryption = configured.map(|tls| client_port::accepting_tls(tls, known));
+    Ok(LeafListener {
+        host: host(options).to_owned(),
+        port: port.to_bind(),
+        advertise: leafnodes.advertise.clone(),
+        no_advertise: leafnodes.no_advertise,
+        tls: encryption.transpose().context("leafnodes tls")?,
+        accepts: configured.map(tls::pin_check),
+        auth_timeout: leafnodes.authentication_timeout(),
+        compression: routes::compression(&leafnodes.compression),
+        min_version: leafnodes.min_version.clone(),
+    })
+}
+
+/// How leafnodes log in. A single user takes precedence over a key.
+pub fn rules(options: &Options) -> LeafRules {
+    let configured = &options.leafnodes.authorization;
+    let user = |name: &String, secret, account: &Option<String>, proxy_required| User {
+        name: name.clone(),
+        secret,
+        account: account.as_deref().unwrap_or(GLOBAL_ACCOUNT).to_owned(),
+        permissions: Permissions::default(),
+        allowed_connections: vec![ConnectionKind::LeafNode, ConnectionKind::LeafNodeWs],
+        proxy_required: proxy_required || configured.proxy_required,
+    };
+    let password = Secret::Password(configured.password.clone().unwrap_or_default());
+    let single = match (&configured.user, &configured.nkey) {
+        (Some(name), _) => Some(user(name, password, &configured.account, false)),
+        (None, Some(key)) => Some(user(key, Secret::Nkey, &configured.account, false)),
+        (None, None) => None,
+    };
+    let listed = configured.users.iter().map(|one| {
+        let password = Secret::Password(one.password.clone());
+        user(&one.user, password, &one.account, one.proxy_required)
+    });
+    let tls = options.leafnodes.tls.as_ref();
+    let tls = tls.filter(|_| options.leafnodes.port.is_some());
+    LeafRules {
+        map_certificates: single.is_none() && tls.is_some_and(|tls| tls.verify_and_map),
+        users: single.into_iter().chain(listed).collect(),
+        require_connection_type: options.leafnodes.require_connection_type,
+        account: configured.account.clone(),
+    }
+}
