@@ -4,7 +4,8 @@
 //! (all as variable-length numbers, the time zigzag), then name, headers and payload. An entry of which
 //! everything is zero ends the archive.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use primitives::varint;
 
 use crate::error::Error;
 use crate::s2::{Compressor, Decompressor};
@@ -13,8 +14,6 @@ use crate::s2::{Compressor, Decompressor};
 const MARK: &[u8] = b"NATSARC1";
 /// Longest name of an entry, in bytes; longer than any subject.
 const NAME_BYTES_MAX: u64 = 64 * 1024;
-/// Bytes of the longest variable-length number.
-const NUMBER_BYTES_MAX: usize = 10;
 
 /// One part of a backup: a message, or a file that describes the stream or a consumer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,12 +43,12 @@ impl Default for BackupWriter {
 
 impl BackupWriter {
     pub fn add(&mut self, entry: &Entry) {
-        let mut head = Vec::with_capacity(5 * NUMBER_BYTES_MAX);
-        put_number(&mut head, entry.name.len() as u64);
-        put_number(&mut head, zigzag(entry.time_ns));
-        put_number(&mut head, entry.seq);
-        put_number(&mut head, entry.headers.len() as u64);
-        put_number(&mut head, entry.payload.len() as u64);
+        let mut head = Vec::with_capacity(5 * varint::BYTES_MAX);
+        varint::put(&mut head, entry.name.len() as u64);
+        varint::put(&mut head, zigzag(entry.time_ns));
+        varint::put(&mut head, entry.seq);
+        varint::put(&mut head, entry.headers.len() as u64);
+        varint::put(&mut head, entry.payload.len() as u64);
         for part in [&head[..], &entry.name, &entry.headers, &entry.payload] {
             self.out.write(part);
         }
@@ -172,10 +171,13 @@ impl Head {
         let mut rest = input;
         let mut numbers = [0; 5];
         for number in &mut numbers {
-            match take_number(&mut rest)? {
-                Some(value) => *number = value,
-                None => return Ok(None),
-            }
+            let (value, length) = match varint::read_wrapping(rest) {
+                Ok(read) => read,
+                Err(varint::Error::Truncated) => return Ok(None),
+                Err(varint::Error::Overflow) => return Err(Error::Entry("number")),
+            };
+            *number = value;
+            rest.advance(length);
         }
         let [name, time, seq, headers, payload] = numbers;
         Ok(Some(Head {
@@ -199,30 +201,6 @@ impl Head {
                 limit_bytes: entry_bytes_max,
             }),
         }
-    }
-}
-
-fn put_number(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
-}
-
-/// Seven bits a byte, the lowest first; `None` if it is not all here.
-fn take_number(input: &mut &[u8]) -> Result<Option<u64>, Error> {
-    let mut value = 0;
-    for (position, &byte) in input.iter().enumerate().take(NUMBER_BYTES_MAX) {
-        value |= u64::from(byte & 0x7f) << (7 * position);
-        if byte < 0x80 {
-            input.advance(position + 1);
-            return Ok(Some(value));
-        }
-    }
-    match input.len() < NUMBER_BYTES_MAX {
-        true => Ok(None),
-        false => Err(Error::Entry("number")),
     }
 }
 

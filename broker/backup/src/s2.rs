@@ -4,14 +4,12 @@
 //! written here are blocks of Snappy, which S2 contains.
 
 mod block;
-mod checksum;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use wire::route::s2::{IDENTIFIER, checksum};
 
 use crate::error::Error;
 
-/// The chunk that every stream begins with.
-const IDENTIFIER: &[u8] = b"\xff\x06\x00\x00S2sTwO";
 const SNAPPY_IDENTIFIER: &[u8] = b"\xff\x06\x00\x00sNaPpY";
 const COMPRESSED: u8 = 0x00;
 const UNCOMPRESSED: u8 = 0x01;
@@ -69,7 +67,7 @@ impl Compressor {
         self.out.put_u8(kind);
         self.out
             .put_uint_le((content.len() + CHECKSUM_BYTES) as u64, 3);
-        self.out.put_u32_le(checksum::masked(&block));
+        self.out.put_u32_le(checksum(&block));
         self.out.put_slice(content);
     }
 
@@ -181,7 +179,7 @@ fn data(kind: u8, chunk: &[u8]) -> Result<Vec<u8>, Error> {
         _ if content.len() <= READ_BLOCK_BYTES_MAX => content.to_vec(),
         _ => return Err(Error::Damaged("invalid chunk length")),
     };
-    match checksum::masked(&block) == u32::from_le_bytes(*expected) {
+    match checksum(&block) == u32::from_le_bytes(*expected) {
         true => Ok(block),
         false => Err(Error::Damaged("checksum")),
     }

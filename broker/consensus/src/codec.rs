@@ -3,23 +3,17 @@
 //! Integers are LEB128 varints: most indexes, terms and lengths are small, and a heartbeat of an
 //! idle group should be about 40 bytes.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use primitives::varint;
 
 /// Bytes that do not follow the format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed {0}")]
 pub(crate) struct Malformed(pub &'static str);
 
-/// Longest encoding of a 64-bit integer.
-const VARINT_BYTES_MAX: u32 = 10;
-
 /// Appends an integer.
-pub(crate) fn put_varint(to: &mut BytesMut, mut value: u64) {
-    while value >= 0x80 {
-        to.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    to.put_u8(value as u8);
+pub(crate) fn put_varint(to: &mut BytesMut, value: u64) {
+    varint::put(to, value);
 }
 
 /// Appends a length and the bytes.
@@ -38,19 +32,12 @@ pub(crate) fn take_u8(from: &mut Bytes) -> Result<u8, Malformed> {
 
 /// Takes an integer off the front.
 pub(crate) fn take_varint(from: &mut Bytes) -> Result<u64, Malformed> {
-    let mut value = 0u64;
-    for i in 0..VARINT_BYTES_MAX {
-        let byte = take_u8(from)?;
-        let part = u64::from(byte & 0x7f);
-        if i == VARINT_BYTES_MAX - 1 && part > 1 {
-            return Err(Malformed("integer"));
-        }
-        value |= part << (7 * i);
-        if byte & 0x80 == 0 {
-            return Ok(value);
-        }
-    }
-    Err(Malformed("integer"))
+    let (value, length) = varint::read(from).map_err(|error| match error {
+        varint::Error::Truncated => Malformed("byte"),
+        varint::Error::Overflow => Malformed("integer"),
+    })?;
+    from.advance(length);
+    Ok(value)
 }
 
 /// Takes a length and as many bytes off the front, without copying them.

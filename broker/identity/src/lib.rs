@@ -15,6 +15,7 @@ pub mod creds;
 mod distinguished;
 pub mod jwt;
 mod login;
+mod network;
 pub mod nkey;
 mod permissions;
 pub mod xkey;

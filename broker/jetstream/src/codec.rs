@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use primitives::varint;
 
 /// Input that cannot have been written by this version of the crate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,12 +52,8 @@ impl Writer {
     }
 
     /// A LEB128 varint: one byte below 128, ten at most.
-    pub fn u64(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            self.out.put_u8(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.out.put_u8(value as u8);
+    pub fn u64(&mut self, value: u64) {
+        varint::put(&mut self.out, value);
     }
 
     /// Eight bytes: for values that use their whole range, such as times in nanoseconds.
@@ -138,19 +135,10 @@ impl Reader {
     }
 
     pub fn u64(&mut self, what: &'static str) -> Result<u64, Damaged> {
-        let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.u8(what)?;
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
-                return Err(self.damaged(what));
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(self.damaged(what))
+        let rest = self.input.get(self.offset..).unwrap_or_default();
+        let (value, length) = varint::read(rest).map_err(|_| self.damaged(what))?;
+        self.offset += length;
+        Ok(value)
     }
 
     pub fn i64(&mut self, what: &'static str) -> Result<i64, Damaged> {

@@ -14,7 +14,6 @@ pub mod config;
 pub mod consumer;
 pub mod copier;
 pub mod decimal;
-pub mod duration;
 pub mod error;
 pub mod fast;
 pub mod json;
@@ -26,6 +25,8 @@ pub mod snapshot;
 pub mod staging;
 pub mod stream;
 pub mod timestamp;
+
+pub use primitives::duration;
 
 pub use command::{Command, ProposalId, Publish};
 pub use config::StreamConfig;

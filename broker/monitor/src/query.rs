@@ -20,11 +20,10 @@ pub struct Query(BTreeMap<String, String>);
 impl Query {
     pub fn parse(query: &str) -> Query {
         let mut parameters = BTreeMap::new();
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             parameters
-                .entry(decode(name))
-                .or_insert_with(|| decode(value));
+                .entry(name.into_owned())
+                .or_insert_with(|| value.into_owned());
         }
         Query(parameters)
     }
@@ -76,30 +75,6 @@ fn invalid(name: &str, value: &str, wanted: &str) -> BadRequest {
     BadRequest::new(format!(
         "invalid value {value:?} for '{name}': must be {wanted}"
     ))
-}
-
-/// Percent signs and pluses decoded; what is not valid stays as it is.
-fn decode(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut decoded = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while let Some(&byte) = bytes.get(at) {
-        let hex = bytes.get(at + 1..at + 3).and_then(|digits| {
-            let digits = std::str::from_utf8(digits).ok()?;
-            u8::from_str_radix(digits, 16).ok()
-        });
-        match (byte, hex) {
-            (b'%', Some(value)) => {
-                decoded.push(value);
-                at += 3;
-                continue;
-            }
-            (b'+', _) => decoded.push(b' '),
-            _ => decoded.push(byte),
-        }
-        at += 1;
-    }
-    String::from_utf8_lossy(&decoded).into_owned()
 }
 
 #[cfg(test)]

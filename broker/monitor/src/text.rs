@@ -35,33 +35,7 @@ pub(crate) fn lasted(duration: Duration) -> String {
 
 /// A round trip with all its digits, in the unit that suits it: `5.517683ms`, `1m2.5s`.
 pub(crate) fn precise(duration: Duration) -> String {
-    let nanos = duration.as_nanos();
-    match nanos {
-        0 => "0s".to_owned(),
-        1..1_000 => format!("{nanos}ns"),
-        1_000..1_000_000 => format!("{}µs", decimal(nanos, 1_000)),
-        1_000_000..1_000_000_000 => format!("{}ms", decimal(nanos, 1_000_000)),
-        _ => {
-            let minutes = duration.as_secs() / MINUTE;
-            let seconds = decimal(nanos % (u128::from(MINUTE) * 1_000_000_000), 1_000_000_000);
-            match (minutes / 60, minutes % 60) {
-                (0, 0) => format!("{seconds}s"),
-                (0, minutes) => format!("{minutes}m{seconds}s"),
-                (hours, minutes) => format!("{hours}h{minutes}m{seconds}s"),
-            }
-        }
-    }
-}
-
-/// `value / unit` without trailing zeros. `unit` is a power of ten.
-fn decimal(value: u128, unit: u128) -> String {
-    let (whole, fraction) = (value / unit, value % unit);
-    if fraction == 0 {
-        return whole.to_string();
-    }
-    let width = unit.ilog10() as usize;
-    let digits = format!("{fraction:0width$}");
-    format!("{whole}.{}", digits.trim_end_matches('0'))
+    primitives::duration::go_text(nanos(duration))
 }
 
 /// Nanoseconds, as configuration durations are shown.

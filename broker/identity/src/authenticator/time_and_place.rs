@@ -35,24 +35,8 @@ fn is_allowed_source(networks: &[String], peer: Option<IpAddr>) -> bool {
     let Some(peer) = peer else { return false };
     let mut verdicts = networks
         .iter()
-        .map(|network| contains(network, peer.to_canonical()));
+        .map(|network| Some(crate::network::parse(network)?.contains(&peer.to_canonical())));
     verdicts.find(|verdict| *verdict != Some(false)) == Some(Some(true))
-}
-
-fn contains(network: &str, peer: IpAddr) -> Option<bool> {
-    let (base, bits) = network.split_once('/')?;
-    let base: IpAddr = base.parse().ok()?;
-    let bits: u32 = bits.parse().ok()?;
-    let (base, peer, width) = match (base, peer) {
-        (IpAddr::V4(base), IpAddr::V4(peer)) => {
-            (u128::from(base.to_bits()), u128::from(peer.to_bits()), 32)
-        }
-        (IpAddr::V6(base), IpAddr::V6(peer)) => (base.to_bits(), peer.to_bits(), 128),
-        _ => return Some(false),
-    };
-    let ignored = u32::checked_sub(width, bits)?;
-    // A shift by the whole width leaves nothing to compare.
-    Some((base ^ peer).checked_shr(ignored).unwrap_or(0) == 0)
 }
 
 /// How long a user may stay connected: `None` when it may not connect now, `Some(None)` when no
@@ -116,6 +100,8 @@ mod tests {
         check("::/0", "2001:db9::1", true);
         check("10.0.0.0/33", "10.0.0.0", false);
         check("10.0.0.0", "10.0.0.0", false);
+        check("010.0.0.0/8", "10.0.0.0", false);
+        check("10.1.2.3/008", "10.0.0.0", true);
         check("nonsense", "10.0.0.0", false);
         assert!(is_allowed_source(&[], None));
         assert!(!is_allowed_source(&["10.0.0.0/8".to_owned()], None));

@@ -55,7 +55,7 @@ impl UserClaims {
         let mut faults = Faults::default();
         faults.permissions(&self.body.limits);
         for network in &self.body.limits.src {
-            if !is_network(network) {
+            if crate::network::parse(network).is_none() {
                 faults.0.push(format!("invalid network {network:?}"));
             }
         }
@@ -376,17 +376,6 @@ fn activates(activation: &ActivationClaims, importer: &str, import: &Import) -> 
             subject.as_bytes(),
             activation.body.import_subject.as_bytes(),
         )
-}
-
-fn is_network(network: &str) -> bool {
-    let Some((base, bits)) = network.split_once('/') else {
-        return false;
-    };
-    let Ok(base) = base.parse::<std::net::IpAddr>() else {
-        return false;
-    };
-    let width = if base.is_ipv4() { 32 } else { 128 };
-    !bits.starts_with('+') && bits.parse::<u8>().is_ok_and(|bits| bits <= width)
 }
 
 #[cfg(test)]

@@ -1,15 +1,12 @@
 //! Reading and writing the small files beside the segments.
 
 use bytes::BufMut;
+use primitives::varint;
 use storage::format::{NewerFormat, check_magic};
 
 /// Appends an integer in as many bytes as it needs, seven bits each.
-pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
+pub(super) fn put_varint(out: &mut Vec<u8>, value: u64) {
+    varint::put(out, value);
 }
 
 /// Appends bytes with their length in front.
@@ -55,15 +52,9 @@ impl<'a> Decoder<'a> {
     }
 
     pub(super) fn varint(&mut self) -> Option<u64> {
-        let mut value = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.take(1)?[0];
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
+        let (value, length) = varint::read_wrapping(self.rest).ok()?;
+        self.take(length)?;
+        Some(value)
     }
 
     pub(super) fn varint_u32(&mut self) -> Option<u32> {

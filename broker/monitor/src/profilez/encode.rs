@@ -126,13 +126,8 @@ impl Message {
         self.bytes(field, &message.0);
     }
 
-    /// Seven bits in each byte, the lowest first.
-    fn varint(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            self.0.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.0.push(value as u8);
+    fn varint(&mut self, value: u64) {
+        primitives::varint::put(&mut self.0, value);
     }
 }
 

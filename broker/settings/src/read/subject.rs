@@ -2,49 +2,22 @@
 
 /// Tokens are separated by dots and not empty, hold no white space, and `>` is the last.
 pub fn is_valid(subject: &str) -> bool {
-    let mut tokens = subject.split('.').peekable();
-    while let Some(token) = tokens.next() {
-        let is_last = tokens.peek().is_none();
-        let has_space = token.contains([' ', '\t', '\n', '\r', '\u{c}']);
-        if token.is_empty() || has_space || (token == ">" && !is_last) {
-            return false;
-        }
-    }
-    true
+    ::subject::is_valid_subscribe(subject.as_bytes())
 }
 
 /// Whether a message could be published to it: valid and without wildcards.
 pub fn is_literal(subject: &str) -> bool {
-    is_valid(subject) && subject.split('.').all(|token| token != "*" && token != ">")
+    ::subject::is_valid_publish(subject.as_bytes())
 }
 
 /// Whether everything `subject` matches is also matched by `filter`.
 pub fn covers(filter: &str, subject: &str) -> bool {
-    let mut filter = filter.split('.');
-    let mut subject = subject.split('.');
-    loop {
-        match (filter.next(), subject.next()) {
-            (None, None) => return true,
-            (Some(">"), Some(_)) => return true,
-            (Some("*"), Some(token)) if token != ">" => {}
-            (Some(wanted), Some(token)) if wanted == token => {}
-            _ => return false,
-        }
-    }
+    ::subject::is_subset(subject.as_bytes(), filter.as_bytes())
 }
 
 /// Whether some message matches both.
 pub fn overlap(one: &str, other: &str) -> bool {
-    let mut one = one.split('.');
-    let mut other = other.split('.');
-    loop {
-        match (one.next(), other.next()) {
-            (None, None) => return true,
-            (Some(">"), Some(_)) | (Some(_), Some(">")) => return true,
-            (Some(a), Some(b)) if a == b || a == "*" || b == "*" => {}
-            _ => return false,
-        }
-    }
+    ::subject::overlaps(one.as_bytes(), other.as_bytes())
 }
 
 /// A subject a user may have permissions for, or for subscriptions `subject queue`.
