@@ -27,6 +27,10 @@ pub(crate) fn leaf_filter(hub: &Hub, account: &str, remote: &RemoteServer) -> Fi
         return filter;
     }
     filter.blocked = [&API[..], &BUCKETS].concat();
+    if account != hub.system_account() {
+        // Mirrors and sources get the answers of their origins on `$JSC.R.`.
+        filter.blocked.retain(|subject| *subject != "$JSC.>");
+    }
     let own = hub.jetstream();
     if own.is_on && !own.domain.is_empty() && own.domain != remote.domain {
         filter
