@@ -14,7 +14,6 @@ use routing::{
     account::{Account, AccountLimits},
     mesh::Mesh,
     rate::Rate,
-    reply_routes::ReplyPrefix,
     sharing::Sharing,
 };
 use tokio::sync::watch;
@@ -91,11 +90,10 @@ impl Hub {
     pub fn new(options: Options, authenticator: Arc<dyn Authenticator>) -> Arc<Hub> {
         let cluster = options.cluster.as_ref();
         let gateway_name = options.gateway.as_ref().map(|gateway| &gateway.name);
-        let reply_prefix =
-            gateway_name.map(|name| ReplyPrefix::new(name, &options.server.server_id));
         let mesh = Mesh::new(
             cluster.map(|cluster| cluster.permissions.clone()),
-            reply_prefix,
+            gateway_name.map(String::as_str),
+            &options.server.server_id,
         );
         let router = Router::new(RouterOptions {
             server_name: options.server.server_name.clone(),

@@ -3,7 +3,7 @@
 //! - `deliver` (here): what becomes of each kind of interest.
 //! - [`queue`]: which member of a queue group it is.
 //! - [`hops`]: which links it is sent on.
-//! - [`reply`]: replies that name their way back across gateways.
+//! - [`reply`]: replies that name their way back.
 
 mod hops;
 mod queue;
@@ -128,6 +128,7 @@ pub fn deliver<F: Followed>(message: &Message<'_>, matches: &Matches<Sub>, follo
     if message.relayed.is_none()
         && followed.trace().is_none()
         && let Some(prefix) = message.account.reply_routes.get(&message.subject)
+        && reply::needs_redirect(message, &prefix, matches)
     {
         return reply::redirect(message, prefix);
     }

@@ -53,6 +53,8 @@ pub enum Dialect {
     },
     Leaf {
         site: Site,
+        /// It is a hub that this server chose to dial. A peer that dials may call itself the hub, but gains no trust by it.
+        is_trusted: bool,
         /// It is told no interest of other leafnodes.
         is_isolated: bool,
         /// Every server of a clustered spoke has the same mappings and imports, and must not each get the message. They
@@ -84,6 +86,15 @@ impl Link {
         match &self.dialect {
             Dialect::Leaf { site, .. } => Some(site),
             Dialect::Route { .. } | Dialect::Gateway { .. } => None,
+        }
+    }
+
+    /// Whether what the peer says about senders and ways back is believed.
+    #[inline]
+    pub(crate) fn is_trusted(&self) -> bool {
+        match self.dialect {
+            Dialect::Leaf { is_trusted, .. } => is_trusted,
+            Dialect::Route { .. } | Dialect::Gateway { .. } => true,
         }
     }
 

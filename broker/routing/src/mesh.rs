@@ -16,8 +16,9 @@ use crate::{
 #[derive(Default)]
 pub struct Mesh {
     pub(crate) is_clustered: bool,
-    /// Present if this server has gateways.
-    pub(crate) reply_prefix: Option<ReplyPrefix>,
+    has_gateways: bool,
+    /// Names this server in a reply subject.
+    pub(crate) reply_prefix: ReplyPrefix,
     /// The links that interest is announced on: routes and inbound gateways.
     pub(crate) listeners: RwLock<Vec<Arc<Link>>>,
     /// Outbound gateways, which carry messages.
@@ -29,11 +30,13 @@ pub struct Mesh {
 impl Mesh {
     pub fn new(
         route_permissions: Option<Permissions>,
-        reply_prefix: Option<ReplyPrefix>,
+        gateway_name: Option<&str>,
+        server_id: &str,
     ) -> Arc<Mesh> {
         Arc::new(Mesh {
             is_clustered: route_permissions.is_some(),
-            reply_prefix,
+            has_gateways: gateway_name.is_some(),
+            reply_prefix: ReplyPrefix::new(gateway_name.unwrap_or_default(), server_id),
             route_permissions: RwLock::new(route_permissions.unwrap_or_default()),
             ..Mesh::default()
         })
@@ -44,7 +47,12 @@ impl Mesh {
     }
 
     pub fn has_gateways(&self) -> bool {
-        self.reply_prefix.is_some()
+        self.has_gateways
+    }
+
+    /// Whether a prefix names a server of this cluster.
+    pub(crate) fn is_own(&self, prefix: &ReplyPrefix) -> bool {
+        prefix.cluster == self.reply_prefix.cluster
     }
 
     /// Announces changes of interest on a link from now on. [`Mesh::announce_all`] tells it the present state.

@@ -1,8 +1,11 @@
-//! Replies across gateways.
+//! Replies that name their way back.
 //!
 //! Interest and messages travel on different gateway connections, so a request can overtake the subscription for its
 //! reply. While that subscription is new, the reply subject is therefore prefixed with the place where it was made:
 //! `_GR_.<cluster>.<server>.`. The responder's server hides the prefix from its clients and restores it on their reply.
+//!
+//! A clustered spoke has the same race when one server takes a request from the hub for another to answer, whose own
+//! link may also be down. It uses the same prefix on its routes.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -38,7 +41,7 @@ pub fn digest<const LEN: usize>(name: &[u8]) -> [u8; LEN] {
     std::array::from_fn(|at| DIGITS[usize::from(sum[at]) % DIGITS.len()])
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplyPrefix {
     pub cluster: Hash,
     pub server: Hash,

@@ -289,6 +289,7 @@ impl LeafSession {
             kind: peer.kind,
             dialect: Dialect::Leaf {
                 site: Site::new(site.as_bytes()),
+                is_trusted: answer.is_none() && peer.kind == LinkKind::Hub,
                 is_isolated,
                 ingress_group: ingress_group.map(Into::into),
             },

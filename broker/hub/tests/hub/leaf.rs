@@ -168,6 +168,33 @@ async fn a_clustered_leafnode_gets_a_mapped_message_once() {
 }
 
 #[tokio::test]
+async fn a_server_of_a_clustered_leafnode_answers_while_its_own_link_is_down() {
+    let hub = Server::named("HUB").await;
+    let terms = hub.accept_leaves(|_| {}).await;
+    let linked = Server::in_cluster("E1", "edge", &[]).await;
+    let unlinked = Server::in_cluster("E2", "edge", &[&linked]).await;
+    // A client that is there before would be told of the route.
+    linked.hear("routed", None);
+    unlinked.learns("routed").await;
+    let mut service = unlinked.modern().await;
+    service.send("SUB inside 1\r\n").await;
+    linked.learns("inside").await;
+    linked
+        .hub
+        .set_mappings("$G", &[mapping("outside", "inside")])
+        .unwrap();
+    linked.solicit(&[&terms]);
+    hub.learns("outside").await;
+    let mut requester = hub.modern().await;
+    requester
+        .send("SUB inbox 1\r\nPUB outside inbox 0\r\n\r\n")
+        .await;
+    service.expect("MSG inside 1 inbox 0\r\n\r\n").await;
+    service.send("PUB inbox 2\r\nok\r\n").await;
+    requester.expect("MSG inbox 1 2\r\nok\r\n").await;
+}
+
+#[tokio::test]
 async fn an_imported_stream_reaches_a_leafnode_once_under_its_new_name() {
     let hub = Server::named("HUB").await;
     let export = Export {
@@ -254,7 +281,7 @@ async fn a_leafnode_reaches_only_what_its_user_may() {
     hub.hear("secret", None);
     let mut leaf = bound_leaf(
         &terms,
-        r#"{"user":"edge","headers":true,"deny_pub":["down.no"]}"#,
+        r#"{"user":"edge","is_hub":true,"deny_pub":["down.no"]}"#,
     )
     .await;
     leaf.expect("LS+ >\r\n").await;

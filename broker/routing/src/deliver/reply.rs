@@ -1,4 +1,4 @@
-//! Replies on their way back to a request that came through a gateway; see [`crate::reply_routes`].
+//! Replies on their way back to where a request's prefix says; see [`crate::reply_routes`].
 
 use subject::Matches;
 use wire::Field;
@@ -11,7 +11,22 @@ use crate::{
     policy::{LinkKind, Source},
     reply_routes::ReplyPrefix,
     reserved,
+    subscription::Sub,
 };
+
+/// A detour through another server of a clustered spoke ends as soon as this one can reach the requester itself.
+#[cold]
+pub(super) fn needs_redirect(
+    message: &Message<'_>,
+    prefix: &ReplyPrefix,
+    matches: &Matches<Sub>,
+) -> bool {
+    let is_behind_hub = |sub: &Sub| {
+        sub.remote()
+            .is_some_and(|(remote, _)| remote.link.kind == LinkKind::Hub)
+    };
+    !(message.account.mesh.is_own(prefix) && matches.plain().iter().any(is_behind_hub))
+}
 
 /// Sends a reply that was published here to the place that its request named.
 #[cold]
@@ -24,7 +39,8 @@ pub(super) fn redirect(message: &Message<'_>, prefix: ReplyPrefix) -> bool {
         subject,
         ..*message
     };
-    match message.account.mesh.has_gateways() {
+    let mesh = &message.account.mesh;
+    match mesh.has_gateways() || mesh.is_own(&prefix) {
         true => to_requester(&prefixed),
         // A hub with gateways subscribes to all such subjects. Without one the prefix leads nowhere.
         false => to_subscribers(&prefixed, true) || to_subscribers(message, false),
@@ -35,8 +51,8 @@ pub(super) fn redirect(message: &Message<'_>, prefix: ReplyPrefix) -> bool {
 #[cold]
 pub fn to_requester(message: &Message<'_>) -> bool {
     let mesh = &message.account.mesh;
-    let (Some(own), Some((to, plain))) = (mesh.reply_prefix, ReplyPrefix::split(&message.subject))
-    else {
+    let own = mesh.reply_prefix;
+    let Some((to, plain)) = ReplyPrefix::split(&message.subject) else {
         return false;
     };
     let may_leave = !matches!(message.source(), Source::Link(kind) if !kind.is_ingress());

@@ -11,6 +11,7 @@ use crate::{
     deliver::{self, Message, Relayed, Unseen},
     delivery::Origin,
     policy::{LinkKind, Source},
+    reply_routes::ReplyPrefix,
     reserved,
     router::Router,
     sharing,
@@ -84,7 +85,7 @@ impl Inbound {
             return Ok(());
         }
         // A spoke could divert any subject with a prefix of its choice.
-        let reply_prefix = fields.reply_prefix.filter(|_| link.kind != LinkKind::Spoke);
+        let reply_prefix = fields.reply_prefix.filter(|_| link.is_trusted());
         if let Some(reply) = fields.reply.as_deref() {
             if let Some(prefix) = reply_prefix {
                 account.reply_routes.remember(reply, prefix, Instant::now());
@@ -123,7 +124,10 @@ impl Inbound {
             way: None,
             relayed: Some(&relayed),
         };
-        if plain_subject.len() < received.subject.len() && account.mesh.has_gateways() {
+        let is_for_mesh = |(to, _): (ReplyPrefix, _)| {
+            account.mesh.has_gateways() || link.kind == LinkKind::Route && account.mesh.is_own(&to)
+        };
+        if ReplyPrefix::split(&received.subject).is_some_and(is_for_mesh) {
             deliver::to_requester(&message);
         } else if let Some(matches) = cache.get(account.generation(), &message.subject) {
             deliver_traced(router, link, &message, matches, None);
@@ -182,7 +186,7 @@ fn attribute_to_spoke(
     received: &route::Message<'_>,
     reply: Option<Field<'_>>,
 ) -> Option<(usize, Vec<u8>)> {
-    if received.header_len == 0 || link.kind != LinkKind::Spoke {
+    if received.header_len == 0 || link.is_trusted() {
         return None;
     }
     let claimed = headers::request_info(received.headers(), &reply?)?;
@@ -205,6 +209,9 @@ fn deliver_mapped(
     if link.ingress_group().is_some() {
         // The hub sent it to this server alone, which serves the whole cluster with it.
         relayed.from = LinkKind::Spoke;
+        relayed
+            .reply_prefix
+            .get_or_insert(message.account.mesh.reply_prefix);
     }
     if link.ingress_group().is_some() || subject != message.subject {
         // The sender chose its queue groups for another subject.
@@ -248,7 +255,7 @@ fn deliver_traced(
         is_checked
             || !reserved::is_subject(destination)
                 && !link.filter.is_blocked(destination)
-                && (link.kind == LinkKind::Hub || permits(link, destination, None) == Ok(true))
+                && (link.is_trusted() || permits(link, destination, None) == Ok(true))
     };
     match arrival.wish(may_publish) {
         Wish::Unseen | Wish::Untraced(_) => drop(deliver::deliver(&message, matches, Unseen)),

@@ -103,15 +103,18 @@ fn split_shown(field: Field<'_>, mark: ShownMark) -> (Option<Field<'_>>, Option<
 pub(crate) fn reply_prefix(link: &Link, message: &Message<'_>) -> Option<ReplyPrefix> {
     let reply = message.reply?;
     let arrived_with = message.relayed.and_then(|relayed| relayed.reply_prefix);
+    let mesh = &message.account.mesh;
     match link.dialect {
         Dialect::Route { knows_sites, .. } => arrived_with.filter(|_| knows_sites),
-        Dialect::Leaf { .. } => arrived_with,
+        // Without gateways, a prefix of this cluster means nothing outside it.
+        Dialect::Leaf { .. } => {
+            arrived_with.filter(|prefix| mesh.has_gateways() || !mesh.is_own(prefix))
+        }
         Dialect::Gateway { .. } => arrived_with.or_else(|| {
             let account = message.account;
             let own = account
-                .mesh
-                .reply_prefix
-                .filter(|_| account.has_new_interest(&reply));
+                .has_new_interest(&reply)
+                .then_some(mesh.reply_prefix);
             // A service may relay a request with the reply subject that it was shown.
             account.reply_routes.get(&reply).or(own)
         }),
