@@ -114,6 +114,17 @@ impl WebSocket {
         }
     }
 
+    /// Puts a layer between the frames and what has carried them so far.
+    pub fn over(
+        self,
+        layer: impl FnOnce(Box<dyn AsyncStream>) -> Box<dyn AsyncStream>,
+    ) -> WebSocket {
+        WebSocket {
+            stream: layer(self.stream),
+            ..self
+        }
+    }
+
     pub fn is_compressed(&self) -> bool {
         self.is_compressed
     }

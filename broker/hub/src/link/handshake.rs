@@ -283,9 +283,17 @@ impl Handshake {
 
     /// Everything from here on is an S2 stream, in both directions.
     pub fn compress(self, level: Arc<CurrentLevel>) -> Handshake {
-        let packed = Packed::s2(self.stream.boxed(), &self.unread, level);
+        let transport = match self.stream {
+            // nats-server compresses the frames, not their content.
+            Stream::Layered(Transport::WebSocket(websocket)) => {
+                let packed =
+                    |below| Box::new(Packed::s2(below, b"", level)) as Box<dyn AsyncStream>;
+                Transport::WebSocket(Box::new(websocket.over(packed)))
+            }
+            stream => Transport::Packed(Box::new(Packed::s2(stream.boxed(), &self.unread, level))),
+        };
         Handshake {
-            stream: Stream::Layered(Transport::Packed(Box::new(packed))),
+            stream: Stream::Layered(transport),
             unread: Vec::new(),
             ..self
         }
