@@ -215,3 +215,21 @@ async fn a_cluster_member_without_quorum_serves_core_nats() {
     let message = tokio::time::timeout(DEADLINE, subscriber.next()).await;
     assert_eq!(message.ok().flatten().expect("it arrives").payload, "x");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_configuration_test_prints_warnings_and_checks_a_reload() {
+    let files = tempfile::tempdir().expect("temporary directories can be made");
+    let (is_accepted, log) = run(files.path(), "max_connect_line: 64KB", &["-t"]).await;
+    assert!(is_accepted, "{log}");
+    assert_says(&log, &["warning: max_connect_line has no effect"]);
+    for (new, is_reloadable) in [
+        ("max_payload: 1KB", true),
+        ("leafnodes { port: -1 }", false),
+    ] {
+        let new = format!("listen: \"127.0.0.1:-1\"\n{new}\n");
+        std::fs::write(files.path().join("new.conf"), new).expect("files can be written");
+        let (is_accepted, log) = run(files.path(), "", &["-t", "--test_reload", "new.conf"]).await;
+        assert_eq!(is_accepted, is_reloadable, "{log}");
+        assert_eq!(log.contains("cannot be reloaded"), !is_reloadable, "{log}");
+    }
+}

@@ -49,6 +49,7 @@ pub struct AskingClient {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     pub kind: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub r#type: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub nonce: String,

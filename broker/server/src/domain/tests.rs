@@ -101,6 +101,7 @@ fn an_account_that_uses_another_ones_jetstream_keeps_its_mappings() {
     let domain = Domain {
         name: Some("hub".to_owned()),
         system_account: "$SYS".to_owned(),
+        defaults: Default::default(),
     };
     let own = domain.add_to("A", &Sharing::default(), Vec::new());
     assert_eq!(own.len(), SUBJECTS.len());

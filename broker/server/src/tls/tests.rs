@@ -347,3 +347,29 @@ async fn is_accepted(accepts: &Tls, dials: Arc<ClientConfig>, name: &'static str
     let (accepted, _) = tokio::join!(acceptor.accept(here), connector.connect(name, there));
     accepted.is_ok()
 }
+
+#[tokio::test]
+async fn an_optional_certificate_is_verified_if_it_is_presented() {
+    let dir = tempfile::tempdir().unwrap();
+    let (own, _) = certificate(&dir, "one", host("one.example"));
+    let (other, _) = certificate(&dir, "two", host("two.example"));
+    let with = |certificates: Vec<CertificatePair>| Tls {
+        ca_file: Some(own.cert_file.clone()),
+        certificates,
+        verify_optional: true,
+        ..Tls::default()
+    };
+    let acceptor = tokio_rustls::TlsAcceptor::from(server(&with(vec![own.clone()])).unwrap());
+    for (presented, expected) in [
+        (None, true),
+        (Some(own.clone()), true),
+        (Some(other), false),
+    ] {
+        let (here, there) = tokio::io::duplex(64 * 1024);
+        let connector =
+            tokio_rustls::TlsConnector::from(client(&with(Vec::from_iter(presented))).unwrap());
+        let name = ServerName::try_from("one.example").unwrap();
+        let (accepted, _) = tokio::join!(acceptor.accept(here), connector.connect(name, there));
+        assert_eq!(accepted.is_ok(), expected);
+    }
+}

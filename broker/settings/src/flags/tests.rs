@@ -74,12 +74,16 @@ fn every_name_is_understood() {
                 super::Setter::Text(_) if definition.names.contains(&"signal") => "reload=1",
                 super::Setter::Text(_) => "x",
             };
-            // A configuration keeps `-t` from complaining.
-            let result = parse([format!("-{name}={value}"), "-c=x".to_owned()]);
+            // `-t` needs a configuration, and `--test_reload` needs `-t`.
+            let result = parse([
+                format!("-{name}={value}"),
+                "-c=x".to_owned(),
+                "-t".to_owned(),
+            ]);
             assert!(result.is_ok(), "-{name}: {result:?}");
         }
     }
-    assert_eq!(names, 64);
+    assert_eq!(names, 65);
 }
 
 #[test]

@@ -50,6 +50,12 @@ impl Options {
                     ));
                 }
             }
+            // A hub takes leafnodes with one cluster name for one site, and unnamed clusters share a default.
+            if self.cluster.port.is_some() && self.cluster.name.is_none() {
+                return Err(
+                    "a cluster with leafnode remotes requires `cluster.name` to be set".into(),
+                );
+            }
             // A standalone leafnode uses its server name as its cluster name.
             let is_standalone = self.cluster.name.is_none() && self.cluster.port.is_none();
             if is_standalone && self.server_name.as_deref() == Some("_") {

@@ -7,6 +7,7 @@ use crate::{Problems, Source};
 
 use super::{duration, scalars, subject, url};
 
+mod links;
 mod security;
 mod websocket;
 
