@@ -20,10 +20,18 @@ impl Hub {
         }
     }
 
+    /// Another server has so many leafnode links of an account. They count when a further one connects here.
+    pub fn note_leafnodes_elsewhere(&self, account: &str, server_id: &str, count: usize) {
+        if let Some(account) = self.existing_account(account) {
+            account.leaves_elsewhere.set(server_id, count);
+        }
+    }
+
     /// Another server is gone, and its clients with it.
     pub fn forget_clients_of(&self, server_id: &str) {
         for account in self.accounts() {
             account.elsewhere.set(server_id, 0);
+            account.leaves_elsewhere.set(server_id, 0);
         }
     }
 

@@ -137,7 +137,7 @@ pub fn account_info(sources: &Sources, name: &str) -> Result<AccountInfo, BadReq
         complete: true,
         jetstream_enabled: engine
             .is_some_and(|engine| engine.accounts().account_limits(name).is_some()),
-        leafnode_connections: 0,
+        leafnode_connections: snapshot.leafnodes,
         client_connections: snapshot.connections,
         subscriptions: snapshot.subscriptions,
         mappings: shared::mappings(hub, name),
@@ -225,6 +225,15 @@ pub struct MsgBytes {
     pub bytes: u64,
 }
 
+impl From<Traffic> for MsgBytes {
+    fn from(traffic: Traffic) -> MsgBytes {
+        MsgBytes {
+            msgs: traffic.messages,
+            bytes: traffic.bytes,
+        }
+    }
+}
+
 impl DataStats {
     pub fn new(msgs: u64, bytes: u64) -> DataStats {
         DataStats {
@@ -234,14 +243,11 @@ impl DataStats {
         }
     }
 
-    fn of_account(msgs: u64, bytes: u64, routes: Traffic) -> DataStats {
+    fn of_account(msgs: u64, bytes: u64, [routes, leafs, gateways]: [Traffic; 3]) -> DataStats {
         DataStats {
-            gateways: Some(MsgBytes::default()),
-            routes: Some(MsgBytes {
-                msgs: routes.messages,
-                bytes: routes.bytes,
-            }),
-            leafs: Some(MsgBytes::default()),
+            gateways: Some(gateways.into()),
+            routes: Some(routes.into()),
+            leafs: Some(leafs.into()),
             ..DataStats::new(msgs, bytes)
         }
     }
@@ -251,15 +257,17 @@ impl From<AccountSnapshot> for AccountStat {
     fn from(snapshot: AccountSnapshot) -> AccountStat {
         let received = (snapshot.in_messages, snapshot.in_bytes);
         let sent = (snapshot.out_messages, snapshot.out_bytes);
+        let links_in = [snapshot.routed_in, snapshot.leaf_in, snapshot.gateway_in];
+        let links_out = [snapshot.routed_out, snapshot.leaf_out, snapshot.gateway_out];
         AccountStat {
             acc: snapshot.name,
             name: snapshot.tag,
             conns: snapshot.connections,
-            leafnodes: 0,
-            total_conns: snapshot.connections,
+            leafnodes: snapshot.leafnodes,
+            total_conns: snapshot.connections + snapshot.leafnodes,
             num_subscriptions: snapshot.subscriptions,
-            sent: DataStats::of_account(sent.0, sent.1, snapshot.routed_out),
-            received: DataStats::of_account(received.0, received.1, snapshot.routed_in),
+            sent: DataStats::of_account(sent.0, sent.1, links_out),
+            received: DataStats::of_account(received.0, received.1, links_in),
             slow_consumers: snapshot.slow_consumers,
         }
     }
@@ -277,7 +285,9 @@ pub fn account_statz(sources: &Sources, options: &AccountStatzOptions) -> Accoun
             all
         }
     };
-    let is_shown = |snapshot: &AccountSnapshot| options.include_unused || snapshot.connections > 0;
+    let is_shown = |snapshot: &AccountSnapshot| {
+        options.include_unused || snapshot.connections + snapshot.leafnodes > 0
+    };
     AccountStatz {
         server_id: hub.options().server.server_id.clone(),
         now: text::now(),

@@ -1,13 +1,14 @@
-//! `connz`: the client connections.
+//! `connz`: the client and leafnode connections.
 
 use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};
 
-use hub::{ConnectionSnapshot, Hub, SubscriptionSnapshot};
+use hub::{ConnectionSnapshot, GatewayLink, Hub, SubscriptionSnapshot};
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
 use crate::certificate::PeerCertificate;
+use crate::interest::LeafInterest;
 use crate::options::{ConnectionState, ConnzOptions, Sort, window};
 use crate::query::BadRequest;
 use crate::subsz::SubDetail;
@@ -34,7 +35,8 @@ pub struct Connz {
 pub struct ConnInfo {
     pub cid: u64,
     pub kind: &'static str,
-    #[serde(rename = "type")]
+    /// Empty for a link to another server.
+    #[serde(rename = "type", skip_serializing_if = "str::is_empty")]
     pub client_type: &'static str,
     pub ip: String,
     pub port: u16,
@@ -102,7 +104,8 @@ pub fn connz(sources: &Sources, options: &ConnzOptions) -> Result<Connz, BadRequ
     let mut found = candidates(hub, options);
     // All of that account and state, whatever else is asked for.
     let total = found.len();
-    found.retain(|connection| is_wanted(hub, connection, options));
+    let mut leaves = LeafInterest::default();
+    found.retain(|connection| is_wanted(hub, &mut leaves, connection, options));
     order(&mut found, sort);
     let (offset, mut limit) = window(options.offset, options.limit);
     if options.cid != 0 {
@@ -110,7 +113,7 @@ pub fn connz(sources: &Sources, options: &ConnzOptions) -> Result<Connz, BadRequ
     }
     let page = found.into_iter().skip(offset).take(limit);
     let connections: Vec<_> = page
-        .map(|connection| info(hub, connection, options))
+        .map(|connection| info(hub, &mut leaves, connection, options))
         .collect();
     Ok(Connz {
         server_id: hub.options().server.server_id.clone(),
@@ -133,12 +136,18 @@ fn candidates(hub: &Hub, options: &ConnzOptions) -> Vec<ConnectionSnapshot> {
             "" => hub.connections(),
             account => hub.connections_of(account),
         });
+        found.extend(hub.leaf_snapshots().into_iter().map(|link| link.connection));
     }
     found.retain(|connection| options.acc.is_empty() || options.acc == connection.account);
     found
 }
 
-fn is_wanted(hub: &Hub, connection: &ConnectionSnapshot, options: &ConnzOptions) -> bool {
+fn is_wanted(
+    hub: &Hub,
+    leaves: &mut LeafInterest,
+    connection: &ConnectionSnapshot,
+    options: &ConnzOptions,
+) -> bool {
     // This server has no MQTT clients to find.
     if !options.mqtt_client.is_empty() {
         return false;
@@ -147,13 +156,18 @@ fn is_wanted(hub: &Hub, connection: &ConnectionSnapshot, options: &ConnzOptions)
     let hears = |sub: &SubscriptionSnapshot| subject::overlaps(sub.subject.as_bytes(), wanted);
     (options.cid == 0 || options.cid == connection.cid)
         && (options.user.is_empty() || options.user == connection.user)
-        && (wanted.is_empty() || subscriptions(hub, connection).iter().any(hears))
+        && (wanted.is_empty() || subscriptions(hub, leaves, connection).iter().any(hears))
 }
 
 /// Of a closed connection the first of those that it had.
-fn subscriptions(hub: &Hub, connection: &ConnectionSnapshot) -> Vec<SubscriptionSnapshot> {
+fn subscriptions(
+    hub: &Hub,
+    leaves: &mut LeafInterest,
+    connection: &ConnectionSnapshot,
+) -> Vec<SubscriptionSnapshot> {
     match &connection.remains {
         Some(remains) => remains.subscriptions.clone(),
+        None if connection.is_leaf => leaves.of(hub, connection),
         None => hub.subscriptions_of(connection.cid),
     }
 }
@@ -176,10 +190,30 @@ fn order(found: &mut [ConnectionSnapshot], sort: Sort) {
     }
 }
 
-fn info(hub: &Hub, connection: ConnectionSnapshot, options: &ConnzOptions) -> ConnInfo {
+/// A gateway link, as `gatewayz` shows it.
+pub(crate) fn gateway(hub: &Hub, link: GatewayLink) -> ConnInfo {
+    ConnInfo {
+        kind: "Gateway",
+        client_type: "",
+        name: link.remote.id,
+        ..info(
+            hub,
+            &mut LeafInterest::default(),
+            link.connection,
+            &ConnzOptions::default(),
+        )
+    }
+}
+
+fn info(
+    hub: &Hub,
+    leaves: &mut LeafInterest,
+    connection: ConnectionSnapshot,
+    options: &ConnzOptions,
+) -> ConnInfo {
     let detailed = options.subscriptions_detail;
     let subscriptions: Vec<SubscriptionSnapshot> = match options.subscriptions || detailed {
-        true => subscriptions(hub, &connection),
+        true => subscriptions(hub, leaves, &connection),
         false => Vec::new(),
     };
     let (certificates, jwt) = match (options.auth, &connection.remains) {
@@ -215,8 +249,12 @@ fn info(hub: &Hub, connection: ConnectionSnapshot, options: &ConnzOptions) -> Co
     let proxy = proxy.map(|key| Proxy { key });
     ConnInfo {
         cid: connection.cid,
-        kind: "Client",
+        kind: match connection.is_leaf {
+            true => "Leafnode",
+            false => "Client",
+        },
         client_type: match connection.is_websocket {
+            _ if connection.is_leaf => "",
             true => "websocket",
             false => "nats",
         },

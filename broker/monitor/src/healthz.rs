@@ -3,15 +3,19 @@
 use std::sync::Arc;
 
 use engine::{Engine, LocalStream};
+use jetstream::timestamp::Timestamp;
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::options::HealthzOptions;
-use crate::{Sources, Unready, jsz};
+use crate::{Sources, Unready, jsz, text};
 
 /// Problems that are listed at most.
 const MAX_PROBLEMS: usize = 1024;
 /// Committed entries a replica may still have to apply and be in order.
 const MAX_APPLY_LAG: u64 = 10_000;
+
+const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 const OK: u16 = 200;
 const BAD_REQUEST: u16 = 400;
@@ -72,6 +76,7 @@ pub fn healthz(sources: &Sources, options: &HealthzOptions) -> HealthStatus {
     let status = match (problems.is_empty(), details, code) {
         (true, _, _) => "ok",
         (false, false, UNAVAILABLE | NOT_FOUND) => "unavailable",
+        (false, _, _) if found.is_unavailable => "unavailable",
         (false, _, _) => "error",
     };
     let error = match details {
@@ -96,6 +101,8 @@ pub fn healthz(sources: &Sources, options: &HealthzOptions) -> HealthStatus {
 struct Found {
     problems: Vec<Problem>,
     code: Option<u16>,
+    /// The status is `unavailable` even with details, as nats-server has it for the opt-in checks.
+    is_unavailable: bool,
 }
 
 impl Found {
@@ -131,6 +138,19 @@ fn look(sources: &Sources, options: &HealthzOptions, found: &mut Found) {
     if let Err(Unready::Server(error)) = check {
         return found.add_plain(FAILED, ProblemKind::Connection, error);
     }
+    if options.leaf_remotes_connected {
+        look_at_leaf_remotes(sources, found);
+    }
+    if options.operators_valid && found.problems.is_empty() {
+        let now_s = text::now().0 / NANOS_PER_SECOND;
+        if let Some(error) = invalid_operators(&sources.facts().trusted_operators_claim, now_s) {
+            found.add_plain(UNAVAILABLE, ProblemKind::Connection, error);
+        }
+    }
+    if !found.problems.is_empty() {
+        found.is_unavailable = true;
+        return;
+    }
     if options.js_server_only {
         return;
     }
@@ -151,6 +171,44 @@ fn look(sources: &Sources, options: &HealthzOptions, found: &mut Found) {
         "" => look_at_all_streams(&engine, found),
         _ => look_at_one(&engine, options, found),
     }
+}
+
+fn look_at_leaf_remotes(sources: &Sources, found: &mut Found) {
+    let remotes = sources.hub.leaf_remotes().into_iter();
+    let mut errors: Vec<String> = remotes
+        .filter(|remote| !remote.is_connected)
+        .map(|remote| {
+            let urls = remote.addresses.iter().map(|url| format!("{url:?}"));
+            let (account, urls) = (&remote.account, urls.collect::<Vec<_>>().join(" "));
+            format!("leafnode remote for account {account:?} (urls=[{urls}]) is not connected")
+        })
+        .collect();
+    errors.sort_unstable();
+    for error in errors {
+        found.add_plain(UNAVAILABLE, ProblemKind::Connection, error);
+    }
+}
+
+/// `None` if there are no operators or one is valid. Otherwise names the last to expire, or the first to become valid.
+fn invalid_operators(operators: &[Value], now_s: i64) -> Option<String> {
+    let time = |claims: &Value, key: &str| claims[key].as_i64().unwrap_or(0);
+    let has_expired = |claims: &&Value| (1..=now_s).contains(&time(claims, "exp"));
+    let (expired, others): (Vec<_>, Vec<_>) = operators.iter().partition(has_expired);
+    if others.iter().any(|claims| time(claims, "nbf") <= now_s) {
+        return None;
+    }
+    let (claims, what, key) = match expired.into_iter().max_by_key(|one| time(one, "exp")) {
+        Some(last) => (last, "expired at", "exp"),
+        None => {
+            let first = others.into_iter().min_by_key(|one| time(one, "nbf"))?;
+            (first, "is not valid before", "nbf")
+        }
+    };
+    let at = Timestamp(time(claims, key).saturating_mul(NANOS_PER_SECOND));
+    Some(format!(
+        "trusted operator {} JWT {what} {at}",
+        claims["sub"]
+    ))
 }
 
 fn look_at_meta(engine: &Engine, found: &mut Found) {
@@ -282,4 +340,26 @@ fn trouble(engine: &Engine, asset: &LocalStream) -> Option<String> {
     }
     let lag = group.commit_lag();
     (lag > MAX_APPLY_LAG).then(|| format!("is not current: {lag} entries behind"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn one_valid_operator_is_enough() {
+        let operators = [
+            json!({"sub": "OLD", "nbf": 10, "exp": 60}),
+            json!({"sub": "NEW", "nbf": 120}),
+        ];
+        let at = |now_s| invalid_operators(&operators, now_s);
+        let early = "trusted operator \"OLD\" JWT is not valid before 1970-01-01T00:00:10Z";
+        let late = "trusted operator \"OLD\" JWT expired at 1970-01-01T00:01:00Z";
+        assert_eq!(at(5).as_deref(), Some(early));
+        assert_eq!(at(60).as_deref(), Some(late));
+        assert_eq!((at(10), at(120)), (None, None));
+        assert_eq!(invalid_operators(&[], 5), None);
+    }
 }

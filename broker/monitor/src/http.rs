@@ -12,14 +12,14 @@ use axum::serve::Listener;
 use serde::Serialize;
 
 use crate::options::{
-    AccountStatzOptions, AccountzOptions, ConnzOptions, HealthzOptions, IpqueueszOptions,
-    JszOptions, RaftzOptions, RoutezOptions, SubszOptions,
+    AccountStatzOptions, AccountzOptions, ConnzOptions, GatewayzOptions, HealthzOptions,
+    IpqueueszOptions, JszOptions, LeafzOptions, RaftzOptions, RoutezOptions, SubszOptions,
 };
 use crate::query::{BadRequest, Query};
 use crate::safez::{self, SafezOptions};
 use crate::{
-    Sources, accountz, connz, expvarz, healthz, index, ipqueuesz, jsz, metrics, raftz, routez,
-    subsz, threads, unserved, varz,
+    Sources, accountz, connz, expvarz, gatewayz, healthz, index, ipqueuesz, jsz, leafz, metrics,
+    raftz, routez, subsz, threads, varz,
 };
 
 /// Serves the endpoints under `base_path` until `shutdown` resolves.
@@ -77,14 +77,12 @@ const PAGES: &[(&str, Page)] = &[
         )))
     }),
     ("/leafz", |sources, query| {
-        // Nothing to filter, but what makes no sense is refused all the same.
-        query.flag("subs")?;
-        Ok(json(&unserved::leafz(sources)))
+        let options = LeafzOptions::from_query(query)?;
+        Ok(json(&leafz::leafz(sources, &options)))
     }),
     ("/gatewayz", |sources, query| {
-        query.flag("accs")?;
-        query.subscriptions()?;
-        Ok(json(&unserved::gatewayz(sources)))
+        let options = GatewayzOptions::from_query(query)?;
+        Ok(json(&gatewayz::gatewayz(sources, &options)))
     }),
     ("/raftz", groups),
     ("/healthz", health),

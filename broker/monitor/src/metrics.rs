@@ -7,6 +7,7 @@
 mod connections;
 mod definitions;
 mod jetstream;
+mod links;
 mod process;
 mod sheet;
 mod wal;
@@ -26,6 +27,8 @@ pub(crate) const CONTENT_TYPE: &str = prometheus::TEXT_FORMAT;
 const OTHER: &str = "other";
 /// Accounts shown under their own names.
 const MAX_ACCOUNTS: usize = 100;
+/// Leafnode remotes shown under their own names, and as many gateways.
+const MAX_REMOTES: usize = 100;
 /// Streams shown under their own names.
 const MAX_STREAMS: usize = 1000;
 /// Consumers shown under their own names.

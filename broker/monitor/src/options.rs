@@ -168,6 +168,58 @@ impl RoutezOptions {
     }
 }
 
+/// Options of `leafz`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct LeafzOptions {
+    pub subscriptions: bool,
+    /// Only the links and remotes of this account.
+    pub account: String,
+}
+
+impl LeafzOptions {
+    pub fn from_query(query: &Query) -> Result<LeafzOptions, BadRequest> {
+        Ok(LeafzOptions {
+            subscriptions: query.flag("subs")?,
+            account: query.text("acc"),
+        })
+    }
+}
+
+/// Options of `gatewayz`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct GatewayzOptions {
+    /// Only this cluster.
+    pub name: String,
+    pub accounts: bool,
+    /// Only this account; implies `accounts`.
+    pub account_name: String,
+    pub subscriptions: bool,
+    pub subscriptions_detail: bool,
+}
+
+impl GatewayzOptions {
+    pub fn from_query(query: &Query) -> Result<GatewayzOptions, BadRequest> {
+        let (subscriptions, subscriptions_detail) = query.subscriptions()?;
+        Ok(GatewayzOptions {
+            name: query.text("gw_name"),
+            accounts: query.flag("accs")?,
+            account_name: query.text("acc_name"),
+            subscriptions,
+            subscriptions_detail,
+        })
+    }
+
+    pub(crate) fn lists_accounts(&self) -> bool {
+        self.accounts || !self.account_name.is_empty()
+    }
+
+    pub(crate) fn includes(&self, account: &str) -> bool {
+        self.account_name.is_empty() || self.account_name == account
+    }
+}
+
 /// Options of `subsz`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -262,6 +314,10 @@ pub struct HealthzOptions {
     pub js_server_only: bool,
     /// Look at the meta group only.
     pub js_meta_only: bool,
+    /// Fail while a leafnode remote is not connected.
+    pub leaf_remotes_connected: bool,
+    /// Fail if no trusted operator's JWT is valid now.
+    pub operators_valid: bool,
     pub account: String,
     pub stream: String,
     pub consumer: String,
@@ -276,6 +332,8 @@ impl HealthzOptions {
             js_enabled_only: query.flag("js-enabled-only")?,
             js_server_only: query.flag("js-server-only")?,
             js_meta_only: query.flag("js-meta-only")?,
+            leaf_remotes_connected: query.flag("leaf-remotes-connected")?,
+            operators_valid: query.flag("operators-valid")?,
             account: query.text("account"),
             stream: query.text("stream"),
             consumer: query.text("consumer"),

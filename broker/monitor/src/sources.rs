@@ -13,11 +13,12 @@ use engine::{Engine, Queue, Running};
 use hub::Hub;
 use parking_lot::{Mutex, RwLock};
 
-use crate::{jsz::JetStreamLimits, process::CpuMeter, varz::TrustStats};
+use crate::{KnownServers, jsz::JetStreamLimits, process::CpuMeter, varz::TrustStats};
 
 /// The parts of a running server, and the facts about it that only its configuration knows.
 pub struct Sources {
     pub hub: Arc<Hub>,
+    pub servers: KnownServers,
     jetstream: Running,
     healthy: Box<dyn Fn() -> Result<(), Unready> + Send + Sync>,
     facts: RwLock<Arc<ServerFacts>>,
@@ -92,6 +93,10 @@ pub struct ServerFacts {
     /// What is configured for writes that take too long; empty for the default.
     pub write_timeout: &'static str,
     pub cluster_write_timeout: &'static str,
+    pub leaf_write_timeout: &'static str,
+    pub gateway_write_timeout: &'static str,
+    /// The certificates of leafnodes are checked with OCSP.
+    pub leaf_ocsp_peer_verify: bool,
     pub jetstream: Option<JetStreamFacts>,
 }
 
@@ -101,6 +106,8 @@ pub struct CertificateEnds {
     pub client: Option<SystemTime>,
     pub cluster: Option<SystemTime>,
     pub websocket: Option<SystemTime>,
+    pub leafnode: Option<SystemTime>,
+    pub gateway: Option<SystemTime>,
 }
 
 impl Default for ServerFacts {
@@ -128,6 +135,9 @@ impl Default for ServerFacts {
             cluster_urls: Vec::new(),
             write_timeout: "",
             cluster_write_timeout: "",
+            leaf_write_timeout: "",
+            gateway_write_timeout: "",
+            leaf_ocsp_peer_verify: false,
             jetstream: None,
         }
     }
@@ -157,6 +167,7 @@ impl Sources {
     ) -> Arc<Sources> {
         Arc::new(Sources {
             hub,
+            servers: KnownServers::default(),
             jetstream,
             healthy: Box::new(healthy),
             facts: RwLock::new(Arc::new(facts)),
@@ -172,6 +183,13 @@ impl Sources {
     /// `None` while JetStream is off.
     pub fn engine(&self) -> Option<Engine> {
         self.jetstream.get()
+    }
+
+    /// How many other servers share the system account, over links of any kind.
+    pub fn other_servers(&self) -> usize {
+        let peers = self.hub.route_peers();
+        let peers = peers.iter().map(|peer| peer.server_id.as_str());
+        self.servers.count_with(peers)
     }
 
     pub fn facts(&self) -> Arc<ServerFacts> {

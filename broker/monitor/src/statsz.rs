@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use hub::GatewaySnapshot;
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
@@ -39,14 +40,18 @@ pub struct ServerInfo {
 /// This server as the sender of its next system message.
 pub fn server_info(sources: &Sources) -> ServerInfo {
     let server = &sources.hub.options().server;
-    let cluster = sources.hub.cluster();
+    let cluster = sources.hub.cluster().map(|cluster| cluster.name.clone());
+    let gateway = sources.hub.gateway().map(|gateway| gateway.name.clone());
+    // A standalone leafnode is a cluster of its own name.
+    let is_leafnode = !sources.hub.leafnodes().remotes.is_empty();
+    let own = is_leafnode.then(|| server.server_name.clone());
     let facts = sources.facts();
     let jetstream = sources.engine().is_some();
     ServerInfo {
         name: server.server_name.clone(),
         host: sources.hub.client_place().0,
         id: server.server_id.clone(),
-        cluster: cluster.map_or(String::new(), |cluster| cluster.name.clone()),
+        cluster: gateway.or(cluster).or(own).unwrap_or_default(),
         domain: sources.hub.jetstream().domain.clone(),
         ver: server.version.clone(),
         tags: facts.tags.clone(),
@@ -84,6 +89,8 @@ pub struct ServerStats {
     pub stalled_clients: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<RouteStat>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gateways: Vec<GatewayStat>,
     pub active_servers: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jetstream: Option<JetStreamVarz>,
@@ -99,18 +106,44 @@ pub struct RouteStat {
     pub pending: usize,
 }
 
+/// A cluster to which this server has an outbound link.
+#[derive(Debug, Serialize)]
+pub struct GatewayStat {
+    pub gwid: u64,
+    pub name: String,
+    pub sent: DataStats,
+    /// Over all inbound links.
+    pub received: DataStats,
+    pub inbound_connections: usize,
+}
+
+fn gateway(cluster: GatewaySnapshot) -> Option<GatewayStat> {
+    let outbound = cluster.outbound?.connection;
+    let inbound = || cluster.inbound.iter().map(|link| &link.connection);
+    Some(GatewayStat {
+        gwid: outbound.cid,
+        sent: DataStats::new(outbound.out_messages, outbound.out_bytes),
+        received: DataStats::new(
+            inbound().map(|link| link.in_messages).sum(),
+            inbound().map(|link| link.in_bytes).sum(),
+        ),
+        inbound_connections: cluster.inbound.len(),
+        name: cluster.name,
+    })
+}
+
 fn is_zero(value: &u64) -> bool {
     *value == 0
 }
 
-/// How many accounts have clients or streams here. The system account always counts.
+/// How many accounts have clients, leafnodes or streams here. The system account always counts.
 fn active_accounts(sources: &Sources) -> usize {
     let hub = &sources.hub;
     let mut active = HashSet::from([hub.options().system_account.clone()]);
     let accounts = hub.account_snapshots().into_iter();
     active.extend(
         accounts
-            .filter(|account| account.connections > 0)
+            .filter(|account| account.connections + account.leafnodes > 0)
             .map(|account| account.name),
     );
     if let Some(engine) = sources.engine() {
@@ -159,8 +192,13 @@ pub fn statsz(sources: &Sources) -> ServerStats {
         stale_connections: totals.stale_connections.total(),
         stale_connection_stats: ByKind::unless_zero(totals.stale_connections),
         stalled_clients: totals.stalls,
-        active_servers: hub.route_peers().len() + 1,
+        active_servers: sources.other_servers() + 1,
         routes,
+        gateways: hub
+            .gateway_snapshots()
+            .into_iter()
+            .filter_map(gateway)
+            .collect(),
         jetstream: sources
             .engine()
             .map(|_| jsz::jetstream_varz(sources, false)),

@@ -1,14 +1,17 @@
 //! `varz`: the server as a whole.
 
+mod links;
+
 use std::collections::BTreeMap;
 
-use hub::RouteSnapshot;
+use hub::{RouteSnapshot, Traffic};
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::jsz::{self, JetStreamVarz};
 use crate::{FeatureFlags, ServerFacts, Sources, process, text};
+pub use links::{GatewayVarz, LeafVarz};
 
 #[derive(Debug, Serialize)]
 pub struct Varz {
@@ -48,8 +51,8 @@ pub struct Varz {
     pub max_payload: usize,
     pub max_pending: usize,
     pub cluster: ClusterVarz,
-    pub gateway: Map<String, Value>,
-    pub leaf: Map<String, Value>,
+    pub gateway: GatewayVarz,
+    pub leaf: LeafVarz,
     pub mqtt: Map<String, Value>,
     pub websocket: Map<String, Value>,
     pub jetstream: JetStreamVarz,
@@ -245,19 +248,31 @@ pub(crate) struct ClientTraffic {
 }
 
 impl ClientTraffic {
-    /// Everything but what the present routes moved.
+    /// Everything but what leafnodes, gateways and the present routes moved.
     pub fn new(sources: &Sources) -> ClientTraffic {
         let totals = sources.hub.totals();
         let routes = sources.hub.route_snapshots();
         let without = |all: u64, of_route: fn(&RouteSnapshot) -> u64| {
             all.saturating_sub(routes.iter().map(of_route).sum())
         };
-        ClientTraffic {
+        let mut clients = ClientTraffic {
             in_messages: without(totals.in_messages, |route| route.in_messages),
             in_bytes: without(totals.in_bytes, |route| route.in_bytes),
             out_messages: without(totals.out_messages, |route| route.out_messages),
             out_bytes: without(totals.out_bytes, |route| route.out_bytes),
+        };
+        for account in sources.hub.account_snapshots() {
+            clients.subtract(account.leaf_in, account.leaf_out);
+            clients.subtract(account.gateway_in, account.gateway_out);
         }
+        clients
+    }
+
+    fn subtract(&mut self, received: Traffic, sent: Traffic) {
+        self.in_messages = self.in_messages.saturating_sub(received.messages);
+        self.in_bytes = self.in_bytes.saturating_sub(received.bytes);
+        self.out_messages = self.out_messages.saturating_sub(sent.messages);
+        self.out_bytes = self.out_bytes.saturating_sub(sent.bytes);
     }
 }
 
@@ -299,8 +314,8 @@ pub fn varz(sources: &Sources) -> Varz {
         max_pending: limits.max_pending,
         remotes: hub.route_peers().len(),
         cluster: cluster(sources),
-        gateway: Map::new(),
-        leaf: Map::new(),
+        gateway: links::gateway(sources),
+        leaf: links::leaf(sources),
         mqtt: Map::new(),
         websocket: websocket(&facts),
         jetstream: jsz::jetstream_varz(sources, true),
@@ -317,7 +332,7 @@ pub fn varz(sources: &Sources) -> Varz {
         connections: totals.connections,
         total_connections: totals.total_connections,
         routes: totals.routes,
-        leafnodes: 0,
+        leafnodes: totals.leafnodes,
         in_msgs: totals.in_messages,
         in_bytes: totals.in_bytes,
         in_client_msgs: clients.in_messages,
@@ -366,7 +381,11 @@ fn websocket(facts: &ServerFacts) -> Map<String, Value> {
 
 fn cluster(sources: &Sources) -> ClusterVarz {
     let Some(cluster) = sources.hub.cluster() else {
-        return ClusterVarz::default();
+        let gateway = sources.hub.gateway();
+        return ClusterVarz {
+            name: gateway.map_or(String::new(), |gateway| gateway.name.clone()),
+            ..ClusterVarz::default()
+        };
     };
     let facts = sources.facts();
     ClusterVarz {

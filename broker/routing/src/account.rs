@@ -89,6 +89,8 @@ pub struct Account {
     /// Clients on this server.
     pub connections: AtomicUsize,
     pub elsewhere: Elsewhere,
+    /// Its leafnode links on other servers.
+    pub leaves_elsewhere: Elsewhere,
     pub in_messages: AtomicU64,
     pub in_bytes: AtomicU64,
     /// What other servers sent and were sent.
@@ -139,6 +141,7 @@ impl Account {
             begun: OnceLock::new(),
             connections: AtomicUsize::new(0),
             elsewhere: Elsewhere::default(),
+            leaves_elsewhere: Elsewhere::default(),
             in_messages: AtomicU64::new(0),
             in_bytes: AtomicU64::new(0),
             link_traffic: Default::default(),

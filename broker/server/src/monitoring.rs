@@ -93,6 +93,7 @@ pub fn reloaded_facts(sources: &Sources, hub: &Hub, options: &Options) -> Server
 
 fn facts(options: &Options, hub: &Hub) -> ServerFacts {
     let tls = options.tls.as_ref();
+    let leaf_tls = options.leafnodes.tls.as_ref();
     let operators = options.operators.iter();
     let operators: Vec<&str> = operators.map(|operator| token_in(&operator.text)).collect();
     ServerFacts {
@@ -106,6 +107,8 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
             client: tls.and_then(tls::not_after),
             cluster: options.cluster.tls.as_ref().and_then(tls::not_after),
             websocket: options.websocket.tls.as_ref().and_then(tls::not_after),
+            leafnode: leaf_tls.and_then(tls::not_after),
+            gateway: options.gateway.tls.as_ref().and_then(tls::not_after),
         },
         http_host: http_host(options),
         http_base_path: options.monitoring.base_path.clone(),
@@ -124,6 +127,9 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
             .collect(),
         write_timeout: shown(options.limits.write_timeout),
         cluster_write_timeout: shown(options.cluster.write_timeout),
+        leaf_write_timeout: shown(options.leafnodes.timeouts.write_timeout),
+        gateway_write_timeout: shown(options.gateway.timeouts.write_timeout),
+        leaf_ocsp_peer_verify: leaf_tls.is_some_and(ocsp::clients::asks),
         ..ServerFacts::default()
     }
 }

@@ -10,6 +10,7 @@ mod encoding;
 mod envelope;
 mod events;
 mod request;
+mod servers;
 mod subscribers;
 mod user;
 
@@ -50,6 +51,9 @@ struct Shared {
     /// Requests of ordinary accounts.
     waiting_of_users: mpsc::Sender<Request>,
     reload: Reload,
+    /// Held from numbering a heartbeat or connection count until it is published: nats-server logs an error for one that
+    /// arrives out of order.
+    sequence_order: Mutex<()>,
     /// Subscriptions by account.
     subscriptions: Mutex<BTreeMap<String, Vec<SubscriptionId>>>,
 }
@@ -93,6 +97,7 @@ pub fn start(
         waiting,
         waiting_of_users,
         reload,
+        sequence_order: Mutex::default(),
         subscriptions: Mutex::default(),
     });
     shared.serve_system();
@@ -106,6 +111,7 @@ pub fn start(
         tokio::spawn(events::tell_traces(shared.clone())),
         tokio::spawn(events::tell_connections(shared.clone())),
         tokio::spawn(elsewhere::count(shared.clone())),
+        tokio::spawn(servers::track(shared.clone())),
     ];
     SystemServices { shared, tasks }
 }
@@ -250,6 +256,15 @@ impl Shared {
                 tracing::debug!("system request dropped: queue is full");
             }
         })
+    }
+
+    /// Whether the system account may reach servers beyond this server's routes.
+    fn may_have_links(&self) -> bool {
+        let leafnodes = self.hub.leafnodes();
+        let mut remotes = leafnodes.remotes.iter();
+        self.hub.gateway().is_some()
+            || leafnodes.listener.is_some()
+            || remotes.any(|remote| remote.terms.account == self.system.name())
     }
 
     fn publish(&self, account: &Arc<Account>, subject: &[u8], payload: &[u8]) {

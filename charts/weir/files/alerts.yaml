@@ -80,6 +80,22 @@ groups:
           summary: Broker {{ $labels.pod }} is missing a route to another broker
           description: Check the network between the Cluster's pods on port 6222, and the brokers' logs.
           runbook_url: docs/troubleshooting.md#weirroutedown
+      - alert: WeirLeafnodeRemoteDown
+        expr: weir_leafnode_remote_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.pod }} is not connected to leafnode remote {{ $labels.remote }} of account {{ $labels.account }}
+          description: The broker keeps serving local clients and retries. /leafz on its monitoring port shows the last error.
+          runbook_url: docs/troubleshooting.md#weirleafnoderemotedown
+      - alert: WeirGatewayDown
+        expr: weir_gateway_up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.pod }} has no gateway link to cluster {{ $labels.gateway }}
+          description: Messages published on this broker do not reach that cluster. /gatewayz on its monitoring port shows the last error.
+          runbook_url: docs/troubleshooting.md#weirgatewaydown
   - name: weir-operator
     rules:
       - alert: WeirOperatorAbsent

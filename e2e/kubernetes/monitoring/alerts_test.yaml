@@ -72,6 +72,19 @@ tests:
       - expr: 'count by (pod) (ALERTS{alertname="WeirRouteDown", alertstate="firing"})'
         eval_time: 4m
         exp_samples: [{labels: '{pod="c-1"}', value: 1}, {labels: '{pod="c-2"}', value: 1}]
+  - name: links that stay down, and links that reconnect
+    interval: 1m
+    input_series:
+      - {series: 'weir_leafnode_remote_up{pod="c-0", account="A", remote="hub:7422"}', values: "0x10"}
+      - {series: 'weir_leafnode_remote_up{pod="c-1", account="A", remote="hub:7422"}', values: "1 1 1 0 0 1 0 0 1 1 1"}
+      - {series: 'weir_gateway_up{pod="c-0", gateway="west"}', values: "1 1 1 1 1 1 1 0 1 1 1"}
+      - {series: 'weir_gateway_up{pod="c-1", gateway="west"}', values: "0x10"}
+    promql_expr_test:
+      - expr: 'count by (alertname, pod) (ALERTS{alertname=~"WeirLeafnodeRemoteDown|WeirGatewayDown", alertstate="firing"})'
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="WeirLeafnodeRemoteDown", pod="c-0"}', value: 1}
+          - {labels: '{alertname="WeirGatewayDown", pod="c-1"}', value: 1}
   - name: a full disk, an unhealthy broker, slow readers
     interval: 15s
     input_series:

@@ -6,7 +6,7 @@ use hub::{AccountSnapshot, RouteSnapshot};
 
 use super::definitions::*;
 use super::sheet::Sheet;
-use super::{MAX_ACCOUNTS, OTHER};
+use super::{MAX_ACCOUNTS, OTHER, links};
 use crate::Sources;
 
 pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
@@ -21,8 +21,18 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
     sheet.count(&SLOW_CONSUMERS, &[], totals.slow_consumers.total());
     sheet.count(&STALE_CONNECTIONS, &[], totals.stale_connections.total());
     sheet.count(&PANICS, &[], totals.panics);
-    for account in capped(sources.hub.account_snapshots(), MAX_ACCOUNTS) {
+    let accounts = sources.hub.account_snapshots();
+    links::fill(&sources.hub, &accounts, sheet);
+    let has_leafnodes = links::has_leafnodes(&sources.hub);
+    for account in capped(accounts, MAX_ACCOUNTS) {
         fill_account(&account, sheet);
+        if has_leafnodes {
+            sheet.count(
+                &ACCOUNT_LEAFNODES,
+                &[&account.name],
+                account.leafnodes as u64,
+            );
+        }
     }
     for (name, remote) in remotes(&sources.hub.route_snapshots()) {
         let name = [name];
@@ -86,6 +96,7 @@ fn capped(mut accounts: Vec<AccountSnapshot>, max: usize) -> Vec<AccountSnapshot
     };
     for account in accounts.drain(max..) {
         other.connections += account.connections;
+        other.leafnodes += account.leafnodes;
         other.subscriptions += account.subscriptions;
         other.in_messages += account.in_messages;
         other.in_bytes += account.in_bytes;

@@ -55,13 +55,13 @@ definitions! {
     SUBSCRIPTIONS: GAUGE "weir_subscriptions" []
         "Client and internal subscriptions.";
     RECEIVED_MESSAGES: COUNTER "weir_received_messages_total" []
-        "Messages received from clients and routes.";
+        "Messages received from clients and other servers.";
     RECEIVED_BYTES: COUNTER "weir_received_bytes_total" []
-        "Header and payload bytes received from clients and routes.";
+        "Header and payload bytes received from clients and other servers.";
     SENT_MESSAGES: COUNTER "weir_sent_messages_total" []
-        "Messages sent to clients and routes.";
+        "Messages sent to clients and other servers.";
     SENT_BYTES: COUNTER "weir_sent_bytes_total" []
-        "Header and payload bytes sent to clients and routes.";
+        "Header and payload bytes sent to clients and other servers.";
     SLOW_CONSUMERS: COUNTER "weir_slow_consumers_total" []
         "Connections closed as slow consumers.";
     STALE_CONNECTIONS: COUNTER "weir_stale_connections_total" []
@@ -98,6 +98,44 @@ definitions! {
         "Messages sent to the remote server since the route connected.";
     ROUTE_SENT_BYTES: COUNTER "weir_route_sent_bytes_total" ["remote"]
         "Header and payload bytes sent to the remote server since the route connected.";
+
+    // Leafnodes.
+    LEAFNODES: GAUGE "weir_leafnodes_open" []
+        "Established leafnode links, accepted and solicited.";
+    ACCOUNT_LEAFNODES: GAUGE "weir_account_leafnodes_open" ["account"]
+        "Established leafnode links of the account.";
+    LEAF_REMOTE_UP: GAUGE "weir_leafnode_remote_up" ["account", "remote"]
+        "1 if the configured leafnode remote is connected, else 0. A remote is named by its first address.";
+    LEAF_PENDING: GAUGE "weir_leafnode_pending_bytes" []
+        "Bytes pending to be sent, summed over all leafnode links.";
+    LEAF_RTT: GAUGE "weir_leafnode_max_round_trip_seconds" []
+        "Highest RTT among the leafnode links; absent until the first measurement.";
+    LEAF_RECEIVED_MESSAGES: COUNTER "weir_leafnode_received_messages_total" []
+        "Messages received over leafnode links.";
+    LEAF_RECEIVED_BYTES: COUNTER "weir_leafnode_received_bytes_total" []
+        "Header and payload bytes received over leafnode links.";
+    LEAF_SENT_MESSAGES: COUNTER "weir_leafnode_sent_messages_total" []
+        "Messages sent over leafnode links.";
+    LEAF_SENT_BYTES: COUNTER "weir_leafnode_sent_bytes_total" []
+        "Header and payload bytes sent over leafnode links.";
+
+    // Gateways.
+    GATEWAY_UP: GAUGE "weir_gateway_up" ["gateway"]
+        "1 if the outbound link to the configured or discovered cluster is established, else 0.";
+    GATEWAY_INBOUND: GAUGE "weir_gateway_inbound_connections" ["gateway"]
+        "Inbound links from the other cluster's servers.";
+    GATEWAY_PENDING: GAUGE "weir_gateway_pending_bytes" ["gateway"]
+        "Bytes pending to be sent to the other cluster.";
+    GATEWAY_RTT: GAUGE "weir_gateway_round_trip_seconds" ["gateway"]
+        "Last measured RTT of the outbound link; absent until the first measurement.";
+    GATEWAY_RECEIVED_MESSAGES: COUNTER "weir_gateway_received_messages_total" []
+        "Messages received from all other clusters.";
+    GATEWAY_RECEIVED_BYTES: COUNTER "weir_gateway_received_bytes_total" []
+        "Header and payload bytes received from all other clusters.";
+    GATEWAY_SENT_MESSAGES: COUNTER "weir_gateway_sent_messages_total" ["gateway"]
+        "Messages sent to the other cluster since the outbound link connected.";
+    GATEWAY_SENT_BYTES: COUNTER "weir_gateway_sent_bytes_total" ["gateway"]
+        "Header and payload bytes sent to the other cluster since the outbound link connected.";
 
     // JetStream.
     API_REQUESTS: COUNTER "weir_jetstream_api_requests_total" []

@@ -26,6 +26,8 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
         ("client", ends.client),
         ("cluster", ends.cluster),
         ("websocket", ends.websocket),
+        ("leafnode", ends.leafnode),
+        ("gateway", ends.gateway),
     ] {
         if let Some(end) = end.and_then(|end| end.duration_since(UNIX_EPOCH).ok()) {
             sheet.put(&CERTIFICATE_END, &[listener], end.as_secs_f64());

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod http;
+mod links;
 mod pages;
 mod scrape;
 mod support;

@@ -30,7 +30,7 @@ fn keys(value: &Value, path: &str, found: &mut BTreeSet<String>) {
 
 /// Compares a page with the recorded keys. `differences` names what is known to differ: `-key` for
 /// a key, and all below it, that this server does not have, `+key` for one that only it has.
-fn check(page: &Value, golden: &str, differences: &[&str]) {
+pub fn check(page: &Value, golden: &str, differences: &[&str]) {
     let mut ours = BTreeSet::new();
     keys(page, "", &mut ours);
     let mut theirs: BTreeSet<String> = golden.lines().map(str::to_owned).collect();

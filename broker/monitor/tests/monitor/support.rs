@@ -22,7 +22,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 /// Longest time that anything in these tests may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+pub const PATIENCE: Duration = Duration::from_secs(20);
 
 pub struct Server {
     pub hub: Arc<Hub>,
@@ -34,7 +34,11 @@ pub struct Server {
 impl Server {
     /// A server with the accounts `A` and `$SYS`.
     pub async fn start() -> Server {
-        Server::with(None).await
+        Server::with(named("NTEST", "n1"), None).await
+    }
+
+    pub async fn start_with(options: hub::Options) -> Server {
+        Server::with(options, None).await
     }
 
     pub async fn start_with_jetstream() -> Server {
@@ -43,18 +47,10 @@ impl Server {
         let wal = Wal::open(fs.clone(), &PathBuf::from("wal"), options).unwrap();
         let writing = wal.clone();
         std::thread::spawn(move || writing.run_writer());
-        Server::with(Some((fs, wal))).await
+        Server::with(named("NTEST", "n1"), Some((fs, wal))).await
     }
 
-    async fn with(jetstream: Option<(Arc<SimFs>, Wal)>) -> Server {
-        let options = hub::Options {
-            server: hub::ServerFacts {
-                server_id: "NTEST".to_owned(),
-                server_name: "n1".to_owned(),
-                ..Default::default()
-            },
-            ..Default::default()
-        };
+    async fn with(options: hub::Options, jetstream: Option<(Arc<SimFs>, Wal)>) -> Server {
         let hub = Hub::new(options, Arc::new(Everybody));
         hub.account("$SYS");
         hub.account("A");
@@ -128,6 +124,17 @@ impl Drop for Server {
             // Ends the writer's thread; the disk is only simulated.
             wal.close().ok();
         }
+    }
+}
+
+pub fn named(id: &str, name: &str) -> hub::Options {
+    hub::Options {
+        server: hub::ServerFacts {
+            server_id: id.to_owned(),
+            server_name: name.to_owned(),
+            ..Default::default()
+        },
+        ..Default::default()
     }
 }
 

@@ -103,7 +103,7 @@ impl ClaimsService {
         system_account: &str,
     ) {
         let place = resolver.place();
-        place.source.attach(hub, system_account);
+        place.source.attach(sources, system_account);
         let mut services = std::mem::take(&mut *resolver.services.lock());
         for earlier in services.drain(..) {
             hub.unsubscribe(earlier);

@@ -1,6 +1,5 @@
 //! Who is asked for the token of an account that is not here.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -8,6 +7,7 @@ use anyhow::{Context, bail};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use hub::{Delivery, Hub, Publish};
+use monitor::Sources;
 use parking_lot::Mutex;
 use settings::options::{DirectoryKind, Resolver};
 use tokio::sync::mpsc;
@@ -25,7 +25,7 @@ pub enum Source {
     /// There are no others than those that are here.
     Nowhere,
     Web(WebSource),
-    /// The other servers of the cluster.
+    /// The other servers that share the system account.
     Servers(Servers),
 }
 
@@ -52,6 +52,7 @@ pub struct Servers {
 
 struct Link {
     hub: Weak<Hub>,
+    sources: Weak<Sources>,
     system_account: String,
 }
 
@@ -94,10 +95,11 @@ impl Source {
     }
 
     /// The other servers can be reached from now on.
-    pub fn attach(&self, hub: &Arc<Hub>, system_account: &str) {
+    pub fn attach(&self, sources: &Arc<Sources>, system_account: &str) {
         if let Some(servers) = self.servers() {
             servers.link.get_or_init(|| Link {
-                hub: Arc::downgrade(hub),
+                hub: Arc::downgrade(&sources.hub),
+                sources: Arc::downgrade(sources),
                 system_account: system_account.to_owned(),
             });
         }
@@ -173,9 +175,9 @@ impl Servers {
     /// The first token that one of them has.
     async fn ask(&self, account: &str) -> anyhow::Result<Bytes> {
         let (hub, system_account) = self.link().context("not connected to other servers yet")?;
-        let routes = hub.route_snapshots().into_iter();
-        let others: BTreeSet<String> = routes.map(|route| route.remote_id).collect();
-        if others.is_empty() {
+        let sources = self.link.get().and_then(|link| link.sources.upgrade());
+        let others = sources.map_or(0, |sources| sources.other_servers());
+        if others == 0 {
             bail!("account jwt not found");
         }
         let (sender, mut answers) = mpsc::channel(MAX_ANSWERS);
@@ -194,7 +196,7 @@ impl Servers {
             ..Publish::default()
         };
         hub.publish(&hub.account(system_account), &publish);
-        let asked = others.len() + usize::from(self.is_one);
+        let asked = others + usize::from(self.is_one);
         let first = async {
             // Those who do not have it say so.
             for _ in 0..asked {

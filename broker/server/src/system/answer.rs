@@ -1,14 +1,15 @@
 //! Answers requests.
 
 use monitor::options::{
-    AccountStatzOptions, AccountzOptions, ConnzOptions, HealthzOptions, IpqueueszOptions,
-    JszOptions, ProfilezOptions, RaftzOptions, RoutezOptions, SubszOptions,
+    AccountStatzOptions, AccountzOptions, ConnzOptions, GatewayzOptions, HealthzOptions,
+    IpqueueszOptions, JszOptions, LeafzOptions, ProfilezOptions, RaftzOptions, RoutezOptions,
+    SubszOptions,
 };
 use monitor::safez::{self, SafezOptions};
 use monitor::statsz::{self, ServerInfo};
 use monitor::{
-    Sources, accountz, connz, expvarz, healthz, ipqueuesz, jsz, profilez, raftz, routez, subsz,
-    unserved, varz,
+    Sources, accountz, connz, expvarz, gatewayz, healthz, ipqueuesz, jsz, leafz, profilez, raftz,
+    routez, subsz, varz,
 };
 use wire::CloseReason;
 
@@ -65,8 +66,14 @@ async fn of_server(sources: &Sources, server: &ServerInfo, asked: OfServer, body
             let options: RoutezOptions = options(body)?;
             envelope::data(server, routez::routez(sources, &options))
         }
-        OfServer::Gatewayz => envelope::data(server, unserved::gatewayz(sources)),
-        OfServer::Leafz => envelope::data(server, unserved::leafz(sources)),
+        OfServer::Gatewayz => {
+            let options: GatewayzOptions = options(body)?;
+            envelope::data(server, gatewayz::gatewayz(sources, &options))
+        }
+        OfServer::Leafz => {
+            let options: LeafzOptions = options(body)?;
+            envelope::data(server, leafz::leafz(sources, &options))
+        }
         OfServer::Accountz => {
             let options: AccountzOptions = options(body)?;
             envelope::result(server, accountz::accountz(sources, &options))
@@ -125,7 +132,11 @@ fn of_account(
             options.acc = name;
             envelope::result(server, connz::connz(sources, &options))
         }
-        OfAccount::Leafz => envelope::data(server, unserved::leafz(sources)),
+        OfAccount::Leafz => {
+            let mut options: LeafzOptions = options(body)?;
+            options.account = name;
+            envelope::data(server, leafz::leafz(sources, &options))
+        }
         OfAccount::Jsz => {
             let options: JszOptions = options(body)?;
             if !jsz::is_asked(sources, &options) {

@@ -1,16 +1,17 @@
-//! Servers of a cluster tell each other how many clients accounts have whose connections are limited: the limit counts
-//! all of them.
+//! Servers that share the system account tell each other the clients and leafnodes of accounts that limit them: a
+//! limit counts those of all servers.
 //!
 //! Each server listens for accounts with a limit only, and tells who listens.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use hub::{Delivery, Hub, RouteEvent, SubscriptionId, WatchId};
+use hub::{Delivery, RouteEvent};
 use serde::Deserialize;
 use tokio::sync::mpsc;
 
+use super::servers::{self, Listening};
 use super::{Shared, events};
 
 /// How often accounts are looked for whose limit is new or gone.
@@ -23,6 +24,7 @@ enum News {
         account: String,
         server_id: String,
         count: usize,
+        leafnodes: usize,
     },
     /// Somebody may have begun to listen for this account.
     Asked(String),
@@ -37,6 +39,8 @@ struct Told {
     server: Server,
     acc: String,
     conns: usize,
+    #[serde(default)]
+    leafnodes: usize,
 }
 
 #[derive(Deserialize)]
@@ -44,25 +48,8 @@ struct Server {
     id: String,
 }
 
-/// An account whose numbers are heard, until this is dropped.
-struct Followed {
-    hub: Arc<Hub>,
-    subscription: SubscriptionId,
-    watch: WatchId,
-}
-
-impl Drop for Followed {
-    fn drop(&mut self) {
-        self.hub.unsubscribe(self.subscription);
-        self.hub.unwatch_interest(self.watch);
-    }
-}
-
 /// Counts the clients of limited accounts on the other servers.
 pub async fn count(shared: Arc<Shared>) {
-    if shared.hub.cluster().is_none() {
-        return;
-    }
     let (sender, mut news) = mpsc::channel(MAX_NEWS);
     let gone = sender.clone();
     shared
@@ -87,10 +74,14 @@ pub async fn count(shared: Arc<Shared>) {
 fn follow_limited(
     shared: &Shared,
     sender: &mpsc::Sender<News>,
-    followed: &mut BTreeMap<String, Followed>,
+    followed: &mut BTreeMap<String, Listening>,
 ) {
     let mut accounts = shared.hub.accounts();
-    accounts.retain(|account| account.limits().max_connections >= 0);
+    let has_peers = shared.hub.cluster().is_some() || shared.may_have_links();
+    accounts.retain(|account| {
+        let limits = account.limits();
+        has_peers && (limits.max_connections >= 0 || limits.max_leafnodes >= 0)
+    });
     let names: BTreeSet<&str> = accounts.iter().map(|account| account.name()).collect();
     followed.retain(|account, _| names.contains(account.as_str()));
     for name in names {
@@ -100,8 +91,8 @@ fn follow_limited(
     }
 }
 
-fn follow(shared: &Shared, sender: &mpsc::Sender<News>, account: &str) -> Followed {
-    let (system, subject) = (shared.system.name(), events::connections_subject(account));
+fn follow(shared: &Shared, sender: &mpsc::Sender<News>, account: &str) -> Listening {
+    let subject = events::connections_subject(account);
     let (heard, asked, name) = (sender.clone(), sender.clone(), account.to_owned());
     let here = shared.hub.options().server.server_id.clone();
     let hear = move |delivery: &Delivery<'_>| {
@@ -111,6 +102,7 @@ fn follow(shared: &Shared, sender: &mpsc::Sender<News>, account: &str) -> Follow
                 account: told.acc,
                 server_id: told.server.id,
                 count: told.conns,
+                leafnodes: told.leafnodes,
             };
             heard.try_send(news).ok();
         }
@@ -118,11 +110,7 @@ fn follow(shared: &Shared, sender: &mpsc::Sender<News>, account: &str) -> Follow
     let ask = move || {
         asked.try_send(News::Asked(name.clone())).ok();
     };
-    Followed {
-        hub: shared.hub.clone(),
-        subscription: shared.hub.subscribe(system, &subject, None, Arc::new(hear)),
-        watch: shared.hub.watch_interest(system, &subject, Arc::new(ask)),
-    }
+    Listening::new(shared, &subject, Arc::new(hear), (&subject, Arc::new(ask)))
 }
 
 fn take_in(shared: &Shared, news: News) {
@@ -131,10 +119,20 @@ fn take_in(shared: &Shared, news: News) {
             account,
             server_id,
             count,
-        } => shared
-            .hub
-            .note_clients_elsewhere(&account, &server_id, count),
+            leafnodes,
+        } => {
+            // The count must expire with its server, even if that never sends a heartbeat.
+            if shared.may_have_links() {
+                shared.sources.servers.hear(&server_id, Instant::now());
+            }
+            shared
+                .hub
+                .note_clients_elsewhere(&account, &server_id, count);
+            shared
+                .hub
+                .note_leafnodes_elsewhere(&account, &server_id, leafnodes);
+        }
         News::Asked(account) => events::tell_account(shared, &account),
-        News::Gone { server_id } => shared.hub.forget_clients_of(&server_id),
+        News::Gone { server_id } => servers::forget(shared, &server_id),
     }
 }

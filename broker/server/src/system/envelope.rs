@@ -191,6 +191,16 @@ pub fn account_connections(server: &ServerInfo, stat: AccountStat) -> Vec<u8> {
     })
 }
 
+#[derive(Serialize)]
+struct LeafnodeConnected<'a> {
+    server: &'a ServerInfo,
+    acc: &'a str,
+}
+
+pub fn leafnode_connected(server: &ServerInfo, acc: &str) -> Vec<u8> {
+    json(&LeafnodeConnected { server, acc })
+}
+
 /// A certificate that is refused.
 #[derive(Serialize)]
 struct RefusedCertificate<'a> {

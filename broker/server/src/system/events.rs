@@ -1,6 +1,6 @@
 //! What the server tells about itself and its clients unasked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,16 +26,38 @@ const MAX_TRACES: usize = 4096;
 
 /// Sends the server's numbers regularly, while somebody listens.
 pub async fn tell_statistics(shared: Arc<Shared>) {
-    let subject = subject(&shared, "STATSZ");
     let mut pause = STATISTICS_PAUSE_MIN;
     loop {
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(STATISTICS_PAUSE_MAX);
-        if shared.hub.has_interest(&shared.system, &subject) {
-            let server = statsz::server_info(&shared.sources);
-            let message = envelope::statistics(&server, &shared.sources);
-            shared.publish(&shared.system, subject.as_bytes(), &message);
-        }
+        heartbeat(&shared);
+    }
+}
+
+/// Sends the server's numbers once, if somebody listens.
+pub fn heartbeat(shared: &Shared) {
+    let subject = subject(shared, "STATSZ");
+    if shared.hub.has_interest(&shared.system, &subject) {
+        let _in_order = shared.sequence_order.lock();
+        let server = statsz::server_info(&shared.sources);
+        let message = envelope::statistics(&server, &shared.sources);
+        shared.publish(&shared.system, subject.as_bytes(), &message);
+    }
+}
+
+/// In a super-cluster, sends `LEAFNODE.CONNECT` once for each account that has one of these leafnode links with this
+/// server as the hub. Older nats-servers switch the account's gateways to interest-only mode on it.
+fn tell_leafnodes(shared: &Shared, ids: &BTreeSet<u64>) {
+    if ids.is_empty() || shared.hub.gateway().is_none() {
+        return;
+    }
+    let links = shared.hub.leaf_snapshots().into_iter();
+    let links = links.filter(|link| !link.is_spoke && ids.contains(&link.connection.cid));
+    let accounts: BTreeSet<String> = links.map(|link| link.connection.account).collect();
+    for account in accounts {
+        let subject = format!("$SYS.ACCOUNT.{account}.LEAFNODE.CONNECT");
+        let message = envelope::leafnode_connected(&statsz::server_info(&shared.sources), &account);
+        shared.publish(&shared.system, subject.as_bytes(), &message);
     }
 }
 
@@ -51,6 +73,7 @@ pub async fn tell_changes(shared: Arc<Shared>) {
     let mut changes = Vec::new();
     while waiting.recv_many(&mut changes, MAX_CHANGES).await > 0 {
         let last = last_of_accounts(&changes);
+        let leafnodes = new_leafnodes(&changes);
         for (at, change) in changes.drain(..).enumerate() {
             let account = &change.connection().account;
             let has_new_numbers = last.get(account) == Some(&at);
@@ -69,7 +92,16 @@ pub async fn tell_changes(shared: Arc<Shared>) {
                 }
             }
         }
+        tell_leafnodes(&shared, &leafnodes);
     }
+}
+
+fn new_leafnodes(changes: &[ClientEvent]) -> BTreeSet<u64> {
+    let leafnode = |change: &ClientEvent| match change {
+        ClientEvent::Connected(connection) if connection.is_leaf => Some(connection.cid),
+        _ => None,
+    };
+    changes.iter().filter_map(leafnode).collect()
 }
 
 /// The last of the changes that concern each account, with which its numbers are told once for all that waited. Who
@@ -144,7 +176,7 @@ pub async fn tell_connections(shared: Arc<Shared>) {
     loop {
         ticks.tick().await;
         for account in shared.hub.account_snapshots() {
-            if account.connections > 0 {
+            if account.connections + account.leafnodes > 0 {
                 let name = account.name.clone();
                 tell_numbers(&shared, &name, || Some(account.into()));
             }
@@ -235,6 +267,7 @@ fn tell_numbers(shared: &Shared, account: &str, stat: impl FnOnce() -> Option<Ac
     if subjects.is_empty() {
         return;
     }
+    let _in_order = shared.sequence_order.lock();
     if let Some(stat) = stat() {
         let server = statsz::server_info(&shared.sources);
         let message = envelope::account_connections(&server, stat);

@@ -40,7 +40,7 @@ pub(super) async fn everywhere(shared: &Shared, request: &Request) -> Vec<u8> {
             .next()
             .map_or(String::new(), |queue| BASE64.encode(queue)),
     };
-    let count = match shared.hub.route_peers().len() {
+    let count = match shared.sources.other_servers() {
         0 => count(shared, &question),
         others => ask_all(shared, &question, others + 1).await,
     };

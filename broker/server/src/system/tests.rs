@@ -27,16 +27,19 @@ impl Fixture {
     }
 
     fn within(cluster: Option<hub::ClusterOptions>) -> Fixture {
+        Fixture::with(hub::Options {
+            cluster,
+            ..hub::Options::default()
+        })
+    }
+
+    fn with(options: hub::Options) -> Fixture {
         let server = hub::ServerFacts {
             server_id: "NTEST".to_owned(),
             server_name: "n1".to_owned(),
             ..hub::ServerFacts::default()
         };
-        let options = hub::Options {
-            server,
-            cluster,
-            ..hub::Options::default()
-        };
+        let options = hub::Options { server, ..options };
         let hub = Hub::new(options, Arc::new(Everybody));
         hub.account("A");
         let facts = ServerFacts {
@@ -445,4 +448,25 @@ async fn the_limit_of_an_account_counts_clients_of_other_servers() {
         assert!(read.unwrap() > 0, "the end without a word");
     }
     assert!(line.contains("maximum account active connections exceeded"));
+}
+
+#[tokio::test]
+async fn servers_behind_links_count_until_they_shut_down() {
+    let mut fixture = Fixture::with(hub::Options {
+        gateway: Some(hub::GatewayOptions::new("east")),
+        ..hub::Options::default()
+    });
+    for (event, servers) in [("STATSZ", 2), ("SHUTDOWN", 1)] {
+        let counted = async {
+            loop {
+                fixture.send(&format!("$SYS.SERVER.NOTHER.{event}"), "{}");
+                let answer = fixture.ask("$SYS.REQ.SERVER.PING", "").await;
+                if answer["statsz"]["active_servers"] == servers {
+                    return answer;
+                }
+            }
+        };
+        let answer = tokio::time::timeout(PATIENCE, counted).await.unwrap();
+        assert_eq!(answer["server"]["cluster"], "east");
+    }
 }

@@ -32,8 +32,9 @@ cluster and stream metrics a stream. Each histogram has the series `_bucket`, `_
 
 ## Broker
 
-Served on the monitoring port (`http_port`). The number of accounts, streams and consumers with series of their own is limited; the
-rest are summed under the label value `other`.
+Served on the monitoring port (`http_port`). The number of accounts, streams, consumers, leafnode remotes and gateways with series of
+their own is limited; the rest are summed under the label value `other`, which is up only if all of them are. Accepted leafnodes have no
+series of their own; `/leafz` lists them.
 
 {}
 ## Operator

@@ -1,0 +1,174 @@
+//! The `leaf` and `gateway` objects of `varz`. Addresses are `host:port`; credentials never appear.
+
+use std::time::Duration;
+
+use hub::{ClientTls, GatewayRemote, GatewaySnapshot, LeafRemote, host_and_port};
+use jetstream::timestamp::Timestamp;
+use serde::Serialize;
+
+use super::{is_none_f64, is_none_i64, is_none_u64};
+use crate::{Sources, text};
+
+/// Reported for a listener without TLS.
+const DEFAULT_TLS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What both kinds of listener report. Timeouts are in seconds.
+#[derive(Debug, Serialize)]
+pub struct ListenerVarz {
+    pub host: String,
+    pub port: u16,
+    pub auth_timeout: f64,
+    pub tls_timeout: f64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tls_required: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tls_verify: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_cert_not_after: Option<Timestamp>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct LeafVarz {
+    #[serde(flatten)]
+    pub listener: Option<ListenerVarz>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub remotes: Vec<LeafRemoteVarz>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tls_ocsp_peer_verify: bool,
+    #[serde(skip_serializing_if = "is_none_i64")]
+    pub write_deadline: i64,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub write_timeout: &'static str,
+}
+
+#[derive(Debug, Serialize)]
+pub struct LeafRemoteVarz {
+    pub local_account: String,
+    #[serde(skip_serializing_if = "is_none_f64")]
+    pub tls_timeout: f64,
+    pub urls: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deny: Option<DenyRules>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct DenyRules {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub exports: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub imports: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub struct GatewayVarz {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    #[serde(flatten)]
+    pub listener: Option<ListenerVarz>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub advertise: Option<String>,
+    #[serde(skip_serializing_if = "is_none_u64")]
+    pub connect_retries: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gateways: Vec<GatewayRemoteVarz>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reject_unknown: bool,
+    #[serde(skip_serializing_if = "is_none_i64")]
+    pub write_deadline: i64,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub write_timeout: &'static str,
+}
+
+#[derive(Debug, Serialize)]
+pub struct GatewayRemoteVarz {
+    pub name: String,
+    #[serde(skip_serializing_if = "is_none_f64")]
+    pub tls_timeout: f64,
+    /// Configured and discovered.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub urls: Vec<String>,
+}
+
+pub(super) fn leaf(sources: &Sources) -> LeafVarz {
+    let (options, facts) = (sources.hub.leafnodes(), sources.facts());
+    let listener = options.listener.as_ref().map(|listener| {
+        let tls = listener.tls.as_ref();
+        let tls_timeout = tls.map_or(DEFAULT_TLS_TIMEOUT, |tls| tls.timeout);
+        ListenerVarz {
+            host: listener.host.clone(),
+            port: sources.hub.leaf_port(),
+            auth_timeout: listener.auth_timeout.as_secs_f64(),
+            tls_timeout: tls_timeout.as_secs_f64(),
+            tls_required: tls.is_some(),
+            tls_verify: tls.is_some_and(|tls| tls.verify),
+            tls_cert_not_after: facts.certificate_ends.leafnode.map(text::timestamp),
+        }
+    });
+    LeafVarz {
+        listener,
+        remotes: options.remotes.iter().map(leaf_remote).collect(),
+        tls_ocsp_peer_verify: facts.leaf_ocsp_peer_verify,
+        write_deadline: options.timeouts.write_deadline.map_or(0, text::nanos),
+        write_timeout: facts.leaf_write_timeout,
+    }
+}
+
+fn leaf_remote(remote: &LeafRemote) -> LeafRemoteVarz {
+    let terms = &remote.terms;
+    let denies = !terms.deny_exports.is_empty() || !terms.deny_imports.is_empty();
+    let urls = terms.urls.iter();
+    LeafRemoteVarz {
+        local_account: terms.account.clone(),
+        tls_timeout: tls_timeout(remote.tls.as_ref().filter(|_| terms.requires_tls)),
+        urls: urls.map(|url| host_and_port(&url.host, url.port)).collect(),
+        deny: denies.then(|| DenyRules {
+            exports: terms.deny_exports.clone(),
+            imports: terms.deny_imports.clone(),
+        }),
+    }
+}
+
+pub(super) fn gateway(sources: &Sources) -> GatewayVarz {
+    let Some(options) = sources.hub.gateway() else {
+        return GatewayVarz::default();
+    };
+    let (facts, known) = (sources.facts(), sources.hub.gateway_snapshots());
+    let tls = options.tls.as_ref();
+    let tls_timeout = tls.map_or(DEFAULT_TLS_TIMEOUT, |tls| tls.timeout);
+    let remote = |remote| gateway_remote(remote, &known);
+    GatewayVarz {
+        name: options.name.clone(),
+        listener: Some(ListenerVarz {
+            host: options.host.clone(),
+            port: sources.hub.gateway_port(),
+            auth_timeout: options.auth_timeout.as_secs_f64(),
+            tls_timeout: tls_timeout.as_secs_f64(),
+            tls_required: tls.is_some(),
+            tls_verify: tls.is_some(),
+            tls_cert_not_after: facts.certificate_ends.gateway.map(text::timestamp),
+        }),
+        advertise: options.advertise.clone(),
+        connect_retries: u64::from(options.connect_retries),
+        gateways: options.remotes.iter().map(remote).collect(),
+        reject_unknown: options.reject_unknown,
+        write_deadline: options.timeouts.write_deadline.map_or(0, text::nanos),
+        write_timeout: facts.gateway_write_timeout,
+    }
+}
+
+fn gateway_remote(remote: &GatewayRemote, known: &[GatewaySnapshot]) -> GatewayRemoteVarz {
+    let configured = remote.urls.iter();
+    let configured = configured.map(|url| host_and_port(&url.host, url.port));
+    GatewayRemoteVarz {
+        name: remote.name.clone(),
+        tls_timeout: tls_timeout(remote.tls.as_ref()),
+        urls: match known.iter().find(|cluster| cluster.name == remote.name) {
+            Some(cluster) => cluster.addresses.clone(),
+            None => configured.collect(),
+        },
+    }
+}
+
+fn tls_timeout(tls: Option<&ClientTls>) -> f64 {
+    tls.map_or(0.0, |tls| tls.timeout.as_secs_f64())
+}
