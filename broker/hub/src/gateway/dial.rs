@@ -184,6 +184,14 @@ async fn open(
         )));
     }
     if info.gateway != name {
+        // For the log of the remote server, which would otherwise see a connection without a login.
+        let text = format!(
+            "Connection from {:?} rejected, wanted to connect to {name:?}, this is {:?}",
+            options.name, info.gateway
+        );
+        let mut line = Vec::new();
+        wire::encode::err(&mut line, &text);
+        let _ = handshake.write(&line).await;
         return Err(refused(format!(
             "the remote gateway's name is {:?}",
             info.gateway

@@ -9,6 +9,7 @@ use crate::{
     batch,
     connection::traits,
     link::{Link, message::encode},
+    policy::LinkKind,
     sharing::StreamLink,
     subscription::Sub,
     trace,
@@ -42,6 +43,8 @@ impl<'a> Hop<'a> {
         let link = &*remote.link;
         let from = message.relayed.and_then(|relayed| relayed.site);
         let is_echo = from.is_some() && from == remote.site.as_ref().map(|site| site.as_bytes());
+        // What a hub imports is new to the spoke's other account.
+        let is_echo = is_echo && (import.is_none() || link.kind != LinkKind::Spoke);
         if is_echo || link.connection.is_closed() || sub.denies(&message.subject) {
             return None;
         }

@@ -189,7 +189,14 @@ fn attribute_to_spoke(
     if received.header_len == 0 || link.is_trusted() {
         return None;
     }
-    let claimed = headers::request_info(received.headers(), &reply?)?;
+    if !reply?.starts_with(headers::SERVICE_REPLY.as_bytes()) {
+        return None;
+    }
+    // A client library may take other spellings for this header.
+    let name = headers::REQUEST_INFO.as_bytes();
+    let mut texts = received.headers().windows(name.len());
+    texts.find(|text| text.eq_ignore_ascii_case(name))?;
+    let claimed = headers::get(received.headers(), headers::REQUEST_INFO).unwrap_or_default();
     let info = sharing::confined_to(account, claimed);
     let block = headers::with_trusted(received.headers(), headers::REQUEST_INFO, info);
     Some(trace::with_block(block, received.payload()))
