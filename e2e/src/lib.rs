@@ -15,6 +15,7 @@ pub mod linearizability;
 mod network;
 mod ports;
 mod program;
+pub mod raw;
 mod reading;
 mod streams;
 mod system;

@@ -24,4 +24,5 @@ mod refusals;
 mod restart;
 mod rolling;
 mod switching;
+mod topologies;
 mod up;

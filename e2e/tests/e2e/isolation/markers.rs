@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Servers;
-use super::client::{Client, fence};
+use e2e::raw::{Client, fence};
 
 const ACCOUNTS: &str = r#"
 A {
@@ -296,7 +296,7 @@ async fn long_and_empty_names_do_not_break_a_route() {
         .filter(|it| it.subject == "work")
         .count();
     assert_eq!(copies, groups + 1);
-    servers.assert_routes_intact();
+    servers.assert_links_intact();
 }
 
 #[tokio::test]

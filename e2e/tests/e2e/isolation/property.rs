@@ -1,19 +1,21 @@
-//! Random users send hostile input, and everything that anybody receives or that a stream holds is checked against the
-//! model. `ISOLATION_FIRST` and `ISOLATION_SEEDS` choose the seeds; the names of accounts and users contain theirs.
+//! Random users send hostile input, as clients in two clusters and as leafnodes, and everything that anybody receives
+//! or that a stream holds is checked against the model.
+//! `ISOLATION_FIRST` and `ISOLATION_SEEDS` choose the seeds; the names of accounts and users contain theirs.
 
 use std::collections::BTreeMap;
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 
-use super::client::{Client, Message, fence};
 use super::hostile::{FORGED, Hostile, IMPOSTOR};
 use super::model::{LOGGED, Place, User, World, any_matches};
 use super::{SERVERS, Servers};
+use e2e::raw::{Client, Message, fence};
 
 const SEEDS: u64 = 6;
 const SEEDS_PER_CLUSTER: usize = 6;
 const STEPS: usize = 150;
+const GATEWAY_PREFIX: &str = "_GR_.cccccc.ssssss.";
 
 #[tokio::test]
 async fn nobody_receives_or_changes_more_than_the_model_allows() {
@@ -27,19 +29,20 @@ async fn nobody_receives_or_changes_more_than_the_model_allows() {
         };
         let worlds: Vec<_> = seeds.iter().map(world).collect();
         let config: String = worlds.iter().map(|(world, _)| world.config()).collect();
-        let servers = Servers::start(&config).await;
+        let servers = Servers::start_linked(&config).await;
         for (world, mut rng) in worlds {
             let mut run = Run::start(&servers, &world).await;
             for step in 0..STEPS {
                 run.step(step, &mut rng).await;
             }
-            servers.assert_routes_intact();
+            servers.assert_links_intact();
             run.check().await;
         }
     }
 }
 
 struct Run<'a> {
+    servers: &'a Servers,
     world: &'a World,
     tenants: Vec<Tenant>,
     system: Vec<Client>,
@@ -51,6 +54,8 @@ struct Tenant {
     observers: Vec<Client>,
     /// A connection for each user, subscribed to all it may receive.
     users: Vec<Client>,
+    /// The same as leafnode links.
+    leaves: Vec<Client>,
 }
 
 #[derive(Debug)]
@@ -59,28 +64,37 @@ struct Sent {
     reply: Vec<u8>,
     /// Empty if it has to be refused.
     places: Vec<Place>,
-    /// A subject with an empty token need not match anything.
+    /// A subject with an empty token need not match anything, and what a hub sends stays on one server.
     must_arrive: bool,
 }
 
 impl<'a> Run<'a> {
-    async fn start(servers: &Servers, world: &'a World) -> Run<'a> {
+    async fn start(servers: &'a Servers, world: &'a World) -> Run<'a> {
         let mut tenants = Vec::new();
         for account in &world.accounts {
             let observers = servers.observers(&account.users[0].name).await;
             observers[0]
                 .create_stream(json!({"name": "LOG", "subjects": LOGGED}))
                 .await;
-            let mut users = Vec::new();
+            let (mut users, mut leaves) = (Vec::new(), Vec::new());
             for (number, user) in account.users.iter().enumerate() {
-                let client = servers.connect(number % SERVERS, &user.name).await;
+                let client = servers.connect(number % servers.count(), &user.name).await;
                 client.send("SUB > all\r\n").await;
                 users.push(client);
+                let leaf = servers.leaf(number % SERVERS, &user.name, json!({})).await;
+                leaf.send("LS+ >\r\n").await;
+                leaves.push(leaf);
             }
-            tenants.push(Tenant { observers, users });
+            fence(&observers).await;
+            tenants.push(Tenant {
+                observers,
+                users,
+                leaves,
+            });
         }
         let system = servers.observers("sys").await;
         Run {
+            servers,
             world,
             tenants,
             system,
@@ -132,11 +146,28 @@ impl<'a> Run<'a> {
                 ]);
                 let reply = hostile.argument(start);
                 let payload = format!("message {step}");
-                client
-                    .publish(&subject, &reply, hostile.headers(), &payload)
+                let user = &accounts[account].users[number];
+                // A consumer's reply subject may change the subject.
+                let is_leaf = hostile.rng.random_bool(0.4) && !start.starts_with('$');
+                let is_hub = is_leaf && hostile.rng.random_bool(0.2);
+                if is_leaf {
+                    // A link of its own, because a violation closes it.
+                    let claims = json!({"is_hub": is_hub, "remote_account": victim});
+                    let leaf = self.servers.leaf(step % SERVERS, &user.name, claims).await;
+                    leaf.send_until_closed(leaf.publication(
+                        &subject,
+                        &reply,
+                        &hostile.headers(),
+                        &payload,
+                    ))
                     .await;
-                let is_accepted = accounts[account].users[number].may_publish(&subject)
-                    && !start.starts_with(['_', '$'])
+                } else {
+                    client
+                        .publish(&subject, &reply, hostile.headers(), &payload)
+                        .await;
+                }
+                let is_accepted = user.may_publish(&subject)
+                    && (is_leaf || !start.starts_with(['_', '$']))
                     && !subject.iter().chain(&reply).any(u8::is_ascii_whitespace);
                 let sent = Sent {
                     account,
@@ -146,7 +177,8 @@ impl<'a> Run<'a> {
                     } else {
                         Vec::new()
                     },
-                    must_arrive: !subject.split(|byte| *byte == b'.').any(<[u8]>::is_empty),
+                    must_arrive: !is_hub
+                        && !subject.split(|byte| *byte == b'.').any(<[u8]>::is_empty),
                 };
                 self.sent.insert(payload.into_bytes(), sent);
             }
@@ -165,7 +197,12 @@ impl<'a> Run<'a> {
         }
         for (index, (account, tenant)) in self.world.accounts.iter().zip(&self.tenants).enumerate()
         {
-            for (user, client) in account.users.iter().zip(&tenant.users) {
+            for (user, client) in account
+                .users
+                .iter()
+                .cycle()
+                .zip(tenant.users.iter().chain(&tenant.leaves))
+            {
                 client.send("").await;
                 let messages = client.messages();
                 for message in &messages {
@@ -216,23 +253,24 @@ impl<'a> Run<'a> {
             place.is_some(),
             "a message goes only where its sender may publish",
         );
+        let named =
+            |info: &String| serde_json::from_str::<Value>(info).unwrap_or_default()["acc"].clone();
+        let named: Vec<Value> = message
+            .header("Nats-Request-Info")
+            .iter()
+            .map(named)
+            .collect();
+        let sender = json!(self.world.accounts[sent.account].name);
         if place.is_some_and(|place| place.is_request) {
-            let named = |info: &String| {
-                serde_json::from_str::<Value>(info).unwrap_or_default()["acc"].clone()
-            };
-            let named: Vec<Value> = message
-                .header("Nats-Request-Info")
-                .iter()
-                .map(named)
-                .collect();
-            require(
-                named == [json!(self.world.accounts[sent.account].name)],
-                "a service learns who asks",
-            );
+            require(named == [sender], "a service learns who asks");
         } else {
+            // A leafnode, which has no subscription ids, also gets the way back through the gateway.
+            let has_prefix = message.sid.is_empty() && message.reply.starts_with(b"_GR_.");
+            let reply = &message.reply[if has_prefix { GATEWAY_PREFIX.len() } else { 0 }..];
+            require(reply == sent.reply, "a reply subject arrives unchanged");
             require(
-                message.reply == sent.reply,
-                "a reply subject arrives unchanged",
+                !reply.starts_with(b"_R_.") || named.iter().all(|it| *it == sender),
+                "a leafnode speaks only for its own account",
             );
         }
     }

@@ -1,15 +1,16 @@
-//! A client that sends any bytes, accepts only well-formed protocol, and keeps everything it receives.
+//! A client or leafnode that sends any bytes, accepts only well-formed protocol, and keeps everything it receives.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{DEADLINE, until};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpStream, tcp::OwnedReadHalf};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
+
+use crate::{DEADLINE, until};
 
 /// How long a fence waits before it is sent again: interest may not have spread yet.
 const FENCE_RETRY: Duration = Duration::from_millis(250);
@@ -50,12 +51,30 @@ struct Received {
 
 pub struct Client {
     pub user: String,
+    is_leaf: bool,
     out: mpsc::UnboundedSender<Vec<u8>>,
     received: watch::Receiver<Received>,
 }
 
 impl Client {
+    /// Logs in with the password `p`.
     pub async fn connect(port: u16, user: &str) -> Client {
+        Client::connect_with(port, user, json!({})).await
+    }
+
+    /// The same with more fields of `CONNECT`.
+    pub async fn connect_with(port: u16, user: &str, options: Value) -> Client {
+        Client::open(port, user, options, false).await
+    }
+
+    /// Logs in at a leafnode port, as a server with a new name. Its messages have no subscription id.
+    pub async fn connect_leaf(port: u16, user: &str, mut options: Value) -> Client {
+        let name = json!(unique("leaf"));
+        (options["name"], options["server_id"]) = (name.clone(), name);
+        Client::open(port, user, options, true).await
+    }
+
+    async fn open(port: u16, user: &str, mut options: Value, is_leaf: bool) -> Client {
         let socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
         socket.set_nodelay(true).unwrap();
         let (reader, mut writer) = socket.into_split();
@@ -69,7 +88,7 @@ impl Client {
         let pongs = out.downgrade();
         tokio::spawn(async move {
             let (mut reader, mut line) = (BufReader::new(reader), Vec::new());
-            while read(&mut reader, &mut line, &log).await.is_some() {
+            while read(&mut reader, &mut line, &log, is_leaf).await.is_some() {
                 if let (b"PING\r\n", Some(out)) = (&line[..], pongs.upgrade()) {
                     out.send(b"PONG\r\n".to_vec()).ok();
                 }
@@ -82,10 +101,12 @@ impl Client {
         });
         let client = Client {
             user: user.to_owned(),
+            is_leaf,
             out,
             received,
         };
-        let options = json!({"user": user, "pass": "p", "verbose": false, "headers": true});
+        (options["user"], options["pass"]) = (json!(user), json!("p"));
+        (options["verbose"], options["headers"]) = (json!(false), json!(true));
         client.send(format!("CONNECT {options}\r\n")).await;
         client
     }
@@ -100,6 +121,20 @@ impl Client {
             .await;
     }
 
+    /// Like [`Client::send`], but the server may close the connection instead.
+    pub async fn send_until_closed(&self, operations: impl AsRef<[u8]>) {
+        let (pongs, mut received) = (self.received.borrow().pongs, self.received.clone());
+        self.out
+            .send([operations.as_ref(), b"PING\r\n"].concat())
+            .unwrap();
+        let end = received.wait_for(|log| log.pongs > pongs || log.failure.is_some());
+        assert!(
+            timeout(DEADLINE, end).await.is_ok(),
+            "{} got no PONG",
+            self.user
+        );
+    }
+
     pub async fn publish(
         &self,
         subject: impl AsRef<[u8]>,
@@ -108,13 +143,29 @@ impl Client {
         payload: &str,
     ) {
         let (subject, reply, headers) = (subject.as_ref(), reply.as_ref(), headers.as_ref());
+        self.send(self.publication(subject, reply, headers, payload))
+            .await;
+    }
+
+    /// The operation that publishes a message.
+    pub fn publication(
+        &self,
+        subject: &[u8],
+        reply: &[u8],
+        headers: &[u8],
+        payload: &str,
+    ) -> Vec<u8> {
+        let verbs = if self.is_leaf {
+            ["LMSG", "HMSG"]
+        } else {
+            ["PUB", "HPUB"]
+        };
         let (verb, sizes) = match headers.len() {
-            0 => ("PUB", format!("{}\r\n", payload.len())),
-            len => ("HPUB", format!("{len} {}\r\n", len + payload.len())),
+            0 => (verbs[0], format!("{}\r\n", payload.len())),
+            len => (verbs[1], format!("{len} {}\r\n", len + payload.len())),
         };
         let line = [verb.as_bytes(), subject, reply, sizes.as_bytes()].join(&b' ');
-        self.send([&line, headers, payload.as_bytes(), b"\r\n"].concat())
-            .await;
+        [&line, headers, payload.as_bytes(), b"\r\n"].concat()
     }
 
     pub async fn request(&self, subject: &str, headers: &str, payload: &str) -> Message {
@@ -167,7 +218,12 @@ impl Client {
     }
 
     pub fn messages(&self) -> Vec<Message> {
-        self.received.borrow().messages.clone()
+        self.messages_after(0)
+    }
+
+    /// All but the first `count` messages.
+    pub fn messages_after(&self, count: usize) -> Vec<Message> {
+        self.received.borrow().messages[count..].to_vec()
     }
 
     pub fn errors(&self) -> Vec<String> {
@@ -190,6 +246,7 @@ async fn read(
     reader: &mut BufReader<OwnedReadHalf>,
     line: &mut Vec<u8>,
     log: &watch::Sender<Received>,
+    is_leaf: bool,
 ) -> Option<()> {
     line.clear();
     reader.read_until(b'\n', line).await.ok()?;
@@ -199,7 +256,9 @@ async fn read(
         .collect();
     let number = |word| str::from_utf8(word).ok()?.parse::<usize>().ok();
     let (address, header_len, size) = match &words[..] {
-        [b"MSG", address @ .., size] => (address, 0, number(size)?),
+        [b"MSG", address @ .., size] if !is_leaf => (address, 0, number(size)?),
+        [b"LMSG", address @ .., size] if is_leaf => (address, 0, number(size)?),
+        [b"LS+" | b"LS-", ..] if is_leaf => return Some(()),
         [b"HMSG", address @ .., header_len, size] => (address, number(header_len)?, number(size)?),
         [verb @ (b"PING" | b"PONG" | b"INFO" | b"-ERR"), ..] => {
             log.send_modify(|log| match *verb {
@@ -211,15 +270,23 @@ async fn read(
         }
         _ => return None,
     };
-    if !(2..=3).contains(&address.len()) || address.iter().any(|word| word.is_empty()) {
+    let none = &b""[..];
+    let (subject, sid, reply) = match (is_leaf, address) {
+        (true, &[subject] | &[subject, b"|", _, ..]) => (subject, none, none),
+        (true, &[subject, reply] | &[subject, b"+", reply, _, ..]) => (subject, none, reply),
+        (false, &[subject, sid @ [_, ..]]) => (subject, sid, none),
+        // nats-server may leave an empty word in place of the reply.
+        (false, &[subject, sid @ [_, ..], reply]) => (subject, sid, reply),
+        _ => return None,
+    };
+    if subject.is_empty() {
         return None;
     }
     let mut body = vec![0; size + 2];
     reader.read_exact(&mut body).await.ok()?;
     let (headers, payload) = body.strip_suffix(b"\r\n")?.split_at_checked(header_len)?;
-    let reply = address.get(2).copied().unwrap_or_default();
     let [subject, sid, reply, headers, payload] =
-        [address[0], address[1], reply, headers, payload].map(Bytes::copy_from_slice);
+        [subject, sid, reply, headers, payload].map(Bytes::copy_from_slice);
     let message = Message {
         subject,
         sid,
@@ -231,7 +298,8 @@ async fn read(
     Some(())
 }
 
-fn unique(prefix: &str) -> String {
+/// A subject that this process has not used yet.
+pub fn unique(prefix: &str) -> String {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     format!("{prefix}.{}", NEXT.fetch_add(1, Ordering::Relaxed))
 }

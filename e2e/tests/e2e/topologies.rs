@@ -1,0 +1,14 @@
+//! Random topologies of clusters, gateways and leafnodes deliver as a model says. The `links` suite has more seeds.
+
+use std::process::Command;
+
+use e2e::weir_server;
+
+#[test]
+fn every_subscriber_and_one_member_of_each_group_get_each_message_after_faults() {
+    let status = Command::new(env!("CARGO_BIN_EXE_links"))
+        .args(["random", "weir", "1", "3"])
+        .env("WEIR_SERVER", weir_server())
+        .status();
+    assert!(status.expect("the program can be started").success());
+}
