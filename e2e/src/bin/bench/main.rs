@@ -16,6 +16,7 @@ mod floods;
 mod flow;
 mod growth;
 mod interest;
+mod leaves;
 mod relay;
 mod restart;
 mod row;
@@ -87,6 +88,17 @@ const fn flooded(name: &'static str, run: fn(&mut Server) -> Outcome<Figures>) -
     }
 }
 
+const fn hub(name: &'static str, rest: &'static str) -> Scenario {
+    let setup = Setup {
+        rest,
+        ..Setup::of(Access::Plain, "")
+    };
+    Scenario {
+        name,
+        work: Work::Server(setup, leaves::idle),
+    }
+}
+
 const fn floor(name: &'static str, run: fn() -> Outcome<Figures>) -> Scenario {
     Scenario {
         name,
@@ -117,6 +129,8 @@ const SCENARIOS: &[Scenario] = &[
         flow(server, &Flow::of(1, 128))
     }),
     plain("idle connections", connections::idle),
+    hub("leafnodes, shared", leaves::SHARED),
+    hub("leafnodes, isolated", leaves::ISOLATED),
     plain("1,000,000 subscriptions", interest::many),
     plain("10,000 wildcards", interest::wide),
     stream("stream, as it comes", "", |server| publish(server, "file")),

@@ -33,7 +33,7 @@ pub struct Setup {
     pub access: Access,
     /// More of the configuration block `jetstream`.
     pub jetstream: &'static str,
-    /// More of the configuration.
+    /// More of the configuration. `$LEAF_PORT` in it becomes [`Server::leaf_port`].
     pub rest: &'static str,
 }
 
@@ -53,6 +53,7 @@ pub struct Server {
     program: String,
     child: Child,
     port: u16,
+    pub leaf_port: u16,
     access: Access,
     certificate: Certificate,
     dir: PathBuf,
@@ -103,6 +104,8 @@ impl Server {
                 setup.access == Access::Deflate
             ),
         };
+        let leaf_port = free_port()?;
+        let rest = rest.replace("$LEAF_PORT", &leaf_port.to_string());
         let (store, jetstream) = (dir.display(), setup.jetstream);
         std::fs::write(
             dir.join("server.conf"),
@@ -112,6 +115,7 @@ impl Server {
             program: program.to_owned(),
             child: spawn(program, &dir)?,
             port,
+            leaf_port,
             access: setup.access,
             certificate,
             dir,
