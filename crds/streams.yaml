@@ -315,6 +315,12 @@ spec:
                     - deliverSubject
                     - name
                     type: object
+                  domain:
+                    description: 'JetStream domain of the origin stream, which is reached over a leafnode connection. Default: this stream''s domain.'
+                    maxLength: 64
+                    minLength: 1
+                    pattern: ^[-_A-Za-z0-9]+$
+                    type: string
                   external:
                     description: How to reach a stream in another account or JetStream domain.
                     properties:
@@ -381,6 +387,8 @@ spec:
                   rule: '!has(self.filterSubject) || !has(self.subjectTransforms)'
                 - message: consumer cannot be combined with filterSubject, startSequence or startTime; remove them or remove consumer
                   rule: '!has(self.consumer) || !(has(self.filterSubject) || has(self.startSequence) || has(self.startTime))'
+                - message: 'domain and external are mutually exclusive: domain is short for external.apiPrefix: $JS.DOMAIN.API; remove one of them'
+                  rule: '!has(self.domain) || !has(self.external)'
               name:
                 description: 'Name of the stream on the server. Immutable. Default: `metadata.name`.'
                 maxLength: 255
@@ -488,6 +496,12 @@ spec:
                       - deliverSubject
                       - name
                       type: object
+                    domain:
+                      description: 'JetStream domain of the origin stream, which is reached over a leafnode connection. Default: this stream''s domain.'
+                      maxLength: 64
+                      minLength: 1
+                      pattern: ^[-_A-Za-z0-9]+$
+                      type: string
                     external:
                       description: How to reach a stream in another account or JetStream domain.
                       properties:
@@ -554,6 +568,8 @@ spec:
                     rule: '!has(self.filterSubject) || !has(self.subjectTransforms)'
                   - message: consumer cannot be combined with filterSubject, startSequence or startTime; remove them or remove consumer
                     rule: '!has(self.consumer) || !(has(self.filterSubject) || has(self.startSequence) || has(self.startTime))'
+                  - message: 'domain and external are mutually exclusive: domain is short for external.apiPrefix: $JS.DOMAIN.API; remove one of them'
+                    rule: '!has(self.domain) || !has(self.external)'
                 maxItems: 256
                 type: array
               storage:

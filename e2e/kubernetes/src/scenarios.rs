@@ -6,6 +6,7 @@ mod gitops;
 mod imported;
 mod install;
 mod isolation;
+mod links;
 mod losses;
 mod monitoring;
 mod placement;
@@ -171,6 +172,13 @@ pub const ALL: &[Scenario] = &[
         Box::pin(isolation::secrets(world))
     }),
     shown("encryption", |world| Box::pin(tls::renewed(world))),
+    shown("edge with store-and-forward", |world| {
+        Box::pin(links::edge(world))
+    }),
+    shown("standby promoted", |world| Box::pin(links::standby(world))),
+    shown("gateway between regions", |world| {
+        Box::pin(links::gateway(world))
+    }),
     needed("nothing acknowledged is lost", |world| {
         Box::pin(uninstall::settle(world))
     }),

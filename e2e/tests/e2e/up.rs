@@ -260,6 +260,9 @@ fn every_example_works_or_says_what_it_needs() {
             "README.md" => continue,
             "cluster.yaml" => (true, "add a manifest with an Account"),
             "exposed.yaml" | "secure.yaml" => (true, "listeners.client.tls"),
+            "edge.yaml" | "standby.yaml" => (true, "ignored outside Kubernetes: leafnodeRemotes"),
+            "gateways.yaml" => (true, "ignored outside Kubernetes: gateway"),
+            "hub.yaml" => (true, "ignored outside Kubernetes: listeners.leafnode"),
             "external-servers.yaml" => (false, "needs the Kubernetes operator"),
             _ => (true, "created"),
         };

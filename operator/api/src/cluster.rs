@@ -1,6 +1,7 @@
 //! A cluster of brokers.
 
 mod expose;
+mod links;
 mod pods;
 mod quota;
 mod settings;
@@ -14,6 +15,10 @@ use serde::{Deserialize, Serialize};
 use crate::Duration;
 
 pub use expose::{Expose, ServiceType, TrafficPolicy, host_of};
+pub use links::{
+    Gateway, GatewayRemote, GatewayTls, KeysFrom, LeafnodeListener, LeafnodeRemote,
+    LinkCompression, LinkStatus, LinkType,
+};
 pub use pods::{
     Amount, NetworkPolicy, PodDisruptionBudget, PodTemplate, Pool, PullPolicy, Resources,
     Retention, Storage, VolumeRetention,
@@ -25,8 +30,8 @@ pub use settings::{
 };
 pub use status::{
     AVAILABLE, CERTIFICATE_EXPIRING, CONFIG_APPLIED, CertificateStatus, ClusterStatus, Endpoints,
-    Member, QUORUM_HEALTHY, RESIZING, ROUTES_AUTHENTICATED, SAFE_TO_RESTART, SERVERS_APART,
-    UPGRADING, UpdateStatus,
+    LINKS_CONNECTED, Member, QUORUM_HEALTHY, RESIZING, ROUTES_AUTHENTICATED, SAFE_TO_RESTART,
+    SERVERS_APART, UPGRADING, UpdateStatus,
 };
 pub use tls::{ClientTls, IssuerRef, ROTATE_CA_ANNOTATION, RouteTls};
 
@@ -54,6 +59,9 @@ pub use tls::{ClientTls, IssuerRef, ROTATE_CA_ANNOTATION, RouteTls};
     ),
     validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0)").message(
         "storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down"
+    ),
+    validation = Rule::new("!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)").message(
+        "gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name"
     ),
     printcolumn(
         name = "Ready",
@@ -99,6 +107,10 @@ pub use tls::{ClientTls, IssuerRef, ROTATE_CA_ANNOTATION, RouteTls};
     "a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set \
      hibernated: true"
 ))]
+#[x_kube(validation = Rule::new("!has(self.keysFrom) || has(oldSelf.keysFrom)").message(
+    "keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or \
+     have the other Cluster take the keys of this one"
+))]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSpec {
     /// Broker container image. Default: the operator's `--broker-image` (Helm value `brokerImage`).
@@ -130,9 +142,22 @@ pub struct ClusterSpec {
          capacity; the default, 90% of the volume, leaves none for the archive"
     ))]
     pub jetstream: JetStream,
-    /// Client, route and WebSocket listeners.
+    /// Client, route, WebSocket and leafnode listeners.
     #[serde(default)]
     pub listeners: Listeners,
+    /// Outbound leafnode connections, each of which joins one Account to an account of another cluster. Changes need no
+    /// restart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub leafnode_remotes: Vec<LeafnodeRemote>,
+    /// Joins a super-cluster through gateways, on port 7222. The gateway name is `metadata.name`. All Clusters must have
+    /// the same keys; see `keysFrom`. Default: disabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<Gateway>,
+    /// Copies the operator and system account keys of another Cluster, so that both accept the same Accounts and Users.
+    /// Applies only at creation. Default: the operator generates keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys_from: Option<KeysFrom>,
     /// Connection limits of each broker. Omitted limits use nats-server's defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("(has(self.maxPayload) ? quantity(self.maxPayload) : quantity('1Mi')).compareTo(has(self.maxPending) ? quantity(self.maxPending) : quantity('64Mi')) <= 0").message(

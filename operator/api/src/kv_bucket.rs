@@ -154,12 +154,20 @@ pub struct KVBucketSpec {
 }
 
 /// A source bucket.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[x_kube(validation = Rule::new("!has(self.domain) || !has(self.external)").message(
+    "domain and external are mutually exclusive: domain is short for external.apiPrefix: $JS.DOMAIN.API; remove \
+     one of them"
+))]
 #[serde(rename_all = "camelCase")]
 pub struct BucketSource {
     /// Name of the origin bucket on its server.
     #[schemars(length(min = 1, max = 250), regex(pattern = r"^[a-zA-Z0-9_-]+$"))]
     pub bucket: String,
+    /// JetStream domain of the origin bucket, which is reached over a leafnode connection. Default: this bucket's domain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64), regex(pattern = r"^[-_A-Za-z0-9]+$"))]
+    pub domain: Option<String>,
     /// How to reach a bucket in another account or JetStream domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<External>,

@@ -198,7 +198,8 @@ pub struct UserLimits {
         inner(length(max = 64), regex(pattern = r"^[0-9a-fA-F.:]+/[0-9]{1,3}$"))
     )]
     pub allowed_networks: Vec<String>,
-    /// Allowed connection types, such as `WEBSOCKET`. Default: all.
+    /// Allowed connection types, such as `WEBSOCKET`. Default: all except `LEAFNODE` and `LEAFNODE_WS`, which a Cluster
+    /// accepts only if they are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 6))]
     pub allowed_connection_types: Vec<ConnectionType>,

@@ -23,6 +23,7 @@ mod dereference;
 mod fleet;
 mod guard;
 mod issue;
+mod links;
 mod maintenance;
 pub(crate) mod names;
 mod observe;
@@ -74,6 +75,8 @@ use validate::ValidCluster;
 
 /// While something changes, brokers are asked this often: they do not tell by themselves.
 const WORKING: Duration = Duration::from_secs(2);
+/// While a link is down this often. That can last for days.
+const LINKING: Duration = Duration::from_secs(5);
 /// Otherwise this often, for what nobody tells: labels of nodes, certificates, the brokers' health.
 const SETTLED: Duration = Duration::from_secs(30);
 
@@ -189,6 +192,12 @@ async fn look_after(cluster: &Cluster, context: &Context, now: Timestamp) -> Res
         Err(error @ dereference::Error::KeysLost(_)) => {
             return await_person(cluster, context, "KeysLost", &error, now).await;
         }
+        Err(error @ dereference::Error::NoKeysToCopy(_)) => {
+            return await_person(cluster, context, "SecretNotFound", &error, now).await;
+        }
+        Err(error @ dereference::Error::KeysDiffer(_)) => {
+            return await_person(cluster, context, "KeysDiffer", &error, now).await;
+        }
         outcome => outcome?,
     };
     let valid = validate::validate(cluster, &found, &context.broker_image);
@@ -265,7 +274,7 @@ struct Pass<'a> {
 impl Pass<'_> {
     async fn run(&self) -> Result<Action, Error> {
         let valid = &self.valid;
-        let observed = observe::observe(&self.found.pods).await;
+        let observed = observe::observe(&self.found.pods, &valid.spec).await;
         let mut plan = scale::plan(valid, &self.found, &observed);
         let catching_up = CatchingUp::of(&self.found.pods, &observed);
         let route_tls = route_tls::plan(&route_tls::Inputs {
@@ -333,7 +342,9 @@ impl Pass<'_> {
         let status = status::compute(self.cluster, &situation, self.now);
         let is_idle = valid.spec.hibernated || matches!(roll, Decision::Later { .. });
         let is_settled = is_ready(&status) && !catching_up.is_any();
+        let is_linked = status.links.iter().all(|link| link.reason.is_none());
         let wait = match is_idle || is_settled {
+            true if !is_linked && !valid.spec.hibernated => LINKING,
             true => SETTLED,
             false => WORKING,
         };

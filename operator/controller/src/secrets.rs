@@ -22,11 +22,10 @@ use crate::context::MANAGER;
 use crate::explain::chain;
 
 use ownership::{
-    ACCOUNT_KEY, LEDGER_KEY, OPERATOR_KEY, SIGNING_KEYS, SYSTEM_KEY, TOKEN_KEY, entries,
-    is_key_entry, is_key_store,
+    ACCOUNT_KEY, LEDGER_KEY, SIGNING_KEYS, TOKEN_KEY, entries, is_key_entry, is_key_store,
 };
 
-pub use ownership::MANAGED_BY;
+pub use ownership::{MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY};
 pub use user::{Surroundings, UserSecret};
 
 /// Thousands of streams of an account need its seed, one after the other.

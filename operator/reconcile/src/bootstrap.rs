@@ -5,6 +5,7 @@ use std::time::Duration;
 use identity::Creds;
 use identity::jwt::{self, AccountClaims, OperatorClaims, UserClaims};
 use identity::nkey::{KeyPair, Kind};
+use sha2::{Digest, Sha256};
 
 use crate::broker::Caller;
 use crate::environment::Environment;
@@ -80,13 +81,46 @@ impl Roots {
     /// # Errors
     /// If they can not be loaded.
     pub async fn find(store: &dyn KeyStore) -> Result<Option<Roots>, RootsError> {
-        let operator = load(store, &Entry::OperatorSeed).await?;
-        let system_account = load(store, &Entry::SystemAccountSeed).await?;
+        Roots::find_at(store, &Entry::OperatorSeed, &Entry::SystemAccountSeed).await
+    }
+
+    /// Stores the keys for another cluster.
+    ///
+    /// # Errors
+    /// If they cannot be stored.
+    pub async fn save(&self, store: &dyn KeyStore) -> Result<(), RootsError> {
+        for (entry, key) in [
+            (Entry::OperatorSeed, &self.operator),
+            (Entry::SystemAccountSeed, &self.system_account),
+        ] {
+            store.save(&entry, &Secret::new(key.seed())).await?;
+        }
+        Ok(())
+    }
+
+    /// Loads the keys from these entries, if both exist.
+    ///
+    /// # Errors
+    /// If they cannot be loaded.
+    pub async fn find_at(
+        store: &dyn KeyStore,
+        operator: &Entry,
+        system_account: &Entry,
+    ) -> Result<Option<Roots>, RootsError> {
+        let operator = load(store, operator).await?;
+        let system_account = load(store, system_account).await?;
         let both = operator.zip(system_account);
         Ok(both.map(|(operator, system_account)| Roots {
             operator,
             system_account,
         }))
+    }
+
+    /// A password that exactly the clusters with these keys know. Clusters of different releases must derive the same one.
+    pub fn gateway_password(&self) -> Secret {
+        let (operator, system) = (self.operator.seed(), self.system_account.seed());
+        let digest = Sha256::digest(format!("weir gateway password {operator} {system}"));
+        Secret::new(data_encoding::HEXLOWER.encode(&digest))
     }
 
     /// The public key by which servers know who may sign accounts.

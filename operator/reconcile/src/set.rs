@@ -25,6 +25,11 @@ pub trait Lookup: Send + Sync {
         false
     }
 
+    /// Whether the brokers also hold accounts that other clusters of a super-cluster manage.
+    fn shares_accounts(&self) -> bool {
+        false
+    }
+
     /// Whether the cluster allows Accounts of a namespace.
     fn admits(&self, _namespace: &str) -> bool {
         true

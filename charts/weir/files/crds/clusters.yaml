@@ -69,6 +69,170 @@ spec:
                   leaves the namespace stuck in Terminating; label it `weir.dev/protected: "true"` so that the chart's admission
                   policy protects it too.
                 type: boolean
+              gateway:
+                description: |-
+                  Joins a super-cluster through gateways, on port 7222. The gateway name is `metadata.name`. All Clusters must have
+                  the same keys; see `keysFrom`. Default: disabled.
+                properties:
+                  credentialsSecretName:
+                    description: |-
+                      Name of a Secret in the same namespace with the `username` and `password` that all clusters share. Default: a
+                      password derived from the keys that the Clusters share through `keysFrom`.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  expose:
+                    description: |-
+                      Exposes the Service `CLUSTER-gateway` outside Kubernetes. Brokers advertise `advertise`, or else the load
+                      balancer's address. Default: in-cluster access only.
+                    properties:
+                      advertise:
+                        description: |-
+                          Host and optional port that brokers advertise to clients, usually the load balancer's address, such as
+                          `nats.example:4222`. Default: each broker's in-cluster DNS name; none if `noAdvertise` is set or brokers are
+                          exposed externally, where those names do not resolve.
+                        maxLength: 260
+                        minLength: 1
+                        pattern: ^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(:[1-9][0-9]{0,4})?$
+                        type: string
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Service annotations, for example for load balancer and DNS controllers.
+                        maxProperties: 64
+                        type: object
+                      externalTrafficPolicy:
+                        description: |-
+                          The Service's `externalTrafficPolicy`. `Local` preserves client source IPs for brokers and `networkPolicy` rules.
+                          Default: `Cluster`.
+                        enum:
+                        - Cluster
+                        - Local
+                        type: string
+                      loadBalancerClass:
+                        description: |-
+                          The Service's `loadBalancerClass`, such as `service.k8s.aws/nlb`. Immutable while `type` is `LoadBalancer`.
+                          Default: the Kubernetes cluster's default load balancer.
+                        maxLength: 317
+                        minLength: 1
+                        pattern: ^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$
+                        type: string
+                      loadBalancerSourceRanges:
+                        description: 'Client CIDRs that the load balancer accepts, such as `203.0.113.0/24`. Default: all.'
+                        items:
+                          maxLength: 64
+                          pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                          type: string
+                        maxItems: 64
+                        type: array
+                      type:
+                        default: ClusterIP
+                        description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them'
+                      rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
+                    - message: externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it
+                      rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+                    - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
+                      rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                  rejectUnknown:
+                    description: Refuse clusters that are not in `remotes`.
+                    type: boolean
+                  remotes:
+                    description: |-
+                      The other clusters. A cluster that connects to this one is connected back even if it is not listed, unless
+                      `rejectUnknown` is set.
+                    items:
+                      description: Another cluster of the super-cluster.
+                      properties:
+                        name:
+                          description: Its gateway name. That of a Cluster is its `metadata.name`.
+                          maxLength: 128
+                          minLength: 1
+                          pattern: ^[-_.A-Za-z0-9]+$
+                          type: string
+                        urls:
+                          description: Its gateway URLs, each with a port and without credentials, such as `nats://west.example:7222`.
+                          items:
+                            maxLength: 280
+                            pattern: ^(nats|tls)://([A-Za-z0-9][-A-Za-z0-9.]*|\[[0-9a-fA-F:.]+\]):[1-9][0-9]{0,4}$
+                            type: string
+                          maxItems: 16
+                          minItems: 1
+                          type: array
+                      required:
+                      - name
+                      - urls
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  tls:
+                    description: 'Mutual TLS between the clusters. Default: plaintext, which exposes the password and all messages to the network.'
+                    properties:
+                      dnsNames:
+                        description: |-
+                          Additional DNS names for the certificate. Requires `issuerRef`. `expose.advertise` and the load balancer
+                          addresses are always included.
+                        items:
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^(\*\.)?[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                          type: string
+                        maxItems: 32
+                        type: array
+                      issuerRef:
+                        description: A cert-manager issuer, instead of `secretName`. All clusters must use the same CA.
+                        properties:
+                          group:
+                            default: cert-manager.io
+                            description: API group of the issuer. Set it for external issuers.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          kind:
+                            default: Issuer
+                            description: 'Kind of the issuer: `Issuer` (in the same namespace), `ClusterIssuer`, or the kind of an external issuer.'
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z][A-Za-z0-9]*$
+                            type: string
+                          name:
+                            description: Name of the issuer.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                        x-kubernetes-validations:
+                        - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
+                          rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                      secretName:
+                        description: |-
+                          Name of a Secret in the same namespace with `tls.crt`, `tls.key` and `ca.crt`, which verifies the other clusters.
+                          The certificate must be valid for server and client authentication.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
+                      rule: has(self.secretName) != has(self.issuerRef)
+                    - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
+                      rule: '!has(self.dnsNames) || has(self.issuerRef)'
+                type: object
+                x-kubernetes-validations:
+                - message: 'expose.type NodePort requires expose.advertise: the host and port at which other clusters reach the node port'
+                  rule: '!has(self.expose) || self.expose.type != ''NodePort'' || has(self.expose.advertise)'
               hibernated:
                 default: false
                 description: Stop all brokers and keep their volumes. Set to false to start them again.
@@ -154,7 +318,7 @@ spec:
                     - message: endpoint must be an http:// or https:// URL, such as https://minio.example:9000; for Amazon S3, set region instead
                       rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || self.endpoint.startsWith(''http://'')'
                   domain:
-                    description: The JetStream domain.
+                    description: The JetStream domain. Clusters that are linked by leafnodes need different domains.
                     maxLength: 64
                     minLength: 1
                     pattern: ^[-_A-Za-z0-9]+$
@@ -235,6 +399,129 @@ spec:
                 x-kubernetes-validations:
                 - message: 'jetstream.archive requires jetstream.fileStore: set it to one broker''s combined volume and archive capacity; the default, 90% of the volume, leaves none for the archive'
                   rule: '!has(self.archive) || has(self.fileStore)'
+              keysFrom:
+                description: |-
+                  Copies the operator and system account keys of another Cluster, so that both accept the same Accounts and Users.
+                  Applies only at creation. Default: the operator generates keys.
+                properties:
+                  secretName:
+                    description: |-
+                      Name of a Secret in the same namespace with `operator.nk` and `system.nk`: another Cluster's `CLUSTER-keys`, or a
+                      copy of it.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - secretName
+                type: object
+              leafnodeRemotes:
+                description: |-
+                  Outbound leafnode connections, each of which joins one Account to an account of another cluster. Changes need no
+                  restart.
+                items:
+                  description: An outbound leafnode connection, which every broker opens.
+                  properties:
+                    accountRef:
+                      description: The Account of this Cluster that is connected to the remote.
+                      properties:
+                        name:
+                          description: Name of the Account.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        namespace:
+                          description: |-
+                            Namespace of the Account. Default: this resource's namespace. An Account in another namespace must list this one
+                            in `allowedNamespaces`.
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    compression:
+                      description: 'S2 compression of the link: `Auto` (by round-trip time), `Disabled`, `Fast`, `Better` or `Best`. Default: `Auto`.'
+                      enum:
+                      - Auto
+                      - Disabled
+                      - Fast
+                      - Better
+                      - Best
+                      - null
+                      type: string
+                    credentialsSecretName:
+                      description: |-
+                        Name of a Secret in the same namespace with either `user.creds`, as in a User's Secret, or `username` and
+                        `password`. When it changes, brokers reconnect without a restart. Default: no credentials.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    denyExports:
+                      description: Subjects that are not sent to the remote.
+                      items:
+                        maxLength: 256
+                        minLength: 1
+                        pattern: ^[^\s.]+(\.[^\s.]+)*$
+                        type: string
+                      maxItems: 64
+                      type: array
+                    denyImports:
+                      description: Subjects that are not received from the remote.
+                      items:
+                        maxLength: 256
+                        minLength: 1
+                        pattern: ^[^\s.]+(\.[^\s.]+)*$
+                        type: string
+                      maxItems: 64
+                      type: array
+                    hub:
+                      description: Act as the hub of this link although this cluster opens it, for edges that cannot connect outwards.
+                      type: boolean
+                    name:
+                      description: Name of the remote in `status.links`.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    tls:
+                      description: |-
+                        Requires TLS, with this CA and optional client certificate. Default: the image's CAs, if the URL or the remote
+                        asks for TLS.
+                      properties:
+                        secretName:
+                          description: |-
+                            Name of a Secret in the same namespace with `ca.crt`, which verifies the servers, and optionally the client
+                            certificate in `tls.crt` and `tls.key`.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - secretName
+                      type: object
+                    urls:
+                      description: |-
+                        Leafnode URLs of one remote cluster, each with a port and without credentials, such as `tls://hub.example:7422`.
+                        Brokers connect to one of these, and ignore addresses that the remote advertises.
+                      items:
+                        maxLength: 280
+                        pattern: ^(nats|tls|ws|wss)://([A-Za-z0-9][-A-Za-z0-9.]*|\[[0-9a-fA-F:.]+\]):[1-9][0-9]{0,4}$
+                        type: string
+                      maxItems: 16
+                      minItems: 1
+                      type: array
+                  required:
+                  - accountRef
+                  - name
+                  - urls
+                  type: object
+                  x-kubernetes-validations:
+                  - message: urls must not mix ws:// or wss:// with nats:// or tls://
+                    rule: self.urls.all(u, u.startsWith('ws')) || self.urls.all(u, !u.startsWith('ws'))
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               limits:
                 description: Connection limits of each broker. Omitted limits use nats-server's defaults.
                 properties:
@@ -271,7 +558,7 @@ spec:
                 default:
                   client: {}
                   cluster: {}
-                description: Client, route and WebSocket listeners.
+                description: Client, route, WebSocket and leafnode listeners.
                 properties:
                   client:
                     default: {}
@@ -456,6 +743,139 @@ spec:
                         x-kubernetes-validations:
                         - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
                           rule: has(self.secretName) != has(self.issuerRef)
+                    type: object
+                  leafnode:
+                    description: |-
+                      Leafnode listener, on port 7422. It accepts only Users whose `limits.allowedConnectionTypes` lists `LEAFNODE`.
+                      Default: disabled.
+                    properties:
+                      expose:
+                        description: 'Exposes the Service `CLUSTER-leafnode` outside Kubernetes. Default: in-cluster access only.'
+                        properties:
+                          advertise:
+                            description: |-
+                              Host and optional port that brokers advertise to clients, usually the load balancer's address, such as
+                              `nats.example:4222`. Default: each broker's in-cluster DNS name; none if `noAdvertise` is set or brokers are
+                              exposed externally, where those names do not resolve.
+                            maxLength: 260
+                            minLength: 1
+                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(:[1-9][0-9]{0,4})?$
+                            type: string
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Service annotations, for example for load balancer and DNS controllers.
+                            maxProperties: 64
+                            type: object
+                          externalTrafficPolicy:
+                            description: |-
+                              The Service's `externalTrafficPolicy`. `Local` preserves client source IPs for brokers and `networkPolicy` rules.
+                              Default: `Cluster`.
+                            enum:
+                            - Cluster
+                            - Local
+                            type: string
+                          loadBalancerClass:
+                            description: |-
+                              The Service's `loadBalancerClass`, such as `service.k8s.aws/nlb`. Immutable while `type` is `LoadBalancer`.
+                              Default: the Kubernetes cluster's default load balancer.
+                            maxLength: 317
+                            minLength: 1
+                            pattern: ^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$
+                            type: string
+                          loadBalancerSourceRanges:
+                            description: 'Client CIDRs that the load balancer accepts, such as `203.0.113.0/24`. Default: all.'
+                            items:
+                              maxLength: 64
+                              pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                              type: string
+                            maxItems: 64
+                            type: array
+                          type:
+                            default: ClusterIP
+                            description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
+                            enum:
+                            - ClusterIP
+                            - NodePort
+                            - LoadBalancer
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them'
+                          rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
+                        - message: externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it
+                          rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+                        - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
+                          rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                      isolate:
+                        description: |-
+                          Do not propagate one leafnode's subscriptions to other leafnodes, so that they exchange messages only with this
+                          cluster.
+                        type: boolean
+                      tls:
+                        description: 'TLS for leafnode connections. Default: plaintext.'
+                        properties:
+                          dnsNames:
+                            description: |-
+                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef`. `expose.advertise` and
+                              the load balancer addresses are always included.
+                            items:
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^(\*\.)?[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                              type: string
+                            maxItems: 32
+                            type: array
+                          issuerRef:
+                            description: |-
+                              A cert-manager issuer, instead of `secretName`. The operator creates a Certificate for the brokers' DNS names
+                              and addresses, which cert-manager renews. Public CAs do not sign in-cluster names: with those, create the
+                              certificate yourself and set `secretName`.
+                            properties:
+                              group:
+                                default: cert-manager.io
+                                description: API group of the issuer. Set it for external issuers.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              kind:
+                                default: Issuer
+                                description: 'Kind of the issuer: `Issuer` (in the same namespace), `ClusterIssuer`, or the kind of an external issuer.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                type: string
+                              name:
+                                description: Name of the issuer.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                            x-kubernetes-validations:
+                            - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
+                              rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          secretName:
+                            description: |-
+                              Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
+                              `ca.crt`. Brokers reload it without a restart. An invalid certificate is reported, and brokers keep their
+                              current one.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          verify:
+                            default: false
+                            description: |-
+                              Require client certificates signed by `ca.crt` (mutual TLS). The operator presents `tls.crt`, so that
+                              certificate must also be valid for client authentication.
+                            type: boolean
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
+                          rule: has(self.secretName) != has(self.issuerRef)
+                        - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
+                          rule: '!has(self.dnsNames) || has(self.issuerRef)'
                     type: object
                   websocket:
                     description: 'WebSocket listener, for clients such as browsers, on port 8080. Default: disabled.'
@@ -744,6 +1164,182 @@ spec:
                     default: true
                     description: Create the NetworkPolicy.
                     type: boolean
+                  gatewaysFrom:
+                    description: 'Peers that may connect to the gateway port. Default: all.'
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock. If this field is set then neither of the other fields can be.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: |-
+                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                        podSelector:
+                          description: |-
+                            podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    type: array
+                  leafnodesFrom:
+                    description: 'Peers that may connect to the leafnode port. Default: all.'
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock. If this field is set then neither of the other fields can be.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: |-
+                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                        podSelector:
+                          description: |-
+                            podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    type: array
                   monitorFrom:
                     description: 'Peers that may connect to the monitoring and metrics port, in addition to the operator. Default: all pods.'
                     items:
@@ -1361,6 +1957,8 @@ spec:
               rule: '!has(oldSelf.jetstream.encryption) || has(self.jetstream.encryption)'
             - message: 'a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set hibernated: true'
               rule: self.replicas > 0 || size(self.pools) > 0
+            - message: keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or have the other Cluster take the keys of this one
+              rule: '!has(self.keysFrom) || has(oldSelf.keysFrom)'
           status:
             description: Observed state of the cluster.
             properties:
@@ -1371,7 +1969,7 @@ spec:
                   properties:
                     listener:
                       default: ''
-                      description: 'Listener that presents the certificate: `client`, `cluster` or `websocket`, as in `spec.listeners`.'
+                      description: 'Listener that presents the certificate: `client`, `cluster`, `websocket`, `leafnode` or `gateway`.'
                       type: string
                     notAfter:
                       description: Expiry time of the certificate.
@@ -1386,7 +1984,8 @@ spec:
               conditions:
                 description: |-
                   Conditions: `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`,
-                  `Resizing`, `ConfigApplied`, `ServersApart`, `CertificateExpiring` and `RoutesAuthenticated`.
+                  `Resizing`, `ConfigApplied`, `ServersApart`, `CertificateExpiring`, `RoutesAuthenticated` and, with leafnode
+                  remotes or gateways, `LinksConnected`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1440,6 +2039,30 @@ spec:
                     description: Node port of the client listener, if it is exposed.
                     format: int32
                     type: integer
+                  gateway:
+                    description: Gateway URL inside Kubernetes, if the listener is enabled.
+                    type: string
+                  gatewayExternal:
+                    description: Gateway URLs outside Kubernetes, once the load balancer has addresses.
+                    items:
+                      type: string
+                    type: array
+                  gatewayNodePort:
+                    description: Node port of the gateway listener, if it is exposed.
+                    format: int32
+                    type: integer
+                  leafnode:
+                    description: Leafnode URL inside Kubernetes, if the listener is enabled.
+                    type: string
+                  leafnodeExternal:
+                    description: Leafnode URLs outside Kubernetes, once the load balancer has addresses.
+                    items:
+                      type: string
+                    type: array
+                  leafnodeNodePort:
+                    description: Node port of the leafnode listener, if it is exposed.
+                    format: int32
+                    type: integer
                   websocket:
                     description: WebSocket URL for clients inside Kubernetes, if the listener is enabled.
                     type: string
@@ -1457,6 +2080,35 @@ spec:
                 default: ''
                 description: Desired broker image.
                 type: string
+              links:
+                description: State of each leafnode remote and gateway.
+                items:
+                  description: State of a leafnode remote or a gateway.
+                  properties:
+                    connected:
+                      description: Connected and total brokers, such as `3/3`.
+                      type: string
+                    message:
+                      description: Details, such as a broker's last connection error.
+                      type: string
+                    name:
+                      description: Name of the remote.
+                      type: string
+                    reason:
+                      description: What is wrong, as one of the reasons of the condition `LinksConnected`.
+                      type: string
+                    type:
+                      description: '`Leafnode` or `Gateway`.'
+                      enum:
+                      - Leafnode
+                      - Gateway
+                      type: string
+                  required:
+                  - connected
+                  - name
+                  - type
+                  type: object
+                type: array
               members:
                 description: Status of each broker.
                 items:
@@ -1569,6 +2221,8 @@ spec:
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 36
         - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
           rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0)
+        - message: 'gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name'
+          rule: '!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)'
     served: true
     storage: true
     subresources:

@@ -198,6 +198,12 @@ spec:
                     minLength: 1
                     pattern: ^[a-zA-Z0-9_-]+$
                     type: string
+                  domain:
+                    description: 'JetStream domain of the origin bucket, which is reached over a leafnode connection. Default: this bucket''s domain.'
+                    maxLength: 64
+                    minLength: 1
+                    pattern: ^[-_A-Za-z0-9]+$
+                    type: string
                   external:
                     description: How to reach a bucket in another account or JetStream domain.
                     properties:
@@ -217,6 +223,9 @@ spec:
                 required:
                 - bucket
                 type: object
+                x-kubernetes-validations:
+                - message: 'domain and external are mutually exclusive: domain is short for external.apiPrefix: $JS.DOMAIN.API; remove one of them'
+                  rule: '!has(self.domain) || !has(self.external)'
               placement:
                 description: Placement constraints for the replicas.
                 properties:
@@ -271,6 +280,12 @@ spec:
                       minLength: 1
                       pattern: ^[a-zA-Z0-9_-]+$
                       type: string
+                    domain:
+                      description: 'JetStream domain of the origin bucket, which is reached over a leafnode connection. Default: this bucket''s domain.'
+                      maxLength: 64
+                      minLength: 1
+                      pattern: ^[-_A-Za-z0-9]+$
+                      type: string
                     external:
                       description: How to reach a bucket in another account or JetStream domain.
                       properties:
@@ -290,6 +305,9 @@ spec:
                   required:
                   - bucket
                   type: object
+                  x-kubernetes-validations:
+                  - message: 'domain and external are mutually exclusive: domain is short for external.apiPrefix: $JS.DOMAIN.API; remove one of them'
+                    rule: '!has(self.domain) || !has(self.external)'
                 maxItems: 256
                 type: array
               storage:

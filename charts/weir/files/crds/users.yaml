@@ -90,7 +90,9 @@ spec:
                 description: Limits for each of the user's connections. Omitted limits are unlimited.
                 properties:
                   allowedConnectionTypes:
-                    description: 'Allowed connection types, such as `WEBSOCKET`. Default: all.'
+                    description: |-
+                      Allowed connection types, such as `WEBSOCKET`. Default: all except `LEAFNODE` and `LEAFNODE_WS`, which a Cluster
+                      accepts only if they are listed.
                     items:
                       description: A NATS connection type.
                       enum:

@@ -193,6 +193,14 @@ pub struct NetworkPolicy {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub monitor_from: Vec<NetworkPolicyPeer>,
+    /// Peers that may connect to the leafnode port. Default: all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub leafnodes_from: Vec<NetworkPolicyPeer>,
+    /// Peers that may connect to the gateway port. Default: all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub gateways_from: Vec<NetworkPolicyPeer>,
 }
 
 impl fmt::Display for Amount {
@@ -253,6 +261,8 @@ impl Default for NetworkPolicy {
             enabled: true,
             clients_from: Vec::new(),
             monitor_from: Vec::new(),
+            leafnodes_from: Vec::new(),
+            gateways_from: Vec::new(),
         }
     }
 }

@@ -6,7 +6,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ClientTls, Expose, RouteTls};
+use super::{ClientTls, Expose, LeafnodeListener, RouteTls};
 use crate::{Duration, Quantity, quantity};
 
 /// Tags of servers, by which streams are placed.
@@ -38,7 +38,7 @@ pub struct JetStream {
     /// broker's memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_store: Option<Quantity>,
-    /// The JetStream domain.
+    /// The JetStream domain. Clusters that are linked by leafnodes need different domains.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[-_A-Za-z0-9]+$"))]
     pub domain: Option<String>,
@@ -165,6 +165,10 @@ pub struct Listeners {
     /// WebSocket listener, for clients such as browsers, on port 8080. Default: disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub websocket: Option<WebSocketListener>,
+    /// Leafnode listener, on port 7422. It accepts only Users whose `limits.allowedConnectionTypes` lists `LEAFNODE`.
+    /// Default: disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leafnode: Option<LeafnodeListener>,
 }
 
 /// The clients' listener.

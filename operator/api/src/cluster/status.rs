@@ -4,6 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::LinkStatus;
 use crate::{Quantity, quantity};
 
 /// Clients can use it: most servers are ready, and the cluster has a leader.
@@ -24,6 +25,8 @@ pub const SERVERS_APART: &str = "ServersApart";
 pub const CERTIFICATE_EXPIRING: &str = "CertificateExpiring";
 /// Routes and Raft peers require mutual TLS with a pinned certificate.
 pub const ROUTES_AUTHENTICATED: &str = "RoutesAuthenticated";
+/// Every broker is connected to every leafnode remote and gateway. Absent if there are none.
+pub const LINKS_CONNECTED: &str = "LinksConnected";
 
 /// Observed state of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -33,7 +36,8 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Conditions: `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`,
-    /// `Resizing`, `ConfigApplied`, `ServersApart`, `CertificateExpiring` and `RoutesAuthenticated`.
+    /// `Resizing`, `ConfigApplied`, `ServersApart`, `CertificateExpiring`, `RoutesAuthenticated` and, with leafnode
+    /// remotes or gateways, `LinksConnected`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -57,6 +61,9 @@ pub struct ClusterStatus {
     /// Connection URLs and node ports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<Endpoints>,
+    /// State of each leafnode remote and gateway.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<LinkStatus>,
     /// TLS certificates in use.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<CertificateStatus>,
@@ -131,13 +138,31 @@ pub struct Endpoints {
     /// Node port of the WebSocket listener, if it is exposed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub websocket_node_port: Option<i32>,
+    /// Leafnode URL inside Kubernetes, if the listener is enabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leafnode: Option<String>,
+    /// Leafnode URLs outside Kubernetes, once the load balancer has addresses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub leafnode_external: Vec<String>,
+    /// Node port of the leafnode listener, if it is exposed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leafnode_node_port: Option<i32>,
+    /// Gateway URL inside Kubernetes, if the listener is enabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<String>,
+    /// Gateway URLs outside Kubernetes, once the load balancer has addresses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gateway_external: Vec<String>,
+    /// Node port of the gateway listener, if it is exposed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gateway_node_port: Option<i32>,
 }
 
 /// A TLS certificate in use.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CertificateStatus {
-    /// Listener that presents the certificate: `client`, `cluster` or `websocket`, as in `spec.listeners`.
+    /// Listener that presents the certificate: `client`, `cluster`, `websocket`, `leafnode` or `gateway`.
     pub listener: String,
     /// Name of the Secret that holds the certificate.
     pub secret_name: String,

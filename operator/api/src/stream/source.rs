@@ -19,6 +19,10 @@ use super::SubjectTransform;
 #[x_kube(validation = Rule::new("!has(self.consumer) || !(has(self.filterSubject) || has(self.startSequence) || has(self.startTime))").message(
     "consumer cannot be combined with filterSubject, startSequence or startTime; remove them or remove consumer"
 ))]
+#[x_kube(validation = Rule::new("!has(self.domain) || !has(self.external)").message(
+    "domain and external are mutually exclusive: domain is short for external.apiPrefix: $JS.DOMAIN.API; remove \
+     one of them"
+))]
 #[serde(rename_all = "camelCase")]
 pub struct StreamSource {
     /// Name of the origin stream on its server.
@@ -39,6 +43,10 @@ pub struct StreamSource {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub subject_transforms: Vec<SubjectTransform>,
+    /// JetStream domain of the origin stream, which is reached over a leafnode connection. Default: this stream's domain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64), regex(pattern = r"^[-_A-Za-z0-9]+$"))]
+    pub domain: Option<String>,
     /// How to reach a stream in another account or JetStream domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<External>,

@@ -28,6 +28,8 @@ pub struct Applied {
     pub stateful_sets: Vec<StatefulSet>,
     pub client_service: Service,
     pub websocket_service: Option<Service>,
+    pub leafnode_service: Option<Service>,
+    pub gateway_service: Option<Service>,
     /// What somebody had changed or deleted, in sentences.
     pub repaired: Vec<String>,
 }
@@ -85,6 +87,8 @@ pub async fn apply(
         route_ca,
         client_service,
         websocket_service,
+        leafnode_service,
+        gateway_service,
         servers_service,
         disruption_budget,
         network_policy,
@@ -110,14 +114,13 @@ pub async fn apply(
     }
     to.hold::<Secret>(config).await?;
     let client_service = to.hold(client_service).await?;
-    let websocket_service = match websocket_service {
-        Some(service) => Some(to.hold(service).await?),
-        None => {
-            let name = names::websocket_service(&cluster.name);
-            to.remove::<Service>(&name).await?;
-            None
-        }
-    };
+    let websocket_service = to
+        .service(websocket_service, names::websocket_service)
+        .await?;
+    let leafnode_service = to
+        .service(leafnode_service, names::leafnode_service)
+        .await?;
+    let gateway_service = to.service(gateway_service, names::gateway_service).await?;
     to.hold::<Service>(servers_service).await?;
     match disruption_budget {
         Some(budget) => drop(to.hold(budget).await?),
@@ -138,6 +141,8 @@ pub async fn apply(
         stateful_sets: applied,
         client_service,
         websocket_service,
+        leafnode_service,
+        gateway_service,
         repaired: to.repaired,
     })
 }
@@ -207,6 +212,21 @@ impl<'a> Target<'a> {
             format!("{kind} {name} was {damage} outside the operator and has been restored")
         }));
         Ok(held)
+    }
+
+    /// Holds an optional Service, or removes it.
+    async fn service(
+        &mut self,
+        wanted: Option<Service>,
+        name: fn(&str) -> String,
+    ) -> Result<Option<Service>, Error> {
+        match wanted {
+            Some(service) => self.hold(service).await.map(Some),
+            None => self
+                .remove::<Service>(&name(&self.cluster.name))
+                .await
+                .map(|()| None),
+        }
     }
 
     /// Removes an object that must not exist, if it is the cluster's.

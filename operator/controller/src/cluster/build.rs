@@ -35,6 +35,8 @@ pub struct Objects {
     pub route_ca: Option<Secret>,
     pub client_service: Service,
     pub websocket_service: Option<Service>,
+    pub leafnode_service: Option<Service>,
+    pub gateway_service: Option<Service>,
     pub servers_service: Service,
     pub disruption_budget: Option<PodDisruptionBudget>,
     pub network_policy: Option<NetworkPolicy>,
@@ -73,6 +75,8 @@ pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Bui
             certificates: config::certificates(cluster),
             client_service: services::client(cluster),
             websocket_service: services::websocket(cluster),
+            leafnode_service: services::leafnode(cluster),
+            gateway_service: services::gateway(cluster),
             servers_service: services::servers(cluster),
             disruption_budget: budget
                 .enabled

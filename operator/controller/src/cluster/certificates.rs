@@ -35,6 +35,8 @@ pub enum Listener {
     Client,
     Cluster,
     WebSocket,
+    Leafnode,
+    Gateway,
 }
 
 /// What a Secret of certificates holds; what it lacks is empty.
@@ -186,7 +188,13 @@ fn usable<'a>(
 }
 
 impl Listener {
-    pub const ALL: [Listener; 3] = [Listener::Client, Listener::Cluster, Listener::WebSocket];
+    pub const ALL: [Listener; 5] = [
+        Listener::Client,
+        Listener::Cluster,
+        Listener::WebSocket,
+        Listener::Leafnode,
+        Listener::Gateway,
+    ];
 
     /// The field of the Cluster.
     fn field(self) -> &'static str {
@@ -194,6 +202,8 @@ impl Listener {
             Listener::Client => "listeners.client.tls",
             Listener::Cluster => "listeners.cluster.tls",
             Listener::WebSocket => "listeners.websocket.tls",
+            Listener::Leafnode => "listeners.leafnode.tls",
+            Listener::Gateway => "gateway.tls",
         }
     }
 
@@ -203,6 +213,19 @@ impl Listener {
             Listener::Client => "client",
             Listener::Cluster => "cluster",
             Listener::WebSocket => "websocket",
+            Listener::Leafnode => "leafnode",
+            Listener::Gateway => "gateway",
+        }
+    }
+
+    /// The directory of its files in a pod. The route certificate is in the configuration Secret instead.
+    pub fn directory(self) -> Option<&'static str> {
+        match self {
+            Listener::Client => Some(names::CLIENT_TLS_PATH),
+            Listener::Cluster => None,
+            Listener::WebSocket => Some(names::WEBSOCKET_TLS_PATH),
+            Listener::Leafnode => Some(names::LEAFNODE_TLS_PATH),
+            Listener::Gateway => Some(names::GATEWAY_TLS_PATH),
         }
     }
 
@@ -213,7 +236,10 @@ impl Listener {
         };
         let named = match self {
             Listener::Cluster => spec.listeners.cluster.tls.as_ref()?.secret_name.as_ref(),
-            Listener::Client | Listener::WebSocket => self.of_clients(spec)?.secret_name.as_ref(),
+            Listener::Gateway => spec.gateway.as_ref()?.tls.as_ref()?.secret_name.as_ref(),
+            Listener::Client | Listener::WebSocket | Listener::Leafnode => {
+                self.of_clients(spec)?.secret_name.as_ref()
+            }
         };
         Some(Wanted {
             secret: named.map_or_else(|| names::issued(cluster, self.name()), Clone::clone),
@@ -226,7 +252,10 @@ impl Listener {
     pub fn issuer(self, spec: &ClusterSpec) -> Option<&IssuerRef> {
         match self {
             Listener::Cluster => spec.listeners.cluster.tls.as_ref()?.issuer_ref.as_ref(),
-            Listener::Client | Listener::WebSocket => self.of_clients(spec)?.issuer_ref.as_ref(),
+            Listener::Gateway => spec.gateway.as_ref()?.tls.as_ref()?.issuer_ref.as_ref(),
+            Listener::Client | Listener::WebSocket | Listener::Leafnode => {
+                self.of_clients(spec)?.issuer_ref.as_ref()
+            }
         }
     }
 
@@ -234,7 +263,8 @@ impl Listener {
         let listeners = &spec.listeners;
         match self {
             Listener::Client => listeners.client.tls.as_ref(),
-            Listener::Cluster => None,
+            Listener::Cluster | Listener::Gateway => None,
+            Listener::Leafnode => listeners.leafnode.as_ref()?.tls.as_ref(),
             Listener::WebSocket => listeners.websocket.as_ref()?.tls.as_ref(),
         }
     }
@@ -367,17 +397,22 @@ impl TlsSecret {
              extended key usage";
             return Err(why.to_owned());
         }
-        let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(self.authority.as_bytes()) {
-            certificate
-                .map_err(|error| error.to_string())
-                .and_then(|one| roots.add(one).map_err(|error| error.to_string()))
-                .map_err(|error| format!("ca.crt is invalid: {error}"))?;
-        }
-        match roots.is_empty() {
-            true => Err("ca.crt is not a PEM certificate".to_owned()),
-            false => Ok(()),
-        }
+        check_authority(&self.authority)
+    }
+}
+
+/// Whether a broker could use this as `ca.crt`; otherwise why not.
+pub fn check_authority(pem: &str) -> Result<(), String> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        certificate
+            .map_err(|error| error.to_string())
+            .and_then(|one| roots.add(one).map_err(|error| error.to_string()))
+            .map_err(|error| format!("ca.crt is invalid: {error}"))?;
+    }
+    match roots.is_empty() {
+        true => Err("ca.crt is not a PEM certificate".to_owned()),
+        false => Ok(()),
     }
 }
 

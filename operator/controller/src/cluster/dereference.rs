@@ -2,21 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::Account;
 use api::cluster::Cluster;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod, Secret};
 use kube::api::ListParams;
+use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use reconcile::{Bootstrap, Entry, Environment, KeyStore, Roots, RootsError};
 
 use super::archive_keys::ArchiveKeys;
 use super::certificates::{self, Certificates, Listener, TlsSecret};
 use super::issue::{Certificate, Issuance};
+use super::links::{self, References};
 use super::names;
 use super::scale::SERVERS_ANNOTATION;
 use super::storage_keys::StorageKeys;
 use crate::context::Context;
-use crate::secrets::Secrets;
+use crate::secrets::{OPERATOR_KEY, SYSTEM_KEY, Secrets};
 
 /// What was found.
 pub struct Found {
@@ -34,6 +37,7 @@ pub struct Found {
     pub storage_keys: Option<StorageKeys>,
     /// The same for the archive.
     pub archive_keys: Option<ArchiveKeys>,
+    pub links: References,
     pub stateful_sets: BTreeMap<String, StatefulSet>,
     /// Servers that there were when the status was written last.
     pub members: Vec<String>,
@@ -61,6 +65,16 @@ pub enum Error {
          backup; or, to start over and lose all messages, delete this Cluster and its PVCs and recreate it"
     )]
     KeysLost(String),
+    #[error(
+        "Secret {0}, referenced by keysFrom, does not exist or lacks operator.nk or system.nk; copy it from the other \
+         Cluster's CLUSTER-keys"
+    )]
+    NoKeysToCopy(String),
+    #[error(
+        "Secret {0}, referenced by keysFrom, holds other keys than this Cluster has, and keys cannot be replaced; \
+         correct or remove keysFrom, or create a Cluster of another name"
+    )]
+    KeysDiffer(String),
 }
 
 pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, Error> {
@@ -97,6 +111,7 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
         route_ca: owned_secret(cluster, client, &names::route_ca_secret(&name)).await?,
         storage_keys: storage_keys(cluster, client, &namespace).await?,
         archive_keys: archive_keys(cluster, client, &namespace).await?,
+        links: link_references(cluster, client, &namespace).await?,
         issuance: issuance(client, &namespace, &labelled).await?,
         stateful_sets,
         members: members(cluster),
@@ -125,6 +140,14 @@ pub fn secrets(cluster: &Cluster) -> Vec<String> {
         .into_iter()
         .chain(encryption.map(|encryption| encryption.secret_name.clone()))
         .chain(archive.and_then(|archive| archive.secret_name.clone()))
+        .chain(links::secrets(&cluster.spec))
+        .chain(
+            cluster
+                .spec
+                .keys_from
+                .iter()
+                .map(|from| from.secret_name.clone()),
+        )
         .chain(own)
         .collect()
 }
@@ -139,13 +162,69 @@ async fn roots(
 ) -> Result<Roots, Error> {
     let status = cluster.status.as_ref();
     let trusted = status.and_then(|status| status.operator_key.as_deref());
-    if trusted.is_none() && is_new {
+    let is_new = trusted.is_none() && is_new;
+    if let Some(from) = &cluster.spec.keys_from {
+        copy_roots(cluster, &from.secret_name, is_new, store).await?;
+    }
+    if is_new {
         return Ok(Roots::load(store, environment).await?);
     }
     let found = Roots::find(store).await?;
     found
         .filter(|roots| trusted.is_none_or(|trusted| trusted == roots.operator_key()))
         .ok_or_else(|| Error::KeysLost(store.place(&Entry::OperatorSeed)))
+}
+
+/// Gives a new Cluster the keys in a Secret. Afterwards that Secret may be deleted, but not contradict them.
+async fn copy_roots(
+    cluster: &Cluster,
+    secret: &str,
+    is_new: bool,
+    store: &dyn KeyStore,
+) -> Result<(), Error> {
+    let entry = |key: &str| Entry::Given {
+        namespace: cluster.namespace().unwrap_or_default(),
+        name: secret.to_owned(),
+        key: key.to_owned(),
+    };
+    let given = Roots::find_at(store, &entry(OPERATOR_KEY), &entry(SYSTEM_KEY)).await?;
+    match (Roots::find(store).await?, given) {
+        (Some(own), Some(given)) if own.operator_key() != given.operator_key() => {
+            Err(Error::KeysDiffer(secret.to_owned()))
+        }
+        (None, Some(given)) if is_new => Ok(given.save(store).await?),
+        (None, None) if is_new => Err(Error::NoKeysToCopy(secret.to_owned())),
+        _ => Ok(()),
+    }
+}
+
+async fn link_references(
+    cluster: &Cluster,
+    client: &Client,
+    namespace: &str,
+) -> Result<References, Error> {
+    let mut found = References::default();
+    for name in BTreeSet::from_iter(links::secrets(&cluster.spec)) {
+        if let Some(secret) = secret(client, namespace, &name).await? {
+            found.secrets.insert(name, secret);
+        }
+    }
+    for remote in &cluster.spec.leafnode_remotes {
+        let id = links::account_id(cluster, remote);
+        let api: Api<DeserializeGuard<Account>> = Api::namespaced(client.clone(), &id.namespace);
+        let account = match api.get_opt(&id.name).await {
+            Ok(None) => continue,
+            Ok(Some(account)) => account.0.map_err(|invalid| invalid.error),
+            // In a namespace that the operator does not watch.
+            Err(kube::Error::Api(status)) if status.code == 403 => Err(status.message),
+            Err(source) => {
+                let what = id.to_string();
+                return Err(Error::Read { what, source });
+            }
+        };
+        found.accounts.insert(remote.name.clone(), account);
+    }
+    Ok(found)
 }
 
 async fn list<K>(
@@ -382,6 +461,30 @@ mod tests {
             find(&cluster, false).await,
             Err(Error::KeysLost(_))
         ));
+    }
+
+    #[tokio::test]
+    async fn a_new_cluster_waits_for_the_keys_that_it_is_to_copy() {
+        let keys = tempfile::tempdir().expect("a folder");
+        let store = reconcile::Directory::new(keys.path().join("west"));
+        let environment = Environment::system();
+        let mut cluster = Cluster::new("west", Default::default());
+        cluster.metadata.namespace = Some("sales".to_owned());
+        let secret_name = "east-keys".to_owned();
+        cluster.spec.keys_from = Some(api::cluster::KeysFrom { secret_name });
+        let find = async |is_new| roots(&cluster, is_new, &store, &environment).await;
+        assert!(matches!(find(true).await, Err(Error::NoKeysToCopy(_))));
+
+        let given = keys.path().join("west/given/sales/east-keys");
+        let east = reconcile::Directory::new(&given);
+        let shared = Roots::load(&east, &environment).await.expect("keys");
+        let copied = find(true).await.expect("they are copied");
+        assert_eq!(copied.gateway_password(), shared.gateway_password());
+        std::fs::remove_dir_all(&given).expect("it is removed");
+        find(false).await.expect("the copy suffices");
+        let others = Roots::load(&east, &environment).await.expect("keys");
+        assert_ne!(others.gateway_password(), shared.gateway_password());
+        assert!(matches!(find(false).await, Err(Error::KeysDiffer(_))));
     }
 
     #[tokio::test]

@@ -8,6 +8,8 @@ pub const CLIENT_PORT: i32 = 4222;
 pub const CLUSTER_PORT: i32 = 6222;
 pub const MONITOR_PORT: i32 = 8222;
 pub const WEBSOCKET_PORT: i32 = 8080;
+pub const LEAFNODE_PORT: i32 = 7422;
+pub const GATEWAY_PORT: i32 = 7222;
 
 pub const CLUSTER_LABEL: &str = "weir.dev/cluster";
 /// On volume claims and keys of clusters that are protected from deletion. People may give it to the namespace, too.
@@ -33,6 +35,10 @@ pub const DATA_PATH: &str = "/data";
 pub const CONFIG_PATH: &str = "/etc/weir/config";
 pub const CLIENT_TLS_PATH: &str = "/etc/weir/tls/client";
 pub const WEBSOCKET_TLS_PATH: &str = "/etc/weir/tls/websocket";
+pub const LEAFNODE_TLS_PATH: &str = "/etc/weir/tls/leafnode";
+pub const GATEWAY_TLS_PATH: &str = "/etc/weir/tls/gateway";
+/// Begins the names of the leafnode remotes' files in the configuration Secret.
+pub const REMOTE_FILES: &str = "remote.";
 
 /// Labels of everything that belongs to a cluster.
 pub fn labels(cluster: &str) -> BTreeMap<String, String> {
@@ -102,6 +108,14 @@ pub fn servers_service(cluster: &str) -> String {
 /// Of the Service for clients that speak WebSocket, if they have one of their own.
 pub fn websocket_service(cluster: &str) -> String {
     format!("{cluster}-websocket")
+}
+
+pub fn leafnode_service(cluster: &str) -> String {
+    format!("{cluster}-leafnode")
+}
+
+pub fn gateway_service(cluster: &str) -> String {
+    format!("{cluster}-gateway")
 }
 
 /// Of the Secret with the keys that servers trust.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use api::ClusterSpec;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
@@ -38,6 +39,28 @@ pub struct Answers {
     pub certificate_ends: BTreeMap<Listener, Timestamp>,
     /// Bytes of messages in its files.
     pub stored_bytes: Option<u64>,
+    pub leafnode_remotes: Vec<RemoteReport>,
+    pub gateways: Vec<RemoteReport>,
+}
+
+/// An outbound link on the page `leafz` or `gatewayz`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct RemoteReport {
+    /// Of a gateway.
+    pub name: String,
+    /// Of a leafnode remote.
+    pub account: String,
+    pub urls: Vec<String>,
+    pub connected: bool,
+    /// Why the last attempt or connection ended.
+    pub error: String,
+}
+
+#[derive(Deserialize)]
+struct Links {
+    #[serde(default)]
+    remotes: Vec<RemoteReport>,
 }
 
 /// What relies on a server: the page `safez`.
@@ -74,6 +97,10 @@ struct Varz {
     cluster: Certificate,
     #[serde(default)]
     websocket: Certificate,
+    #[serde(default)]
+    leaf: Certificate,
+    #[serde(default)]
+    gateway: Certificate,
     #[serde(default)]
     jetstream: JetStreamVarz,
 }
@@ -122,18 +149,22 @@ const UNAVAILABLE: u16 = 503;
 const NOT_FOUND: u16 = 404;
 
 /// Asks all servers that have an address.
-pub async fn observe(pods: &BTreeMap<String, Pod>) -> Observed {
+pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observed {
     let addresses: BTreeMap<&String, IpAddr> = pods
         .iter()
         .filter_map(|(server, pod)| Some((server, address(pod)?)))
         .collect();
     let mut observed = Observed::default();
     let asked = addresses.iter().map(|(server, address)| async move {
-        let varz: Result<Varz, _> = pages::read(*address, PORT, "/varz", 200).await;
-        (*server, *address, varz)
+        let (varz, leafnodes, gateways) = futures::join!(
+            pages::read::<Varz>(*address, PORT, "/varz", 200),
+            remotes(*address, "/leafz", !spec.leafnode_remotes.is_empty()),
+            remotes(*address, "/gatewayz", spec.gateway.is_some()),
+        );
+        (*server, *address, varz, leafnodes, gateways)
     });
     let mut answering = Vec::new();
-    for (server, address, varz) in join_all(asked).await {
+    for (server, address, varz, leafnode_remotes, gateways) in join_all(asked).await {
         match varz {
             Ok(mut varz) => {
                 answering.push(address);
@@ -143,6 +174,8 @@ pub async fn observe(pods: &BTreeMap<String, Pod>) -> Observed {
                     config: varz.metadata.remove(names::CONFIG_METADATA),
                     route_tls: varz.metadata.remove(names::ROUTE_TLS_METADATA),
                     stored_bytes: varz.jetstream.stats.map(|stats| stats.storage),
+                    leafnode_remotes,
+                    gateways,
                 };
                 observed.servers.insert(server.clone(), answers);
             }
@@ -177,12 +210,27 @@ pub async fn observe(pods: &BTreeMap<String, Pod>) -> Observed {
     observed
 }
 
+async fn remotes(address: IpAddr, path: &str, is_configured: bool) -> Vec<RemoteReport> {
+    if !is_configured {
+        return Vec::new();
+    }
+    match pages::read::<Links>(address, PORT, path, 200).await {
+        Ok(page) => page.remotes,
+        Err(error) => {
+            tracing::debug!(%address, path, %error, "cannot read the state of links");
+            Vec::new()
+        }
+    }
+}
+
 impl Varz {
     fn certificate_ends(&self) -> BTreeMap<Listener, Timestamp> {
         let listeners = [
             (Listener::Client, &self.client),
             (Listener::Cluster, &self.cluster),
             (Listener::WebSocket, &self.websocket),
+            (Listener::Leafnode, &self.leaf),
+            (Listener::Gateway, &self.gateway),
         ];
         let ends = listeners.into_iter().filter_map(|(listener, certificate)| {
             let end = certificate.tls_cert_not_after.as_ref()?.parse().ok()?;

@@ -9,9 +9,10 @@ use std::path::Path;
 
 use api::cluster::ClusterSpec;
 use serde_json::{Map, Value};
-use settings::options::{Authorization, HandshakeFirst, Options, Tls};
+use settings::options::{Authorization, HandshakeFirst, LeafAuthorization, Options, Tls};
 use settings::{Problems, Source, unserved};
 
+use super::certificates::Listener;
 use super::validate::{Invalid, ValidCluster};
 use super::{build, names, route_tls};
 
@@ -239,6 +240,38 @@ const DECIDED: &[Decided] = &[
             format!("{place:?} {origins:?} {tls} {flags:?}")
         },
     ),
+    (
+        "the listener, authorization and remotes of leafnodes",
+        "use listeners.leafnode and leafnodeRemotes",
+        |options| {
+            let leafnodes = &options.leafnodes;
+            let place = (&leafnodes.host, leafnodes.port, &leafnodes.advertise);
+            let authorization = LeafAuthorization {
+                timeout: None,
+                ..leafnodes.authorization.clone()
+            };
+            let flags = (leafnodes.require_connection_type, leafnodes.isolate);
+            let tls = certificates(leafnodes.tls.as_ref());
+            let remotes = &leafnodes.remotes;
+            format!("{place:?} {authorization:?} {flags:?} {tls} {remotes:?}")
+        },
+    ),
+    (
+        "the listener, authorization and remotes of gateway",
+        "use the fields of gateway",
+        |options| {
+            let gateway = &options.gateway;
+            let place = (
+                &gateway.name,
+                &gateway.host,
+                gateway.port,
+                &gateway.advertise,
+            );
+            let login = (&gateway.user, &gateway.password, gateway.reject_unknown);
+            let tls = certificates(gateway.tls.as_ref());
+            format!("{place:?} {login:?} {tls} {:?}", gateway.remotes)
+        },
+    ),
 ];
 
 /// What of encryption has fields.
@@ -298,13 +331,15 @@ pub fn read(text: &str) -> Result<Options, Problems> {
 }
 
 fn is_certificate(path: &Path) -> bool {
-    let folders = [names::CLIENT_TLS_PATH, names::WEBSOCKET_TLS_PATH];
+    let mut folders = Listener::ALL.into_iter().filter_map(Listener::directory);
+    let of_remotes = format!("{}/{}", names::CONFIG_PATH, names::REMOTE_FILES);
     let route_files = [
         route_tls::CERTIFICATE_FILE,
         route_tls::KEY_FILE,
         route_tls::CA_FILE,
     ];
-    folders.iter().any(|folder| path.starts_with(folder))
+    folders.any(|folder| path.starts_with(folder))
+        || path.to_string_lossy().starts_with(&of_remotes)
         || route_files
             .iter()
             .any(|file| path == Path::new(names::CONFIG_PATH).join(file))

@@ -16,6 +16,7 @@ use super::catching_up::CatchingUp;
 use super::certificates::{Listener, TlsSecret};
 use super::conditions::{self, Claim};
 use super::fleet::{PodState, Server};
+use super::links::state;
 use super::names;
 use super::observe::Observed;
 use super::roll::Decision;
@@ -58,7 +59,9 @@ impl Situation<'_> {
                 .rollout
                 .as_ref()
                 .map(|_| &self.route_tls.desired),
-            Listener::Client | Listener::WebSocket => self.valid.certificates.of(listener),
+            Listener::Client | Listener::WebSocket | Listener::Leafnode | Listener::Gateway => {
+                self.valid.certificates.of(listener)
+            }
         }
     }
 }
@@ -87,7 +90,10 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
     let own =
         |server: &&Server| server.pool == names::DEFAULT_POOL && server.pod != PodState::Missing;
     let update = update(&before, situation, now);
-    let claims = claims::claims(situation, update.as_ref(), now);
+    let mut claims = claims::claims(situation, update.as_ref(), now);
+    let brokers = situation.servers.iter().map(|server| server.name.as_str());
+    let links = state::assess(valid, &brokers.collect::<Vec<_>>(), situation.observed);
+    claims.extend(state::condition(&links));
     ClusterStatus {
         observed_generation: cluster.metadata.generation,
         conditions: conditions::merge(&before.conditions, claims, cluster.metadata.generation, now),
@@ -99,6 +105,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         meta_leader: situation.observed.meta_leader.clone(),
         members: members::members(&before.members, situation),
         endpoints: Some(endpoints::endpoints(valid, situation.applied)),
+        links: links.iter().map(state::Link::status).collect(),
         certificates: certificates(situation),
         config_hash: situation.config_hash.clone(),
         operator_key: Some(situation.operator_key.clone()),
@@ -274,6 +281,10 @@ fn news<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<(EventType, &'a
             }
             api::cluster::UPGRADING | api::cluster::RESIZING if holds => EventType::Normal,
             api::cluster::ROUTES_AUTHENTICATED => EventType::Normal,
+            api::cluster::LINKS_CONNECTED if holds => EventType::Normal,
+            api::cluster::LINKS_CONNECTED if !state::is_transient_reason(&condition.reason) => {
+                EventType::Warning
+            }
             _ => return None,
         };
         Some((type_, condition))

@@ -12,6 +12,7 @@ use reconcile::Bootstrap;
 use super::archive_keys::ArchiveKeys;
 use super::certificates::{self, Certificates, Listener, Sources};
 use super::dereference::Found;
+use super::links::{self, Login, Remote};
 use super::maintenance::Window;
 use super::storage_keys::StorageKeys;
 use super::{names, quantity, volumes};
@@ -33,6 +34,8 @@ pub struct ValidCluster {
     pub storage_keys: Option<StorageKeys>,
     /// How they reach the archive, unless the nodes' role lets them.
     pub archive_keys: Option<ArchiveKeys>,
+    pub remotes: Vec<Remote>,
+    pub gateway_login: Option<Login>,
     /// When servers may be restarted; always if there are none.
     pub windows: Vec<Window>,
     /// StatefulSets of pools that are gone, without servers.
@@ -179,6 +182,8 @@ pub fn validate(
         certificates: certificates::choose(&name, spec, sources)?,
         storage_keys: storage_keys(spec, found)?,
         archive_keys: archive_keys(spec, found)?,
+        remotes: links::remotes(cluster, found),
+        gateway_login: links::gateway_login(spec, found)?,
         windows: windows(spec)?,
         spec: spec.clone(),
         endpoints: status
@@ -366,11 +371,21 @@ impl ValidCluster {
 
     /// Where clients connect to a host that leads to a server.
     pub fn client_url_at(&self, host: &str) -> String {
-        let scheme = match self.certificates.of(Listener::Client) {
+        self.url(Listener::Client, host, names::CLIENT_PORT)
+    }
+
+    /// The URL of a listener that does not use WebSocket.
+    pub fn url(&self, listener: Listener, host: &str, port: i32) -> String {
+        let scheme = match self.certificates.of(listener) {
             Some(_) => "tls",
             None => "nats",
         };
-        format!("{scheme}://{host}:{}", names::CLIENT_PORT)
+        format!("{scheme}://{host}:{port}")
+    }
+
+    /// The DNS name of one of the Cluster's Services.
+    pub fn service_host(&self, service: &str) -> String {
+        format!("{service}.{}.svc", self.namespace)
     }
 
     /// Where clients inside Kubernetes that speak WebSocket connect, if they may.

@@ -8,8 +8,8 @@ use crate::context::MANAGER;
 /// Marks the Secrets that the operator created. It only reads others.
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
-pub(super) const OPERATOR_KEY: &str = "operator.nk";
-pub(super) const SYSTEM_KEY: &str = "system.nk";
+pub const OPERATOR_KEY: &str = "operator.nk";
+pub const SYSTEM_KEY: &str = "system.nk";
 pub(super) const ACCOUNT_KEY: &str = "account.nk";
 pub(super) const SIGNING_KEYS: &str = "signing.nk";
 pub(super) const TOKEN_KEY: &str = "account.jwt";

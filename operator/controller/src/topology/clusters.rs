@@ -22,6 +22,8 @@ pub struct ClusterView {
     /// Whether clients must show certificates.
     pub verifies: bool,
     pub is_hibernated: bool,
+    /// Whether it is, or was created to be, part of a super-cluster.
+    pub shares_accounts: bool,
     /// Whether its brokers go with it.
     pub is_deleted: bool,
     pub created: Option<Timestamp>,
@@ -50,6 +52,7 @@ impl ClusterView {
             encrypts: tls.is_object(),
             verifies: tls["verify"] == true,
             is_hibernated: spec["hibernated"] == true,
+            shares_accounts: spec["gateway"].is_object() || spec["keysFrom"].is_object(),
             is_deleted: object.metadata.deletion_timestamp.is_some()
                 && spec["deletionProtection"] != true,
             quotas: spec["namespaceQuotas"].clone(),

@@ -46,6 +46,10 @@ impl Lookup for Tenancy<'_> {
         cluster.is_ok_and(|cluster| cluster.id() != self.cluster.id())
     }
 
+    fn shares_accounts(&self) -> bool {
+        self.latest().shares_accounts
+    }
+
     fn admits(&self, namespace: &str) -> bool {
         self.latest().allows(namespace)
     }

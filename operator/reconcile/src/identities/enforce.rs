@@ -59,7 +59,7 @@ async fn review(registry: Registry<'_>, open: &mut OpenLedger) -> Result<(), Err
 /// Returns the account's namespace, if it has or had a resource.
 async fn sweep_account(registry: Registry<'_>, key: &str) -> Result<Option<String>, Error> {
     let mut open = registry.open_ledger(key).await?;
-    let Some(id) = registry.resource_of(key).await? else {
+    let Some(id) = registry.own_resource_of(key).await? else {
         return Ok(None);
     };
     let Some(served) = registry.lookup(key).await? else {

@@ -45,8 +45,7 @@ impl Registry<'_> {
 
     /// The Account that manages or last managed the account of this key.
     pub(super) async fn resource_of(&self, key: &str) -> Result<Option<ResourceId>, Error> {
-        let recorded = self.read_ledger(key).await?.account();
-        if let Some(id) = recorded.or_else(|| self.resources.account_with_key(key)) {
+        if let Some(id) = self.recorded_resource_of(key).await? {
             return Ok(Some(id));
         }
         let tag = self.lookup(key).await?.as_ref().and_then(tag_of);
@@ -54,6 +53,20 @@ impl Registry<'_> {
             let (_kind, rest) = tag.split_once('/')?;
             parse_id(Kind::Account, rest.split_once('@')?.0)
         }))
+    }
+
+    /// The same, if this cluster's rules apply to the account. In a super-cluster a tag alone does not show that: another
+    /// cluster may have signed it.
+    pub(super) async fn own_resource_of(&self, key: &str) -> Result<Option<ResourceId>, Error> {
+        match self.resources.shares_accounts() {
+            true => self.recorded_resource_of(key).await,
+            false => self.resource_of(key).await,
+        }
+    }
+
+    async fn recorded_resource_of(&self, key: &str) -> Result<Option<ResourceId>, Error> {
+        let recorded = self.read_ledger(key).await?.account();
+        Ok(recorded.or_else(|| self.resources.account_with_key(key)))
     }
 
     fn tag(&self, id: &ResourceId) -> String {

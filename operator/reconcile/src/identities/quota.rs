@@ -39,7 +39,7 @@ pub(super) async fn shares(
 ) -> Result<Vec<Share>, Error> {
     let mut accounts = Vec::new();
     for key in registry.list().await? {
-        let id = registry.resource_of(&key).await?;
+        let id = registry.own_resource_of(&key).await?;
         if let Some(id) = id.filter(|id| id.namespace == namespace) {
             let account = access::account(registry.resources, &id, &key);
             let created = account.map(|account| account.metadata.creation_timestamp);

@@ -98,6 +98,6 @@ fn source(from: &BucketSource, into: Option<&str>) -> Value {
     json!({
         "name": format!("KV_{}", from.bucket),
         "subject_transforms": transforms,
-        "external": external(from.external.as_ref()),
+        "external": external(from.domain.as_deref(), from.external.as_ref()),
     })
 }

@@ -158,7 +158,7 @@ fn source(source: &StreamSource) -> Value {
         "opt_start_time": source.start_time.as_ref().map(|time| time.0.to_string()),
         "filter_subject": source.filter_subject.as_deref().unwrap_or_default(),
         "subject_transforms": transforms.collect::<Vec<Value>>(),
-        "external": external(source.external.as_ref()),
+        "external": external(source.domain.as_deref(), source.external.as_ref()),
     });
     // Older servers refuse to hear of it.
     if let Some(consumer) = &source.consumer {
@@ -170,7 +170,10 @@ fn source(source: &StreamSource) -> Value {
     config
 }
 
-pub(super) fn external(external: Option<&External>) -> Value {
+pub(super) fn external(domain: Option<&str>, external: Option<&External>) -> Value {
+    if let Some(domain) = domain {
+        return json!({ "api": format!("$JS.{domain}.API"), "deliver": "" });
+    }
     external.map_or(Value::Null, |external| {
         json!({
             "api": external.api_prefix,

@@ -146,6 +146,8 @@ fn copies_of_buckets_are_configured_as_clients_do() {
     assert_eq!(mirror.0["mirror_direct"], true);
     assert_eq!(mirror.0["mirror"]["name"], "KV_b");
     assert_eq!(mirror.0["mirror"]["external"]["api"], "$JS.hub.API");
+    let by_domain = asset("KVBucket", "mirror: {bucket: b, domain: hub}").config;
+    assert_eq!(by_domain.0, mirror.0);
     let copy = asset("KVBucket", "sources: [{bucket: b}]").config;
     assert_eq!(copy.0["subjects"], json!(["$KV.a.>"]));
     let transforms = json!([{"src": "$KV.b.>", "dest": "$KV.a.>"}]);

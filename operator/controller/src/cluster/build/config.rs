@@ -4,6 +4,8 @@
 //! that it names, is in the server's metadata: what a running server shows there tells which
 //! configuration it has read.
 
+mod links;
+
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
@@ -100,6 +102,8 @@ pub fn secret(
     rollout: Option<&Rollout>,
 ) -> Secret {
     let mut files = rollout.map(Rollout::data).unwrap_or_default();
+    let remotes = cluster.remotes.iter().flat_map(|remote| &remote.resolved);
+    files.extend(remotes.flat_map(|remote| remote.files()));
     files.extend(configs.iter().map(|(server, config)| {
         let text = config.text.clone().into_bytes();
         (names::config_file(server), ByteString(text))
@@ -119,9 +123,10 @@ fn opaque(cluster: &ValidCluster, name: &str, data: BTreeMap<String, ByteString>
 fn hash(text: &str, cluster: &ValidCluster) -> String {
     let mut hasher = Sha256::new();
     hasher.update(text);
-    let certificates =
-        [Listener::Client, Listener::WebSocket].map(|listener| cluster.certificates.of(listener));
-    for tls in certificates.into_iter().flatten() {
+    let mounted = Listener::ALL
+        .into_iter()
+        .filter(|listener| listener.directory().is_some());
+    for tls in mounted.filter_map(|listener| cluster.certificates.of(listener)) {
         hasher.update(tls.hash());
     }
     let digest = hasher.finalize();
@@ -172,6 +177,8 @@ fn write(
         write_tls(out, "", certificates, more.take(&["tls"]))?;
     }
     write_websocket(out, cluster, &host, &mut more)?;
+    links::write_leafnodes(out, cluster, &mut more)?;
+    links::write_gateway(out, cluster, &host, &mut more)?;
     write_jetstream(out, cluster, pool, &mut more)?;
     writeln!(out, "cluster {{")?;
     writeln!(out, "  name: {}", quoted(&cluster.name))?;

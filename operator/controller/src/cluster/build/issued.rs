@@ -58,19 +58,33 @@ fn hosts(cluster: &ValidCluster, listener: Listener) -> BTreeSet<String> {
     );
     let listeners = &cluster.spec.listeners;
     let websocket = listeners.websocket.as_ref();
-    let (service, tls, expose, external) = match listener {
+    let leafnode = listeners.leafnode.as_ref();
+    let gateway = cluster.spec.gateway.as_ref();
+    let (service, dns_names, expose, external) = match listener {
         Listener::Cluster => return BTreeSet::from([servers]),
         Listener::Client => (
             cluster.name.clone(),
-            listeners.client.tls.as_ref(),
+            listeners.client.tls.as_ref().map(|tls| &tls.dns_names),
             listeners.client.expose.as_ref(),
             &cluster.endpoints.client_external,
         ),
         Listener::WebSocket => (
             cluster.websocket_service(),
-            websocket.and_then(|websocket| websocket.tls.as_ref()),
+            websocket.and_then(|websocket| Some(&websocket.tls.as_ref()?.dns_names)),
             websocket.and_then(|websocket| websocket.expose.as_ref()),
             &cluster.endpoints.websocket_external,
+        ),
+        Listener::Leafnode => (
+            names::leafnode_service(&cluster.name),
+            leafnode.and_then(|leafnode| Some(&leafnode.tls.as_ref()?.dns_names)),
+            leafnode.and_then(|leafnode| leafnode.expose.as_ref()),
+            &cluster.endpoints.leafnode_external,
+        ),
+        Listener::Gateway => (
+            names::gateway_service(&cluster.name),
+            gateway.and_then(|gateway| Some(&gateway.tls.as_ref()?.dns_names)),
+            gateway.and_then(|gateway| gateway.expose.as_ref()),
+            &cluster.endpoints.gateway_external,
         ),
     };
     let advertised = expose.and_then(Expose::advertised_host);
@@ -78,9 +92,7 @@ fn hosts(cluster: &ValidCluster, listener: Listener) -> BTreeSet<String> {
         let (_, host) = url.split_once("://")?;
         Some(host_of(host))
     });
-    let said = tls
-        .into_iter()
-        .flat_map(|tls| tls.dns_names.iter().cloned());
+    let said = dns_names.into_iter().flatten().cloned();
     let inside = [
         format!("{servers}.{DOMAIN}"),
         servers,

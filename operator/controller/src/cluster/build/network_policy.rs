@@ -41,6 +41,13 @@ pub fn network_policy(cluster: &ValidCluster) -> NetworkPolicy {
     if cluster.spec.listeners.websocket.is_some() {
         rules.push(rule(names::WEBSOCKET_PORT, clients));
     }
+    let peers = |from: &[NetworkPolicyPeer]| (!from.is_empty()).then(|| from.to_vec());
+    if cluster.spec.listeners.leafnode.is_some() {
+        rules.push(rule(names::LEAFNODE_PORT, peers(&said.leafnodes_from)));
+    }
+    if cluster.spec.gateway.is_some() {
+        rules.push(rule(names::GATEWAY_PORT, peers(&said.gateways_from)));
+    }
     NetworkPolicy {
         metadata: metadata::owned(cluster, &cluster.name),
         spec: Some(NetworkPolicySpec {

@@ -1,4 +1,4 @@
-//! One Service for clients, one for those that speak WebSocket if they have one of their own, and one
+//! One Service for clients, one each for the WebSocket, leafnode and gateway listeners that need their own, and one
 //! that gives each server a name.
 
 use api::cluster::{Expose, ServiceType, TrafficPolicy};
@@ -26,6 +26,27 @@ pub fn websocket(cluster: &ValidCluster) -> Option<Service> {
     let ports = vec![port("websocket", names::WEBSOCKET_PORT)];
     let name = names::websocket_service(&cluster.name);
     Some(exposed(cluster, &name, ports, expose))
+}
+
+/// Separate from the client Service, so that exposing one does not expose the other.
+pub fn leafnode(cluster: &ValidCluster) -> Option<Service> {
+    let expose = cluster.spec.listeners.leafnode.as_ref()?.expose.clone();
+    let ports = vec![port("leafnode", names::LEAFNODE_PORT)];
+    let name = names::leafnode_service(&cluster.name);
+    Some(exposed(cluster, &name, ports, &expose.unwrap_or_default()))
+}
+
+pub fn gateway(cluster: &ValidCluster) -> Option<Service> {
+    let expose = cluster.spec.gateway.as_ref()?.expose.clone();
+    let ports = vec![port("gateway", names::GATEWAY_PORT)];
+    let name = names::gateway_service(&cluster.name);
+    let mut service = exposed(cluster, &name, ports, &expose.unwrap_or_default());
+    // Like routes, gateways connect before brokers are ready.
+    service
+        .spec
+        .get_or_insert_default()
+        .publish_not_ready_addresses = Some(true);
+    Some(service)
 }
 
 fn exposed(

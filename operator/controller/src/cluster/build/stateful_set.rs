@@ -230,6 +230,12 @@ fn ports(cluster: &ValidCluster) -> Vec<ContainerPort> {
     if cluster.spec.listeners.websocket.is_some() {
         ports.push(port("websocket", names::WEBSOCKET_PORT));
     }
+    if cluster.spec.listeners.leafnode.is_some() {
+        ports.push(port("leafnode", names::LEAFNODE_PORT));
+    }
+    if cluster.spec.gateway.is_some() {
+        ports.push(port("gateway", names::GATEWAY_PORT));
+    }
     ports
 }
 
@@ -244,7 +250,7 @@ fn port(name: &str, number: i32) -> ContainerPort {
 
 /// A Secret in the pods.
 struct Mounted {
-    volume: &'static str,
+    volume: String,
     secret: String,
     /// Its entries and the names of their files. Default: all under their own names.
     items: Option<Vec<KeyToPath>>,
@@ -253,31 +259,23 @@ struct Mounted {
 
 fn secrets(cluster: &ValidCluster) -> Vec<Mounted> {
     let mut all = vec![Mounted {
-        volume: "config",
+        volume: "config".to_owned(),
         secret: names::config_secret(&cluster.name),
         items: None,
         path: names::CONFIG_PATH,
     }];
-    // The route certificate is in the configuration Secret.
-    let listeners = [
-        (Listener::Client, "client-tls", names::CLIENT_TLS_PATH),
-        (
-            Listener::WebSocket,
-            "websocket-tls",
-            names::WEBSOCKET_TLS_PATH,
-        ),
-    ];
-    let encrypted = listeners
-        .into_iter()
-        .filter(|(listener, ..)| cluster.certificates.of(*listener).is_some());
-    all.extend(encrypted.map(|(listener, volume, path)| {
+    let encrypted = Listener::ALL.into_iter().filter_map(|listener| {
+        cluster.certificates.of(listener)?;
+        Some((listener, listener.directory()?))
+    });
+    all.extend(encrypted.map(|(listener, path)| {
         let items = listener.entries().map(|(key, file)| KeyToPath {
             key,
             path: file.to_owned(),
             mode: None,
         });
         Mounted {
-            volume,
+            volume: format!("{}-tls", listener.name()),
             secret: names::certificates_secret(&cluster.name),
             items: Some(items.to_vec()),
             path,
@@ -290,7 +288,7 @@ fn volumes(cluster: &ValidCluster) -> Vec<Volume> {
     let secrets = secrets(cluster).into_iter();
     secrets
         .map(|mounted| Volume {
-            name: mounted.volume.to_owned(),
+            name: mounted.volume,
             secret: Some(SecretVolumeSource {
                 secret_name: Some(mounted.secret),
                 default_mode: Some(0o440),
@@ -310,7 +308,7 @@ fn mounts(cluster: &ValidCluster) -> Vec<VolumeMount> {
     };
     let secrets = secrets(cluster).into_iter();
     let secrets = secrets.map(|mounted| VolumeMount {
-        name: mounted.volume.to_owned(),
+        name: mounted.volume,
         mount_path: mounted.path.to_owned(),
         read_only: Some(true),
         ..VolumeMount::default()

@@ -70,6 +70,7 @@ pub fn found() -> Found {
             secret: reconcile::Secret::new("hidden"),
         }),
         issuance: issuance(json!([{"type": "Ready", "status": "True"}])),
+        links: Default::default(),
         stateful_sets: BTreeMap::new(),
         members: Vec::new(),
         pods: BTreeMap::new(),
@@ -93,7 +94,7 @@ fn issuance(conditions: serde_json::Value) -> Issuance {
 }
 
 /// A new one each time.
-fn certificate(secret: &str) -> TlsSecret {
+pub fn certificate(secret: &str) -> TlsSecret {
     let made = rcgen::generate_simple_self_signed(vec!["shop".to_owned()]).expect("it is made");
     TlsSecret {
         name: secret.to_owned(),
@@ -167,7 +168,12 @@ fn documents(cluster: &ValidCluster) -> String {
         document(&mut out, &secret);
     }
     document(&mut out, &objects.client_service);
-    if let Some(service) = &objects.websocket_service {
+    let optional = [
+        &objects.websocket_service,
+        &objects.leafnode_service,
+        &objects.gateway_service,
+    ];
+    for service in optional.into_iter().flatten() {
         document(&mut out, service);
     }
     document(&mut out, &objects.servers_service);

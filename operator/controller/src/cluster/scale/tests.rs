@@ -38,6 +38,8 @@ fn cluster(replicas: u16) -> ValidCluster {
         storage_keys: None,
         archive_keys: None,
         windows: Vec::new(),
+        remotes: Vec::new(),
+        gateway_login: None,
         leftover: Vec::new(),
         spec: Default::default(),
         endpoints: Default::default(),

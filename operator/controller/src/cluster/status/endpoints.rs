@@ -2,8 +2,10 @@
 
 use api::cluster::Endpoints;
 use k8s_openapi::api::core::v1::Service;
+use kube::ResourceExt;
 
 use super::super::apply::Applied;
+use super::super::certificates::Listener;
 use super::super::names;
 use super::super::validate::ValidCluster;
 
@@ -14,6 +16,21 @@ pub fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
         false => websocket.as_ref().map(|_| &applied.client_service),
     };
     let clients = &applied.client_service;
+    let link = |service: Option<&Service>, listener, port| {
+        let url = |host: &str| valid.url(listener, host, port);
+        let inside = service.map(|service| url(&valid.service_host(&service.name_any())));
+        (inside, external(service, url), node_port(service, port))
+    };
+    let (leafnode, leafnode_external, leafnode_node_port) = link(
+        applied.leafnode_service.as_ref(),
+        Listener::Leafnode,
+        names::LEAFNODE_PORT,
+    );
+    let (gateway, gateway_external, gateway_node_port) = link(
+        applied.gateway_service.as_ref(),
+        Listener::Gateway,
+        names::GATEWAY_PORT,
+    );
     Endpoints {
         client: valid.client_url(),
         client_external: external(Some(clients), |host| valid.client_url_at(host)),
@@ -21,6 +38,12 @@ pub fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
         websocket,
         websocket_external: external(of_websocket, |host| valid.websocket_url_at(host)),
         websocket_node_port: node_port(of_websocket, names::WEBSOCKET_PORT),
+        leafnode,
+        leafnode_external,
+        leafnode_node_port,
+        gateway,
+        gateway_external,
+        gateway_node_port,
     }
 }
 
@@ -77,6 +100,8 @@ mod tests {
             stateful_sets: Vec::new(),
             client_service: with_status(objects.client_service, ingress.clone()),
             websocket_service: websocket.map(|service| with_status(service, ingress)),
+            leafnode_service: None,
+            gateway_service: None,
             repaired: Vec::new(),
         }
     }

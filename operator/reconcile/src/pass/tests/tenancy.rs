@@ -12,11 +12,16 @@ struct Rules {
     set: ResourceSet,
     barred: &'static str,
     quota: Option<NamespaceQuota>,
+    shares_accounts: bool,
 }
 
 impl Lookup for Rules {
     fn find(&self, id: &ResourceId) -> Option<Resource> {
         self.set.find(id)
+    }
+
+    fn shares_accounts(&self) -> bool {
+        self.shares_accounts
     }
 
     fn admits(&self, namespace: &str) -> bool {
@@ -67,6 +72,26 @@ fn capped(quota: &Value, documents: &str) -> Rules {
 
 fn files(bytes: u64) -> String {
     format!("jetstreamLimits: {{fileStore: {bytes}}}")
+}
+
+#[test]
+fn accounts_of_another_region_are_left_to_it() {
+    let mut world = World::new();
+    world.pass(&read(ORDERS));
+    // The other region has the same keys and the account's JWT, but neither its resources nor its ledger.
+    std::fs::remove_dir_all(world.folder.path().join("ledgers")).expect("there are ledgers");
+    world.restart();
+    let before = world.served("default/shop");
+    let mut rules = Rules {
+        barred: "default",
+        shares_accounts: true,
+        ..Rules::default()
+    };
+    world.enforce(&rules);
+    assert_eq!(world.served("default/shop").body, before.body);
+    rules.shares_accounts = false;
+    world.enforce(&rules);
+    assert_ne!(world.served("default/shop").body, before.body);
 }
 
 #[test]

@@ -211,7 +211,9 @@ fn brokers_start_with_the_clusters_of_the_examples() {
     ] {
         found.tls.insert(secret.to_owned(), certificate(secret));
     }
-    for name in ["cluster", "secure", "exposed"] {
+    for name in [
+        "cluster", "secure", "exposed", "hub", "edge", "standby", "gateways",
+    ] {
         let text = std::fs::read_to_string(examples.join(format!("{name}.yaml")));
         let text = text.expect("it can be read");
         let first = serde_yaml::Deserializer::from_str(&text).next();

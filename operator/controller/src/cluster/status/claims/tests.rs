@@ -104,6 +104,8 @@ impl World {
             stateful_sets: self.stateful_sets.clone(),
             client_service: objects.client_service,
             websocket_service: None,
+            leafnode_service: None,
+            gateway_service: None,
             repaired: Vec::new(),
         };
         let situation = Situation {

@@ -1,0 +1,261 @@
+//! The examples of leafnodes and gateways, used as docs/edge.md describes.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use async_nats::jetstream::{self, message::PublishMessage};
+use futures::StreamExt;
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use serde_json::{Value, json};
+
+use super::Outcome;
+use super::install::helm_install;
+use crate::objects::{CLUSTER, Kind, LATER, Objects, SOON, STREAM, USER, wait};
+use crate::programs::kubectl;
+use crate::publishing;
+use crate::world::{World, identities};
+
+const LINKS: &str = "LinksConnected";
+
+/// Examples in a namespace of their own.
+struct Site<'a> {
+    world: &'a World,
+    namespace: &'static str,
+}
+
+pub async fn edge(world: &mut World) -> anyhow::Result<Outcome> {
+    let site = Site::new(world, "edge", &["hub", "edge"]).await?;
+    site.linked("store-1").await;
+    let pods = identities(&world.brokers_of(site.namespace, "store-1").await?);
+    let till = site.connect("store-1", "till").await;
+    let office = site.connect("hub", "office").await;
+    publish(&till, "sales.store-1.cash", 1..=20).await;
+    holds(&office, "ALL_SALES", 20).await?;
+
+    // An ordinary User is refused as a leafnode, which also takes the link down.
+    let clusters = site.objects(CLUSTER);
+    let mut remotes = clusters.get("store-1").await?["spec"]["leafnodeRemotes"].take();
+    let granted = json!({"leafnodeRemotes": remotes.clone()});
+    remotes[0]["credentialsSecretName"] = json!("office");
+    site.change("store-1", json!({"leafnodeRemotes": remotes}))
+        .await?;
+    let refusal = clusters.says(SOON, "store-1", LINKS, "Disconnected").await;
+    ensure!(refusal.contains("LEAFNODE"), "{refusal}");
+    clusters.ready(SOON, "store-1").await;
+    publish(&till, "sales.store-1.cash", 21..=40).await;
+    holds(&office, "ALL_SALES", 20).await?;
+    site.change("store-1", granted).await?;
+    site.linked("store-1").await;
+    holds(&office, "ALL_SALES", 40).await?;
+
+    // Without an overlap, deleting the Secret revokes the credentials that the link is using.
+    let users = site.objects(USER);
+    let no_overlap = json!({"spec": {"rotationOverlap": "0s"}});
+    users.patch("store-1-link", no_overlap).await?;
+    users.ready(SOON, "store-1-link").await;
+    let old_key = users.get("store-1-link").await?["status"]["publicKey"].take();
+    site.kubectl(&["delete", "secret", "store-1-link"]).await?;
+    let is_rotated = |user: &Value| {
+        let key = &user["status"]["publicKey"];
+        ensure!(key.is_string() && *key != old_key, "{key}");
+        Ok(())
+    };
+    users
+        .wait(SOON, "store-1-link", "is rotated", is_rotated)
+        .await;
+    users.ready(SOON, "store-1-link").await;
+    publish(&till, "sales.store-1.cash", 41..=60).await;
+    holds(&office, "ALL_SALES", 60).await?;
+    site.linked("store-1").await;
+    let after = identities(&world.brokers_of(site.namespace, "store-1").await?);
+    ensure!(after == pods, "the edge broker was restarted");
+    site.remove().await?;
+    Ok(Outcome::Passed(format!(
+        "60 sales reach the hub once and in order, across an outage and a rotation, without a restart; the outage read: {refusal}"
+    )))
+}
+
+pub async fn standby(world: &mut World) -> anyhow::Result<Outcome> {
+    let site = Site::new(world, "standby", &["hub", "standby"]).await?;
+    site.linked("standby").await;
+    let primary = site.connect("hub", "office").await;
+    let standby = site.connect("standby", "standby-office").await;
+    publish(&primary, "payments.card", 1..=20).await;
+    holds(&standby, "PAYMENTS", 20).await?;
+    // A client that is dropped while disconnected keeps reconnecting.
+    drop(primary);
+
+    site.change("hub", json!({"hibernated": true})).await?;
+    let clusters = site.objects(CLUSTER);
+    let outage = clusters.says(SOON, "standby", LINKS, "Disconnected").await;
+    site.change("standby", json!({"leafnodeRemotes": null}))
+        .await?;
+    let streams = site.objects(STREAM);
+    let promotion = json!({"spec": {"mirror": null, "subjects": ["payments.>"]}});
+    streams.patch("standby-payments", promotion).await?;
+    streams.ready(SOON, "standby-payments").await;
+    // The first is a retry of what the primary acknowledged.
+    publish(&standby, "payments.card", 20..=40).await;
+    holds(&standby, "PAYMENTS", 40).await?;
+    clusters.ready(LATER, "standby").await;
+    site.remove().await?;
+    Ok(Outcome::Passed(format!(
+        "the promoted mirror continues at sequence 21 and drops a retry; the loss of the primary read: {outage}"
+    )))
+}
+
+pub async fn gateway(world: &mut World) -> anyhow::Result<Outcome> {
+    let site = Site::new(world, "regions", &["gateways"]).await?;
+    for region in ["east", "west"] {
+        site.linked(region).await;
+    }
+    site.crosses_regions().await?;
+
+    site.gateway_certificate().await?;
+    let tls = json!({"gateway": {"tls": {"secretName": "gateway-tls"}}});
+    for region in ["east", "west"] {
+        site.change(region, tls.clone()).await?;
+    }
+    for region in ["east", "west"] {
+        site.objects(CLUSTER).ready(LATER, region).await;
+    }
+    for region in ["east", "west"] {
+        site.linked(region).await;
+    }
+    site.crosses_regions().await?;
+    site.remove().await?;
+    Ok(Outcome::Passed(
+        "a User of east connects to west, and messages cross the gateway in plaintext and after a rolling change to mutual TLS"
+            .to_owned(),
+    ))
+}
+
+impl<'a> Site<'a> {
+    async fn new(
+        world: &'a World,
+        namespace: &'static str,
+        examples: &[&str],
+    ) -> anyhow::Result<Site<'a>> {
+        // For all namespaces, whatever was shown before.
+        helm_install(world, &[]).await?;
+        kubectl(&["create", "namespace", namespace]).await?;
+        let site = Site { world, namespace };
+        for example in examples {
+            let file = world.path(&format!("examples/{example}.yaml"));
+            site.kubectl(&["apply", "-f", &file]).await?;
+        }
+        for kind in [CLUSTER, USER, STREAM] {
+            for name in site.objects(kind).names().await? {
+                site.objects(kind).ready(LATER, &name).await;
+            }
+        }
+        Ok(site)
+    }
+
+    fn objects(&self, kind: Kind) -> Objects {
+        Objects::new(&self.world.client, kind, self.namespace)
+    }
+
+    async fn kubectl(&self, arguments: &[&str]) -> anyhow::Result<String> {
+        kubectl(&[arguments, &["--namespace", self.namespace]].concat()).await
+    }
+
+    async fn change(&self, cluster: &str, spec: Value) -> anyhow::Result<()> {
+        let clusters = self.objects(CLUSTER);
+        clusters.patch(cluster, json!({ "spec": spec })).await
+    }
+
+    async fn linked(&self, cluster: &str) {
+        let clusters = self.objects(CLUSTER);
+        clusters.says(SOON, cluster, LINKS, "Connected").await;
+    }
+
+    async fn connect(&self, cluster: &str, user: &str) -> async_nats::Client {
+        let client = &self.world.client;
+        let connecting = async || publishing::connect(client, self.namespace, cluster, user).await;
+        wait(SOON, &format!("{user} connects to {cluster}"), connecting).await
+    }
+
+    async fn crosses_regions(&self) -> anyhow::Result<()> {
+        let east = self.connect("east", "traveller").await;
+        let west = self.connect("west", "traveller").await;
+        for (from, to) in [(&east, &west), (&west, &east)] {
+            let subject = to.new_inbox();
+            let mut subscriber = to.subscribe(subject.clone()).await?;
+            wait(SOON, "a message crosses the gateway", async || {
+                from.publish(subject.clone(), "hello".into()).await?;
+                let message = tokio::time::timeout(Duration::from_secs(1), subscriber.next());
+                message.await?.context("the subscription ended")
+            })
+            .await;
+        }
+        Ok(())
+    }
+
+    /// One Secret for both regions.
+    async fn gateway_certificate(&self) -> anyhow::Result<()> {
+        let mut authority = CertificateParams::new(Vec::new())?;
+        authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let name = &mut authority.distinguished_name;
+        name.push(rcgen::DnType::CommonName, "gateways");
+        let (authority_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
+        let root = authority.self_signed(&authority_key)?;
+        let hosts = ["east", "west"].map(|region| {
+            let brokers = format!("*.{region}-servers.{}.svc", self.namespace);
+            [format!("{region}-gateway"), brokers]
+        });
+        let issuer = Issuer::new(authority, authority_key);
+        let certificate = CertificateParams::new(hosts.concat())?.signed_by(&key, &issuer)?;
+        self.kubectl(&[
+            "create",
+            "secret",
+            "generic",
+            "gateway-tls",
+            &format!("--from-literal=ca.crt={}", root.pem()),
+            &format!("--from-literal=tls.crt={}", certificate.pem()),
+            &format!("--from-literal=tls.key={}", key.serialize_pem()),
+        ])
+        .await
+        .map(drop)
+    }
+
+    async fn remove(self) -> anyhow::Result<()> {
+        kubectl(&["delete", "namespace", self.namespace, "--wait=false"])
+            .await
+            .map(drop)
+    }
+}
+
+/// Publishes each number, with itself as its message id, until it is acknowledged.
+async fn publish(client: &async_nats::Client, subject: &'static str, numbers: RangeInclusive<u64>) {
+    let context = jetstream::new(client.clone());
+    for number in numbers.map(|number| number.to_string()) {
+        wait(SOON, "a publish is acknowledged", async || {
+            let message = PublishMessage::build().message_id(&number);
+            let message = message.payload(number.clone().into());
+            Ok(context.send_publish(subject, message).await?.await?)
+        })
+        .await;
+    }
+}
+
+/// Waits until a stream holds exactly the numbers up to `count`, each at its sequence.
+async fn holds(client: &async_nats::Client, name: &str, count: u64) -> anyhow::Result<()> {
+    let context = jetstream::new(client.clone());
+    let stream = wait(SOON, &format!("{name} has {count} messages"), async || {
+        let stream = context.get_stream(name).await?;
+        let info = stream.cached_info();
+        ensure!(info.state.messages == count, "{info:?}");
+        Ok(stream)
+    })
+    .await;
+    for sequence in 1..=count {
+        let payload = stream.get_raw_message(sequence).await?.payload;
+        ensure!(
+            payload == sequence.to_string(),
+            "{name} has {payload:?} at sequence {sequence}"
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,55 @@
+# A super-cluster of two Clusters that share their accounts. Gateways need Kubernetes; see docs/edge.md.
+#
+#   kubectl apply -f examples/gateways.yaml
+#   kubectl wait --for condition=LinksConnected --timeout 5m cluster.weir.dev/east cluster.weir.dev/west
+#
+# With west in another Kubernetes cluster, copy the Secret east-keys there, set `tls` and `expose` on both, and set `urls`
+# to the external addresses.
+apiVersion: weir.dev/v1alpha1
+kind: Cluster
+metadata:
+  name: east
+spec:
+  replicas: 3
+  storage:
+    size: 2Gi
+  gateway:
+    remotes:
+    - name: west
+      urls: ["nats://west-gateway:7222"]
+    # tls: {secretName: east-gateway-tls}
+    # expose: {type: LoadBalancer, advertise: east.example.com}
+---
+apiVersion: weir.dev/v1alpha1
+kind: Cluster
+metadata:
+  name: west
+spec:
+  replicas: 3
+  storage:
+    size: 2Gi
+  keysFrom:
+    secretName: east-keys
+  gateway:
+    remotes:
+    - name: east
+      urls: ["nats://east-gateway:7222"]
+---
+# Declared once, on one Cluster. Its Users can connect to both.
+apiVersion: weir.dev/v1alpha1
+kind: Account
+metadata:
+  name: global
+spec:
+  clusterRef:
+    name: east
+  jetstreamLimits:
+    fileStore: 1Gi
+---
+apiVersion: weir.dev/v1alpha1
+kind: User
+metadata:
+  name: traveller
+spec:
+  accountRef:
+    name: global

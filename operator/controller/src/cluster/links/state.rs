@@ -1,0 +1,129 @@
+//! The state of links, from what each broker reports. Pure.
+
+use api::cluster::{LINKS_CONNECTED, LinkStatus, LinkType};
+
+use super::super::conditions::Claim;
+use super::super::observe::{Answers, Observed, RemoteReport};
+use super::super::validate::ValidCluster;
+use super::Problem;
+
+/// An error may quote the other end, which is not trusted to be brief.
+const MAX_ERROR_CHARS: usize = 300;
+
+/// One link of the spec.
+pub struct Link {
+    type_: LinkType,
+    name: String,
+    connected: usize,
+    brokers: usize,
+    problem: Option<Problem>,
+}
+
+pub fn assess(cluster: &ValidCluster, brokers: &[&str], observed: &Observed) -> Vec<Link> {
+    let leafnodes = cluster.remotes.iter().map(|remote| {
+        let name = &remote.spec.name;
+        let mut link = link(LinkType::Leafnode, name, brokers, observed, |answers| {
+            let mut reports = answers.leafnode_remotes.iter();
+            reports.find(|report| remote.matches(&report.account, &report.urls))
+        });
+        link.problem = remote.problem.clone().or(link.problem);
+        link
+    });
+    let gateways = cluster.spec.gateway.iter();
+    let gateways = gateways.flat_map(|gateway| &gateway.remotes).map(|remote| {
+        let name = &remote.name;
+        link(LinkType::Gateway, name, brokers, observed, |answers| {
+            answers.gateways.iter().find(|report| report.name == *name)
+        })
+    });
+    leafnodes.chain(gateways).collect()
+}
+
+fn link(
+    type_: LinkType,
+    name: &str,
+    brokers: &[&str],
+    observed: &Observed,
+    report_in: impl Fn(&Answers) -> Option<&RemoteReport>,
+) -> Link {
+    let problems = brokers.iter().filter_map(|broker| {
+        let (reason, what) = match observed.servers.get(*broker).map(&report_in) {
+            Some(Some(report)) if report.connected => return None,
+            Some(Some(report)) if !report.error.is_empty() => {
+                let error: String = report.error.chars().take(MAX_ERROR_CHARS).collect();
+                let what = format!("is not connected: {error}{}", advice(type_, &error));
+                ("Disconnected", what)
+            }
+            Some(Some(_)) => ("Connecting", "is connecting".to_owned()),
+            Some(None) => ("Connecting", "has not loaded this remote yet".to_owned()),
+            None => ("NoAnswer", "does not respond".to_owned()),
+        };
+        Some(Problem::new(reason, format!("broker {broker} {what}")))
+    });
+    let problems: Vec<Problem> = problems.collect();
+    let connected = brokers.len() - problems.len();
+    let stopped = || Problem::new("Hibernated", "no broker is running".to_owned());
+    let problem = problems.into_iter().min_by_key(is_transient);
+    Link {
+        type_,
+        name: name.to_owned(),
+        connected,
+        brokers: brokers.len(),
+        problem: problem.or_else(|| brokers.is_empty().then(stopped)),
+    }
+}
+
+/// A refused login says nothing about its cause.
+fn advice(type_: LinkType, error: &str) -> &'static str {
+    let error = error.to_lowercase();
+    let is_refused = error.contains("authorization") || error.contains("authentication");
+    match (is_refused, type_) {
+        (false, _) => "",
+        (true, LinkType::Leafnode) => {
+            "; check the credentials, and that their User lists LEAFNODE in limits.allowedConnectionTypes"
+        }
+        (true, LinkType::Gateway) => {
+            "; check that both Clusters have the same status.operatorKey and gateway credentials"
+        }
+    }
+}
+
+fn is_transient(problem: &Problem) -> bool {
+    is_transient_reason(problem.reason)
+}
+
+/// Whether a reason passes without anybody's help, or is another condition's to explain.
+pub fn is_transient_reason(reason: &str) -> bool {
+    ["Connecting", "AccountNotReady", "NoAnswer", "Hibernated"].contains(&reason)
+}
+
+/// `None` if there are no links.
+pub fn condition(links: &[Link]) -> Option<Claim> {
+    let failing = links
+        .iter()
+        .filter_map(|link| Some((link, link.problem.as_ref()?)));
+    let Some((link, problem)) = failing.min_by_key(|(_, problem)| is_transient(problem)) else {
+        let message = "every broker is connected to every remote";
+        return (!links.is_empty())
+            .then(|| Claim::new(LINKS_CONNECTED, true, "Connected", message));
+    };
+    let kind = match link.type_ {
+        LinkType::Leafnode => "leafnode remote",
+        LinkType::Gateway => "gateway",
+    };
+    let message = format!("{kind} {}: {}", link.name, problem.message);
+    Some(Claim::new(LINKS_CONNECTED, false, problem.reason, message))
+}
+
+impl Link {
+    pub fn status(&self) -> LinkStatus {
+        let problem = self.problem.as_ref();
+        LinkStatus {
+            type_: self.type_,
+            name: self.name.clone(),
+            connected: format!("{}/{}", self.connected, self.brokers),
+            reason: problem.map(|problem| problem.reason.to_owned()),
+            message: problem.map(|problem| problem.message.clone()),
+        }
+    }
+}
