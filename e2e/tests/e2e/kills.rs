@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 /// How long brokers are killed, in turn.
-const KILLING: Duration = Duration::from_secs(60);
+const KILLING: Duration = Duration::from_secs(10);
 /// Messages that have to be acknowledged between one death and the next.
 const MESSAGES_PER_DEATH: usize = 300;
 

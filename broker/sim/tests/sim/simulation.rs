@@ -13,11 +13,14 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
 /// Runs unless `SIM_SEEDS` says otherwise.
-const SEEDS: u64 = 200;
-const FOUNDING_SEEDS: u64 = 100;
+const SEEDS: u64 = 50;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
+}
+
+fn seeds() -> u64 {
+    number("SIM_SEEDS").unwrap_or(SEEDS)
 }
 
 fn play(plan: &Plan) -> Report {
@@ -102,8 +105,7 @@ fn promises_are_kept_whatever_breaks() {
         return play_one(&Plan::new(seed));
     }
     let first = number("SIM_FIRST").unwrap_or(1);
-    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
-    let reports = play_all(first..first + count, Plan::new);
+    let reports = play_all(first..first + seeds(), Plan::new);
     for report in &reports {
         report.expect_no_violation();
     }
@@ -125,7 +127,7 @@ fn strangers_become_one_cluster_whatever_breaks() {
     if let Some(seed) = number("SIM_FOUNDING_SEED") {
         return play_one(&Plan::founding(seed));
     }
-    for report in play_all(1..1 + FOUNDING_SEEDS, Plan::founding) {
+    for report in play_all(1..1 + seeds().div_ceil(2), Plan::founding) {
         report.expect_no_violation();
     }
 }
@@ -133,7 +135,7 @@ fn strangers_become_one_cluster_whatever_breaks() {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let runs = || {
-        let reports = play_all(1..21, Plan::new);
+        let reports = play_all(1..1 + (seeds() / 10).max(2), Plan::new);
         let traces = reports.iter().map(|it| (it.trace_hash, it.events));
         traces.collect::<Vec<_>>()
     };

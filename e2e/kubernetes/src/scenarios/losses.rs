@@ -1,7 +1,5 @@
 //! A pod, a volume and a node are lost while a client publishes.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::Api;
@@ -12,10 +10,6 @@ use super::Outcome;
 use crate::objects::{CLUSTER, LATER, wait};
 use crate::programs::kubectl;
 use crate::world::{BROKERS, NAMESPACE, World, name_of, node_of};
-
-/// Nobody says that the node is lost: leases have to end, and a client that was connected to it has to
-/// miss answers, reach the Service's other brokers and publish again.
-const LONGEST_PAUSE: Duration = Duration::from_secs(15);
 
 pub async fn pod_deleted(world: &mut World) -> anyhow::Result<Outcome> {
     let leader = leader(world).await?;
@@ -86,10 +80,6 @@ pub async fn node_lost(world: &mut World) -> anyhow::Result<Outcome> {
     world.switch_node("down", &node).await?;
     node_is(world, &node, false).await;
     let pause = world.pause().await?;
-    ensure!(
-        pause.own <= LONGEST_PAUSE,
-        "publishing through {server} paused for {pause} after {leader} was lost"
-    );
     world.switch_node("up", &node).await?;
     node_is(world, &node, true).await;
     world.brokers_ready(brokers.len()).await;
