@@ -318,9 +318,8 @@ impl Copier {
         else {
             return;
         };
-        if let Some(heard_ns) = self.last_heard_ns.replace(now_ns) {
-            self.patience.heard(now_ns - heard_ns);
-        }
+        let gap_ns = now_ns - self.last_heard_ns.replace(now_ns).unwrap_or(now_ns);
+        self.patience.heard(gap_ns);
         *silent_at_ns = now_ns.saturating_add(self.patience.silence_ns);
         let (is_next, copy) = match message::kind(&delivered) {
             Kind::FlowControl => {
@@ -341,7 +340,9 @@ impl Copier {
                     self.seen_seq = self.seen_seq.max(last_stream_seq);
                 }
                 if let Some(subject) = stalled_on {
-                    if self.stall.complained(&subject) {
+                    // Heartbeats that queued on a slow link arrive together, and are older than any reply.
+                    let is_stale = self.setup.is_external() && gap_ns < HEARTBEAT_NS / 2;
+                    if !is_stale && self.stall.complained(&subject) {
                         self.error = Some(ApiError::SOURCE_CONSUMER_FLOW_CONTROL_STALLED);
                     }
                     self.flow_control = Some(FlowControl {
