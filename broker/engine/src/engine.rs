@@ -25,6 +25,7 @@ mod supervisor;
 
 mod takeover;
 mod upgrade;
+mod uplinks;
 mod usage;
 
 use std::path::Path;
@@ -79,6 +80,7 @@ pub(crate) struct Shared {
     pub quotas: usage::Quotas,
     /// Streams were changed or removed.
     streams_changed: Notify,
+    uplinks: uplinks::Uplinks,
 }
 
 impl std::ops::Deref for Engine {
@@ -102,6 +104,7 @@ impl Engine {
             rejoins: AtomicBool::new(false),
             quotas: usage::Quotas::default(),
             streams_changed: Notify::new(),
+            uplinks: uplinks::Uplinks::default(),
         });
         let engine = Engine { shared };
         upgrade::activate(&engine);
@@ -223,6 +226,9 @@ impl Engine {
             }
             Question::Congested { account, subject } => {
                 serde_json::to_vec(&self.env().bus.backlog(&account, &subject).is_congested)
+            }
+            Question::UplinkDown { account } => {
+                serde_json::to_vec(&self.shared.uplinks.is_down(&account))
             }
             Question::Level => serde_json::to_vec(&upgrade::accepted(self.env())),
             Question::Time => serde_json::to_vec(&self.env().clock.credible_ns()),

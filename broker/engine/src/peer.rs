@@ -116,6 +116,8 @@ pub enum Question {
     Executed { request: ForwardedRequest },
     /// Whether clients of the asked server that listen on a subject have too much unread, as a boolean.
     Congested { account: String, subject: String },
+    /// Whether a leafnode remote with `jetstream_cluster_migrate` is down for this account on the asked server, as a boolean.
+    UplinkDown { account: String },
     /// A stored message, to repair a damaged copy.
     Message { group: u64, seq: u64 },
 }

@@ -45,6 +45,7 @@ mod system;
 mod test_support;
 mod tls;
 mod trust;
+mod uplinks;
 mod web;
 mod websocket;
 

@@ -83,6 +83,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
         &options,
         &reloader.parts().trust.known,
     )?);
+    crate::uplinks::follow(&hub, jetstream.running());
     tracing::info!("Server is ready");
 
     let follow = Following {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use consensus::{Group, NodeId};
 
+use super::{Engine, uplinks};
 use crate::cluster::Cluster;
 use crate::cluster::succession;
 use crate::leader::Leadership;
@@ -22,7 +23,7 @@ const SETTLED_NS: i64 = 60_000_000_000;
 const HAND_OVERS_MAX: usize = 16;
 
 /// Hands over some of what this server leads beyond others.
-pub(super) async fn spread_leaderships(cluster: &Arc<Cluster>) {
+pub(super) async fn spread_leaderships(cluster: &Engine) {
     if !cluster.env().is_clustered() || cluster.is_evacuating() {
         return;
     }
@@ -41,6 +42,9 @@ pub(super) async fn spread_leaderships(cluster: &Arc<Cluster>) {
         let Some(next) = relieved_by(cluster, group, &led) else {
             continue;
         };
+        if !uplinks::may_lead(cluster, next, &replica.key().0).await {
+            continue;
+        }
         if group.transfer_leader(Some(next)).await.is_ok() {
             let replicas = replica.assignment.read().replicas.clone();
             for (node, (own, theirs)) in &mut led {

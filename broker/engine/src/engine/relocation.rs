@@ -33,6 +33,7 @@ pub(super) async fn run(engine: Engine) {
         if engine.is_evacuating() {
             engine.hand_over().await;
         }
+        super::uplinks::migrate(&engine).await;
         looks = looks.wrapping_add(1);
         if looks.is_multiple_of(LOOKS_PER_SPREADING) {
             balance::spread_leaderships(&engine).await;

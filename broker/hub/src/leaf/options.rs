@@ -80,6 +80,8 @@ pub struct LeafRemote {
     pub tls: Option<ClientTls>,
     pub proxy_tls: Option<ClientTls>,
     pub signer: Option<Signer>,
+    /// JetStream leaderships leave this server once the link has been down for so long. The hub only reports it.
+    pub migrate_after: Option<Duration>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

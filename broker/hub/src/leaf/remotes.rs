@@ -51,6 +51,7 @@ impl Remote {
             addresses: urls.map(|url| host_and_port(&url.host, url.port)).collect(),
             is_connected: state.is_connected,
             error: state.error.clone(),
+            migrate_after: config.migrate_after,
         }
     }
 

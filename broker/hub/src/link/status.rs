@@ -38,6 +38,8 @@ pub struct LeafRemoteStatus {
     pub is_connected: bool,
     /// Why the last attempt failed or the last link ended; empty while it is connected.
     pub error: String,
+    /// As in the remote's options.
+    pub migrate_after: Option<std::time::Duration>,
 }
 
 /// One other cluster, configured, discovered or connected to this server.

@@ -111,6 +111,7 @@ impl Server {
             tls: None,
             proxy_tls: None,
             signer: None,
+            migrate_after: None,
         };
         self.hub.set_leafnodes(LeafOptions {
             remotes: remotes.iter().map(remote).collect(),

@@ -118,6 +118,7 @@ mod tests {
             addresses: vec![address.to_owned()],
             is_connected,
             error: String::new(),
+            migrate_after: None,
         };
         let states = [
             ("a", false),

@@ -82,6 +82,7 @@ async fn spoke(name: &str, port: u16) -> Server {
             tls: None,
             proxy_tls: None,
             signer: None,
+            migrate_after: None,
         }],
         ..LeafOptions::default()
     });

@@ -49,6 +49,7 @@ pub fn of(leafnodes: &Leafnodes, known: &Arc<Registry>) -> anyhow::Result<Vec<Le
             tls: Some(client_tls(configured.tls.as_ref()).context("tls")?),
             proxy_tls: proxy_tls.transpose().context("proxy tls")?,
             signer,
+            migrate_after: configured.jetstream_cluster_migrate,
         })
     };
     let remotes = leafnodes.enabled_remotes();

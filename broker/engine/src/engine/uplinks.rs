@@ -1,0 +1,80 @@
+//! `jetstream_cluster_migrate`: moves an account's stream leaderships off a server whose leafnode remote is down.
+//!
+//! They only go to a server whose own remote is up. When the whole cluster is cut off, its streams keep their leaders.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use consensus::NodeId;
+use parking_lot::RwLock;
+
+use super::Engine;
+use crate::cluster::succession;
+use crate::peer::Question;
+
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Leaderships handed over in one go.
+const HAND_OVERS_MAX: usize = 256;
+
+/// The accounts with such a remote, and whether it is down.
+#[derive(Default)]
+pub(crate) struct Uplinks(RwLock<BTreeMap<String, bool>>);
+
+impl Uplinks {
+    pub(super) fn is_down(&self, account: &str) -> bool {
+        self.0.read().get(account) == Some(&true)
+    }
+}
+
+impl Engine {
+    /// Names the accounts whose leaderships follow a leafnode remote, each with whether that is down.
+    pub fn set_uplinks(&self, is_down: BTreeMap<String, bool>) {
+        *self.shared.uplinks.0.write() = is_down;
+    }
+}
+
+/// Whether `node` should be given leaderships of the account.
+pub(super) async fn may_lead(engine: &Engine, node: NodeId, account: &str) -> bool {
+    if !engine.shared.uplinks.0.read().contains_key(account) {
+        return true;
+    }
+    let account = account.to_owned();
+    let question = Question::UplinkDown { account }.encode();
+    let answer = engine.env().peers.call(node, question, ASK_TIMEOUT).await;
+    answer.is_some_and(|answer| answer == "false")
+}
+
+/// Hands over what this server leads in accounts whose remote is down.
+pub(super) async fn migrate(engine: &Engine) {
+    let uplinks = engine.shared.uplinks.0.read().clone();
+    for (account, _) in uplinks.iter().filter(|(_, is_down)| **is_down) {
+        let mut led = engine.replicas();
+        led.retain(|replica| replica.is_leader() && replica.key().0 == *account);
+        if led.is_empty() {
+            continue;
+        }
+        let mut linked = Vec::new();
+        for node in engine.env().peers.online() {
+            if may_lead(engine, node, account).await {
+                linked.push(node);
+            }
+        }
+        let moves = led.iter().filter_map(|replica| {
+            let group = replica.group()?;
+            let next = succession::successor(engine, group, |node| linked.contains(&node))?;
+            Some(async move {
+                if group.transfer_leader(Some(next)).await.is_ok() {
+                    let (stream, to) = (replica.key().1, engine.server_name(next));
+                    tracing::info!(
+                        account,
+                        stream,
+                        to,
+                        "leafnode remote is down; transferred stream leadership"
+                    );
+                }
+            })
+        });
+        let moves: Vec<_> = moves.take(HAND_OVERS_MAX).collect();
+        futures::future::join_all(moves).await;
+    }
+}
