@@ -7,6 +7,7 @@ mod compatibility;
 mod consumers;
 mod copying;
 mod damage;
+mod domains;
 mod forming;
 mod full_disk;
 mod handover;
