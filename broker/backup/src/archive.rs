@@ -8,6 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use primitives::varint;
 
 use crate::error::Error;
+use crate::legacy::{self, LegacyReader};
 use crate::s2::{Compressor, Decompressor};
 
 /// What every archive begins with.
@@ -26,6 +27,13 @@ pub struct Entry {
     pub seq: u64,
     pub headers: Bytes,
     pub payload: Bytes,
+}
+
+/// What is read from a backup. All items of one backup are of the same kind.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Item {
+    Entry(Entry),
+    Legacy(legacy::Part),
 }
 
 /// Turns entries into a compressed archive.
@@ -78,6 +86,7 @@ pub struct BackupReader {
     has_begun: bool,
     has_ended: bool,
     entry_bytes_max: u64,
+    legacy: Option<Box<LegacyReader>>,
 }
 
 impl BackupReader {
@@ -89,6 +98,7 @@ impl BackupReader {
             has_begun: false,
             has_ended: false,
             entry_bytes_max,
+            legacy: None,
         }
     }
 
@@ -97,15 +107,27 @@ impl BackupReader {
         self.input.push(bytes);
     }
 
-    /// The next entry, if all of it is here.
+    /// The next item, if all of it is here.
     ///
     /// # Errors
     /// The backup is damaged or of another kind. Nothing more can be read from it.
-    pub fn next_entry(&mut self) -> Result<Option<Entry>, Error> {
+    pub fn next_item(&mut self) -> Result<Option<Item>, Error> {
         while !self.has_ended {
-            if let Some(entry) = self.take_entry()? {
+            let is_legacy = match self.has_begun {
+                true => Some(self.legacy.is_some()),
+                false => legacy::is_legacy(&self.waiting),
+            };
+            if is_legacy == Some(true) {
+                self.has_begun = true;
+                let reader = self.legacy.get_or_insert_default();
+                if let Some(part) = reader.next_part(&mut self.waiting)? {
+                    return Ok(Some(Item::Legacy(part)));
+                }
+            } else if is_legacy == Some(false)
+                && let Some(entry) = self.take_entry()?
+            {
                 self.has_ended = entry == Entry::default();
-                return Ok((!self.has_ended).then_some(entry));
+                return Ok((!self.has_ended).then_some(Item::Entry(entry)));
             }
             match self.input.next_block()? {
                 Some(block) => self.waiting.extend_from_slice(&block),
@@ -117,7 +139,8 @@ impl BackupReader {
 
     /// Whether the end of the archive has been read, and nothing after it.
     pub fn is_complete(&self) -> bool {
-        self.has_ended && self.waiting.is_empty() && self.input.is_empty()
+        let has_ended = self.has_ended || self.legacy.as_ref().is_some_and(|r| r.has_ended());
+        has_ended && self.waiting.is_empty() && self.input.is_empty()
     }
 
     fn take_entry(&mut self) -> Result<Option<Entry>, Error> {
@@ -209,7 +232,7 @@ fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)).cast_unsigned()
 }
 
-fn unzigzag(value: u64) -> i64 {
+pub(crate) fn unzigzag(value: u64) -> i64 {
     (value >> 1).cast_signed() ^ -(value & 1).cast_signed()
 }
 
@@ -245,7 +268,7 @@ mod tests {
         let mut entries = Vec::new();
         for piece in bytes.chunks(step) {
             reader.push(piece);
-            while let Some(entry) = reader.next_entry()? {
+            while let Some(Item::Entry(entry)) = reader.next_item()? {
                 entries.push(entry);
             }
         }
@@ -268,7 +291,7 @@ mod tests {
     #[test]
     fn other_archives_and_impossible_entries_are_refused() {
         let mut compressor = Compressor::new();
-        compressor.write(b"meta.inf\0\0\0");
+        compressor.write(b"some.txt\0\0\0");
         compressor.flush();
         assert_eq!(read(&compressor.take(99), 99), Err(Error::NotAnArchive));
         let large = archive(&[entry("s", 1, &[0; 2 << 20])]);

@@ -7,11 +7,17 @@ pub enum Error {
     NotCompressed,
     #[error("compressed data is corrupt: {0}")]
     Damaged(&'static str),
-    #[error(
-        "not a nats-server 2.15 or Weir backup; restore older backups into nats-server 2.15 and \
-         back them up again"
-    )]
+    #[error("not a stream backup of nats-server or Weir")]
     NotAnArchive,
+    #[error(
+        "backup was made by nats-server 2.9 or earlier; restore it into nats-server 2.10 or later \
+         and back it up again"
+    )]
+    TooOld,
+    #[error("backup is corrupt: {path:?}: {reason}")]
+    File { path: String, reason: &'static str },
+    #[error("backup is incomplete; the server that made it reported {0:?}")]
+    Unfinished(String),
     #[error("unsupported backup format version {0}: restore it with a newer release")]
     Newer(u8),
     #[error("backup entry has a corrupt {0}")]

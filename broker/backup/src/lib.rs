@@ -1,5 +1,5 @@
 //! Backups of streams as bytes, the way nats-server 2.15 writes them: entries one after the other
-//! (`archive.rs`), compressed with S2 (`s2.rs`).
+//! (`archive.rs`), compressed with S2 (`s2.rs`). Those of nats-server 2.10 to 2.14 can be read too ([`legacy`]).
 //!
 //! Both directions work on pieces as they come: whoever writes takes compressed bytes out while adding
 //! entries, whoever reads adds bytes as they arrive and takes entries out. So a backup of any size needs
@@ -10,8 +10,9 @@
 
 mod archive;
 mod error;
+pub mod legacy;
 mod s2;
 
-pub use archive::{BackupReader, BackupWriter, Entry};
+pub use archive::{BackupReader, BackupWriter, Entry, Item};
 pub use error::Error;
 pub use s2::{compress, decompress};

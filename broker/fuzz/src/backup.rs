@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use backup::{BackupReader, BackupWriter, Entry, Error};
+use backup::{BackupReader, BackupWriter, Entry, Error, Item};
 use jetstream::StreamConfig;
 use jetstream::consumer::CreateLimits;
 use jetstream::snapshot::Restoring;
@@ -28,24 +28,33 @@ fn check_backup(bytes: &[u8]) {
         return;
     }
     let mut writer = BackupWriter::default();
-    entries.iter().for_each(|entry| writer.add(entry));
+    for item in &entries {
+        match item {
+            Item::Entry(entry) => writer.add(entry),
+            Item::Legacy(_) => return,
+        }
+    }
     writer.finish();
     let written = writer.take(usize::MAX);
     assert_eq!(read(&written, written.len()), (entries, Ok(true)));
 }
 
 /// The entries up to an error, and whether the backup is complete.
-fn read(bytes: &[u8], step: usize) -> (Vec<Entry>, Result<bool, Error>) {
+fn read(bytes: &[u8], step: usize) -> (Vec<Item>, Result<bool, Error>) {
     let mut reader = BackupReader::new(ENTRY_BYTES_MAX);
     let mut entries = Vec::new();
     for piece in bytes.chunks(step) {
         reader.push(piece);
         loop {
-            match reader.next_entry() {
-                Ok(Some(entry)) => {
-                    let size = entry.headers.len() + entry.payload.len();
-                    assert!(size as u64 <= ENTRY_BYTES_MAX);
-                    entries.push(entry);
+            match reader.next_item() {
+                Ok(Some(item)) => {
+                    if let Item::Entry(Entry {
+                        headers, payload, ..
+                    }) = &item
+                    {
+                        assert!((headers.len() + payload.len()) as u64 <= ENTRY_BYTES_MAX);
+                    }
+                    entries.push(item);
                 }
                 Ok(None) => break,
                 Err(error) => return (entries, Err(error)),
@@ -55,7 +64,7 @@ fn read(bytes: &[u8], step: usize) -> (Vec<Entry>, Result<bool, Error>) {
     (entries, Ok(reader.is_complete()))
 }
 
-fn restore(entries: &[Entry]) {
+fn restore(entries: &[Item]) {
     let config = StreamConfig {
         name: "S".to_owned(),
         subjects: vec![">".to_owned()],
@@ -63,7 +72,7 @@ fn restore(entries: &[Entry]) {
     };
     let mut restoring = Restoring::new(config, CreateLimits::default());
     for entry in entries {
-        if restoring.entry(entry.clone()).is_err() {
+        if restoring.item(entry.clone()).is_err() {
             return;
         }
     }

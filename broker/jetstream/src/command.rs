@@ -157,6 +157,8 @@ pub enum Restore {
     },
     /// Messages in the order of their sequences.
     Messages(Vec<CopiedMessage>),
+    /// Sequences whose messages the backup has shown to be deleted after it brought them. From feature level 2.
+    Remove(Vec<std::ops::RangeInclusive<u64>>),
     /// The rest will not come: the stream can only be deleted.
     Abandon,
     /// That was all; the stream's last sequence may be behind its last message.

@@ -19,6 +19,7 @@ mod leaving;
 mod limits;
 mod link_config;
 mod messages;
+mod migrate;
 mod moving;
 mod reference;
 mod refusals;

@@ -15,6 +15,7 @@ mod files;
 mod kubernetes;
 mod lifetime;
 mod manifests;
+mod migrate;
 mod notice;
 mod output;
 mod status;
@@ -52,6 +53,8 @@ enum Command {
     Creds(system::Options),
     /// Export existing streams, consumers and buckets as Weir manifests.
     Export(export::Options),
+    /// Move streams, buckets and consumers from a running nats-server: plan, copy, verify, and cut over on request.
+    Migrate(Box<migrate::Options>),
     /// Print a shell completion script.
     Completions {
         /// The shell to complete for.
@@ -92,6 +95,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Diff(place) => diff::run(&place).await,
         Command::Creds(options) => system::run(&options).await,
         Command::Export(options) => export::run(&options).await,
+        Command::Migrate(options) => migrate::run(*options).await,
         Command::Completions { shell } => completions(shell),
     }
 }

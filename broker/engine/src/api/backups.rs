@@ -96,7 +96,12 @@ fn prepared(
     if plan.stream(&job.account, &config.name).is_some() {
         return Err(ApiError::STREAM_NAME_EXIST_RESTORE_FAILED);
     }
-    let config = validate_create(&config, &context)?;
+    // A stream cannot be created sealed, but it can be restored so.
+    let sealed = std::mem::take(&mut config.sealed);
+    let config = StreamConfig {
+        sealed,
+        ..validate_create(&config, &context)?
+    };
     check_room(api, plan, &job.account, &config, body.state.bytes)?;
     Ok(Assignment {
         is_restored: true,

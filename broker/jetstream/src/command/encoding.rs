@@ -42,6 +42,7 @@ const RESTORE_CONSUMER: u8 = 2;
 const RESTORE_MESSAGES: u8 = 3;
 const RESTORE_END: u8 = 4;
 const RESTORE_ABANDON: u8 = 5;
+const RESTORE_REMOVE: u8 = 6;
 
 impl Command {
     /// The binary form for the stream's log.
@@ -357,6 +358,14 @@ fn write_restore(out: &mut Writer, part: &Restore) {
             out.u8(RESTORE_MESSAGES);
             write_copies(out, messages);
         }
+        Restore::Remove(ranges) => {
+            out.u8(RESTORE_REMOVE);
+            out.u64(ranges.len() as u64);
+            for range in ranges {
+                out.u64(*range.start());
+                out.u64(*range.end());
+            }
+        }
         Restore::Abandon => out.u8(RESTORE_ABANDON),
         Restore::End { last_seq } => {
             out.u8(RESTORE_END);
@@ -382,6 +391,13 @@ fn read_restore(input: &mut Reader) -> Result<Restore, Damaged> {
         RESTORE_END => Restore::End {
             last_seq: input.u64("last sequence")?,
         },
+        RESTORE_REMOVE => {
+            let mut ranges = Vec::new();
+            for _ in 0..input.count(backup::legacy::REMOVED_RANGES_MAX, "range count")? {
+                ranges.push(input.u64("first sequence")?..=input.u64("last sequence")?);
+            }
+            Restore::Remove(ranges)
+        }
         RESTORE_ABANDON => Restore::Abandon,
         _ => return Err(input.damaged("part of a backup")),
     })

@@ -94,6 +94,7 @@ fn every_command_is_read_back() {
             time_ns: -1,
             message: publish("c", vec![1]),
         }])),
+        Action::Restore(Restore::Remove(vec![1..=3, 5..=5])),
         Action::Restore(Restore::Abandon),
         Action::Restore(Restore::End { last_seq: 7 }),
         Action::Tick,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use backup::legacy::{ConsumerState, Sequences};
 use serde::{Deserialize, Serialize};
 
 use crate::consumer::{ConsumerConfig, State, state};
@@ -96,6 +97,28 @@ impl ConsumerFile {
 }
 
 impl Delivered {
+    /// Such a backup reads its consumers after its messages, so they can be ahead of `last_seq`.
+    pub(super) fn of_legacy(state: ConsumerState, last_seq: u64) -> Delivered {
+        let pair = |pair: Sequences| SequencePair {
+            consumer_seq: pair.consumer_seq,
+            stream_seq: pair.stream_seq.min(last_seq),
+        };
+        let pending = state.pending.into_iter().map(|(seq, delivery)| {
+            let pending = Pending {
+                sequence: delivery.consumer_seq,
+                timestamp: delivery.time_ns,
+            };
+            (seq, pending)
+        });
+        Delivered {
+            delivered: pair(state.delivered),
+            ack_floor: pair(state.ack_floor),
+            pending: pending.collect(),
+            redelivered: state.redelivered,
+            last_per_subject_until: 0,
+        }
+    }
+
     /// The consumer's state; `None` if no consumer can be in it.
     pub(super) fn state(self) -> Option<State> {
         let again = |seq: &u64| self.redelivered.get(seq).copied().unwrap_or(0);

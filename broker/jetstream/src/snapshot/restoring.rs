@@ -1,11 +1,12 @@
 //! Judges the entries of a backup one by one.
 
-use backup::Entry;
+use backup::legacy::Part;
+use backup::{Entry, Item};
 use bytes::Bytes;
 use serde::Deserialize;
 use wire::{Escaped, Field};
 
-use super::consumer::ConsumerFile;
+use super::consumer::{ConsumerFile, Delivered};
 use super::{CONSUMERS, STATE_FILE};
 use crate::ApiError;
 use crate::command::{CopiedMessage, Publish, Restore};
@@ -80,8 +81,38 @@ impl Restoring {
         }
     }
 
-    /// What the next entry adds to the stream.
-    pub fn entry(&mut self, entry: Entry) -> Result<Restore, RestoreError> {
+    /// What the next item adds to the stream.
+    pub fn item(&mut self, item: Item) -> Result<Option<Restore>, RestoreError> {
+        let part = match item {
+            Item::Entry(entry) => self.entry(entry)?,
+            Item::Legacy(Part::Begin) => {
+                self.held = Some(Held::default());
+                Restore::Begin { first_seq: 0 }
+            }
+            Item::Legacy(Part::Message(entry)) => Restore::Messages(vec![self.message(entry)?]),
+            Item::Legacy(Part::Removed(ranges)) => Restore::Remove(ranges),
+            Item::Legacy(Part::LastSeq(seq)) => {
+                self.last_seq = self.last_seq.max(seq);
+                return Ok(None);
+            }
+            Item::Legacy(Part::Consumer {
+                name,
+                config,
+                state,
+            }) => {
+                let config =
+                    serde_json::from_value(config).map_err(|error| RestoreError::Consumer {
+                        name: name.clone(),
+                        error,
+                    })?;
+                let state = Delivered::of_legacy(state, self.last_seq);
+                self.add_consumer(name, ConsumerFile { config, state })?
+            }
+        };
+        Ok(Some(part))
+    }
+
+    pub(super) fn entry(&mut self, entry: Entry) -> Result<Restore, RestoreError> {
         let Some(held) = &self.held else {
             let held = state(&entry)?;
             let first_seq = held.first_seq;
@@ -118,6 +149,10 @@ impl Restoring {
             name: name.clone(),
             error,
         })?;
+        self.add_consumer(name, file)
+    }
+
+    fn add_consumer(&mut self, name: String, file: ConsumerFile) -> Result<Restore, RestoreError> {
         let config = self.checked(&name, file.config)?;
         let Some(state) = file.state.state() else {
             return Err(RestoreError::ConsumerState(name));

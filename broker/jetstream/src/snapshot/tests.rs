@@ -127,7 +127,11 @@ fn a_backup_restores_messages_gaps_and_what_consumers_did() {
     writer.finish();
     let mut reader = BackupReader::new(1 << 20);
     reader.push(&writer.take(usize::MAX));
-    let entries = std::iter::from_fn(|| reader.next_entry().unwrap()).collect();
+    let entries = std::iter::from_fn(|| match reader.next_item().unwrap()? {
+        backup::Item::Entry(entry) => Some(entry),
+        other => panic!("{other:?}"),
+    })
+    .collect();
     let restored = restore(entries).unwrap();
     assert!(reader.is_complete());
     assert_eq!(

@@ -1,5 +1,9 @@
 //! A stream that is made of a backup: nothing else happens to it until all of the backup is in it.
 
+use std::ops::RangeInclusive;
+
+use messages::{Erase, Filters};
+
 use super::StreamMachine;
 use super::consumer_set::Consumer;
 use super::copy::Position;
@@ -80,6 +84,11 @@ impl StreamMachine {
                     }
                 }
             }
+            Restore::Remove(ranges) => {
+                for range in ranges {
+                    self.remove_restored(range, changes)?;
+                }
+            }
             Restore::Abandon => self.restoration = Restoration::Abandoned,
             Restore::End { last_seq } => self.complete(*last_seq, changes)?,
         }
@@ -139,6 +148,22 @@ impl StreamMachine {
             _ => {}
         }
         Ok(Ok(()))
+    }
+
+    fn remove_restored(
+        &mut self,
+        range: &RangeInclusive<u64>,
+        changes: &mut Changes,
+    ) -> Result<(), messages::Error> {
+        let everything = Filters::everything();
+        let mut from_seq = *range.start();
+        while let Some(seq) = self.store.next_matching(&everything, from_seq)
+            && seq <= *range.end()
+        {
+            self.remove(seq, Erase::No, changes)?;
+            from_seq = seq + 1;
+        }
+        Ok(())
     }
 
     fn remember_restored(&mut self, msg_id: Option<&[u8]>, seq: u64, time_ns: i64) {

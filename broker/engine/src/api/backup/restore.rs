@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::BackupReader;
+use backup::{BackupReader, Item};
 use bytes::Bytes;
 use jetstream::ApiError;
 use jetstream::api::advisory::ActionKind;
@@ -26,6 +26,7 @@ use crate::api::{consumer_limits, stream_info};
 use crate::bus::{Handler, Incoming, Outgoing};
 use crate::cluster::Cluster;
 use crate::leader::LocalStream;
+use crate::level::Level;
 use crate::meta::ReplyTo;
 use crate::meta::allowance::replicas_of;
 use crate::replica::advisory::{self, Transfer};
@@ -177,6 +178,8 @@ enum Failure {
     NoReply,
     #[error("stream leader changed")]
     Interrupted,
+    #[error("backups of nats-server 2.14 and earlier need feature level 2: upgrade all brokers")]
+    Upgrading,
 }
 
 impl From<Failure> for ApiError {
@@ -192,6 +195,8 @@ impl From<Failure> for ApiError {
 struct Session<'a> {
     replica: &'a LocalStream,
     reader: BackupReader,
+    /// Whether all replicas know [`Restore::Remove`].
+    reads_legacy: bool,
     restoring: Restoring,
     messages: Vec<CopiedMessage>,
     message_bytes: usize,
@@ -204,6 +209,7 @@ impl<'a> Session<'a> {
         Session {
             replica,
             reader: BackupReader::new(ENTRY_BYTES_MAX),
+            reads_legacy: api.env().level.get() >= Level::V2,
             restoring: Restoring::new(replica.config(), limits),
             messages: Vec::new(),
             message_bytes: 0,
@@ -212,14 +218,21 @@ impl<'a> Session<'a> {
 
     async fn chunk(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.reader.push(bytes);
-        while let Some(entry) = self.reader.next_entry().map_err(RestoreError::from)? {
-            match self.restoring.entry(entry)? {
-                Restore::Messages(messages) => {
+        while let Some(item) = self.reader.next_item().map_err(RestoreError::from)? {
+            if matches!(item, Item::Legacy(_)) && !self.reads_legacy {
+                return Err(Failure::Upgrading);
+            }
+            match self.restoring.item(item)? {
+                None => {}
+                Some(Restore::Messages(messages)) => {
                     for message in messages {
                         self.message(message).await?;
                     }
                 }
-                part => self.store(part).await?,
+                Some(part) => {
+                    self.flush().await?;
+                    self.store(part).await?;
+                }
             }
         }
         Ok(())

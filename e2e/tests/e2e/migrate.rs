@@ -1,0 +1,237 @@
+//! `weir migrate` between two brokers, and backups of nats-server 2.10 to 2.14.
+
+use async_nats::{Client, jetstream};
+use e2e::upgrade::{api, try_api};
+use e2e::{Broker, Ledger, Setup, free_port, read_stream, until};
+use futures::StreamExt as _;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+struct Pair {
+    source: Broker,
+    target: Broker,
+    old: Client,
+    new: Client,
+    _dir: TempDir,
+}
+
+impl Pair {
+    async fn start(is_linked: bool) -> Pair {
+        let dir = tempfile::tempdir().unwrap();
+        let mut source = Setup::alone("source", dir.path());
+        let mut target = Setup::alone("target", dir.path());
+        if is_linked {
+            let address = format!("127.0.0.1:{}", free_port());
+            source.extra = format!(
+                "leafnodes {{ listen: \"{address}\" }}\nmappings {{ \"$JS.old.API.>\": \"$JS.API.>\" }}\n"
+            );
+            target.extra =
+                format!("leafnodes {{ remotes: [{{ url: \"nats-leaf://{address}\" }}] }}\n");
+        }
+        let (source, target) = (Broker::start(source).await, Broker::start(target).await);
+        Pair {
+            old: source.client().await,
+            new: target.client().await,
+            source,
+            target,
+            _dir: dir,
+        }
+    }
+
+    /// The output, as an error if the command failed.
+    async fn migrate(&self, args: &[&str]) -> Result<String, String> {
+        let output = tokio::process::Command::new(e2e::weir())
+            .args(["migrate", "--from", &self.source.setup.url()])
+            .args(["--to", &self.target.setup.url()])
+            .args(args)
+            .output()
+            .await
+            .unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        match output.status.success() {
+            true => Ok(text),
+            false => Err(text),
+        }
+    }
+
+    async fn await_link(&self) {
+        until("the link is up", async || self.migrate(&["--plan"]).await).await;
+    }
+
+    /// A stream with ten messages on its name in small letters, and a consumer `c` that has acknowledged four.
+    async fn stream(&self, name: &str, mut config: Value) {
+        config["name"] = name.into();
+        config["subjects"] = json!([name.to_lowercase()]);
+        api(&self.old, &format!("STREAM.CREATE.{name}"), config).await;
+        let consumer =
+            json!({"stream_name": name, "config": {"durable_name": "c", "ack_policy": "explicit"}});
+        api(&self.old, &format!("CONSUMER.CREATE.{name}.c"), consumer).await;
+        for number in 0..10 {
+            self.old
+                .request(name.to_lowercase(), number.to_string().into())
+                .await
+                .unwrap();
+        }
+        for _ in 0..4 {
+            let reply = next_message(&self.old, name).await.reply.unwrap();
+            self.old.request(reply, "+ACK".into()).await.unwrap();
+        }
+    }
+}
+
+async fn next_message(client: &Client, stream: &str) -> async_nats::Message {
+    let inbox = client.new_inbox();
+    let mut messages = client.subscribe(inbox.clone()).await.unwrap();
+    let pull = format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.c");
+    client
+        .publish_with_reply(pull, inbox, "1".into())
+        .await
+        .unwrap();
+    let next = tokio::time::timeout(e2e::DEADLINE, messages.next()).await;
+    next.unwrap().unwrap()
+}
+
+async fn info(client: &Client, stream: &str) -> Value {
+    api(client, &format!("STREAM.INFO.{stream}"), Value::Null).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_moves_under_load_with_nothing_lost_or_duplicated() {
+    let pair = Pair::start(true).await;
+    let old = jetstream::new(pair.old.clone());
+    e2e::create_stream(&old, &e2e::stream_config("LOAD", 1)).await;
+    pair.await_link().await;
+    let ledger = Ledger::default();
+    ledger.publish_all(&old, "load", 300).await;
+    let load = ledger.steady_load(old, "load", std::time::Duration::from_millis(20));
+    pair.migrate(&["--cut-over"]).await.unwrap();
+    let frozen = info(&pair.old, "LOAD").await["state"].take();
+    ledger.grows(10).await;
+    load.end().await;
+    ledger.check(&read_stream(&jetstream::new(pair.new.clone()), "LOAD").await);
+    assert_eq!(
+        info(&pair.old, "LOAD").await["state"]["messages"],
+        frozen["messages"]
+    );
+}
+
+#[tokio::test]
+async fn deletions_after_the_copy_and_consumer_positions_reach_the_target() {
+    let pair = Pair::start(true).await;
+    pair.stream("LIMITS", json!({})).await;
+    pair.stream("INTEREST", json!({"retention": "interest"}))
+        .await;
+    pair.await_link().await;
+    pair.migrate(&[]).await.unwrap();
+    assert_eq!(
+        info(&pair.old, "LIMITS").await["config"]["subjects"],
+        json!(["limits"])
+    );
+    for seq in [5, 10] {
+        api(&pair.old, "STREAM.MSG.DELETE.LIMITS", json!({"seq": seq})).await;
+    }
+    pair.migrate(&["--cut-over"]).await.unwrap();
+    for (name, retention, messages, next) in [
+        ("LIMITS", "limits", 8, "5"),
+        ("INTEREST", "interest", 6, "4"),
+    ] {
+        let moved = info(&pair.new, name).await;
+        assert_eq!(moved["config"]["retention"], retention);
+        assert_eq!(moved["state"]["messages"], messages);
+        assert_eq!(moved["state"]["last_seq"], 10);
+        assert_eq!(next_message(&pair.new, name).await.payload, next);
+    }
+    let refusal = pair.migrate(&["--undo"]).await.unwrap_err();
+    assert!(refusal.contains("already cut over"), "{refusal}");
+    assert_eq!(info(&pair.new, "LIMITS").await["state"]["messages"], 8);
+}
+
+#[tokio::test]
+async fn without_a_link_streams_move_by_backup_on_request() {
+    let pair = Pair::start(false).await;
+    pair.stream("PLAIN", json!({})).await;
+    pair.stream("QUEUE", json!({"retention": "workqueue"}))
+        .await;
+    let plan = pair.migrate(&["--cut-over"]).await.unwrap_err();
+    assert!(plan.contains("leafnodes { remotes:"), "{plan}");
+    assert_eq!(api(&pair.new, "INFO", Value::Null).await["streams"], 0);
+    pair.migrate(&["--cut-over", "--offline"]).await.unwrap();
+    for (name, messages) in [("PLAIN", 10), ("QUEUE", 6)] {
+        for client in [&pair.old, &pair.new] {
+            assert_eq!(info(client, name).await["state"]["messages"], messages);
+        }
+        assert_eq!(next_message(&pair.new, name).await.payload, "4");
+    }
+    assert_eq!(
+        info(&pair.new, "QUEUE").await["config"]["subjects"],
+        json!(["queue"])
+    );
+    assert!(pair.old.request("queue", "x".into()).await.is_err());
+}
+
+#[tokio::test]
+async fn a_failed_or_interrupted_cut_over_leaves_the_stream_to_the_source() {
+    let pair = Pair::start(false).await;
+    pair.stream("S", json!({})).await;
+    let original = info(&pair.old, "S").await["config"].take();
+
+    // The target has no room for the restore.
+    let mut setup = pair.target.stop().await;
+    setup.set_jetstream_options("max_file_store: 100");
+    let target = Broker::start(setup).await;
+    let pair = Pair { target, ..pair };
+    let failure = pair
+        .migrate(&["--cut-over", "--offline"])
+        .await
+        .unwrap_err();
+    assert!(
+        failure.contains("the source takes publishes again"),
+        "{failure}"
+    );
+    assert_eq!(info(&pair.old, "S").await["config"], original);
+    assert_eq!(next_message(&pair.old, "S").await.payload, "4");
+
+    let mut fenced = original.clone();
+    fenced["subjects"] = json!(["_WEIR_MIGRATED.S"]);
+    fenced["metadata"]["weir.dev/migration-subjects"] = r#"["s"]"#.into();
+    api(&pair.old, "STREAM.UPDATE.S", fenced).await;
+    pair.migrate(&["--undo"]).await.unwrap();
+    assert_eq!(info(&pair.old, "S").await["config"], original);
+}
+
+#[tokio::test]
+async fn backups_of_older_nats_servers_restore_and_survive_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = Broker::start(Setup::alone("restoring", dir.path())).await;
+    let versions = ["2.10.27", "2.11.17", "2.14.0"];
+    let name = |version: &str| version.replace('.', "_");
+    let client = broker.client().await;
+    for version in versions {
+        // `backup::legacy` describes what they hold. Without its limit, only the index tells that 1 to 20 are gone.
+        let path = format!(
+            "{}/../broker/backup/fixtures/{version}.tar.s2",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        let body = json!({"config": {"name": name(version)}, "state": {}});
+        let restore = api(&client, &format!("STREAM.RESTORE.{}", name(version)), body).await;
+        let to = restore["deliver_subject"].as_str().unwrap();
+        for chunk in [std::fs::read(path).unwrap(), Vec::new()] {
+            let answer = client.request(to.to_owned(), chunk.into()).await.unwrap();
+            let answer = String::from_utf8_lossy(&answer.payload);
+            assert!(!answer.contains("\"error\""), "{answer}");
+        }
+    }
+    broker = Broker::start(broker.kill().await).await;
+    let client = broker.client().await;
+    for name in versions.map(name) {
+        let state = info(&client, &name).await["state"].take();
+        let held =
+            ["messages", "first_seq", "last_seq"].map(|field| state[field].as_u64().unwrap());
+        assert_eq!(held, [77, 21, 100]);
+        let consumer = try_api(&client, &format!("CONSUMER.INFO.{name}.c"), &Value::Null)
+            .await
+            .unwrap();
+        assert_eq!(consumer["num_ack_pending"], 2);
+        assert_eq!(consumer["num_pending"], 72);
+    }
+}

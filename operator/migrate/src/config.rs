@@ -1,0 +1,212 @@
+//! A stream's configuration at each step of its move, and the state that is kept in its metadata.
+//!
+//! The source is *fenced*: it gets an unused subject, and its own are noted in the same update. The target's copy is marked
+//! with its [`Phase`]. The update to `Promoted` is the commit point.
+
+use serde_json::{Value, json};
+
+use crate::model::{Stream, is_local};
+
+const PHASE_KEY: &str = "weir.dev/migration";
+const SUBJECTS_KEY: &str = "weir.dev/migration-subjects";
+const FENCE_PREFIX: &str = "_WEIR_MIGRATED";
+/// The server's default, which a mirror does not get.
+const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// A mirror of the source.
+    Mirroring,
+    /// Restored from a backup, without its subjects.
+    Staged,
+    /// Takes publishes; consumers and retention are still to be set.
+    Promoted,
+    Done,
+}
+
+impl Phase {
+    fn text(self) -> &'static str {
+        match self {
+            Phase::Mirroring => "mirroring",
+            Phase::Staged => "staged",
+            Phase::Promoted => "promoted",
+            Phase::Done => "done",
+        }
+    }
+
+    /// `None` for a stream that no migration has made, or that somebody has put to use since.
+    pub fn of(copy: &Stream) -> Option<Phase> {
+        let all = [
+            Phase::Mirroring,
+            Phase::Staged,
+            Phase::Promoted,
+            Phase::Done,
+        ];
+        let marked = |phase: &Phase| copy.config["metadata"][PHASE_KEY] == phase.text();
+        all.into_iter().find(marked).filter(|phase| match phase {
+            Phase::Mirroring => copy.config["mirror"].is_object(),
+            Phase::Staged => subjects(&copy.config).all(|s| s.starts_with(FENCE_PREFIX)),
+            Phase::Promoted | Phase::Done => true,
+        })
+    }
+}
+
+pub fn subjects(config: &Value) -> impl Iterator<Item = &str> {
+    let list = config["subjects"].as_array().into_iter().flatten();
+    list.filter_map(Value::as_str)
+}
+
+pub fn is_fenced(source: &Stream) -> bool {
+    source.config["metadata"][SUBJECTS_KEY].is_string()
+}
+
+/// The source's configuration from before it was fenced.
+pub fn unfenced(source: &Stream) -> Value {
+    let mut config = source.config.clone();
+    let noted = config["metadata"][SUBJECTS_KEY].as_str();
+    if let Some(Ok(subjects)) = noted.map(serde_json::from_str) {
+        config["subjects"] = subjects;
+        remove(&mut config["metadata"], &[SUBJECTS_KEY]);
+    }
+    config
+}
+
+pub fn fenced(source: &Stream) -> Value {
+    let mut config = unfenced(source);
+    let noted = Value::from_iter(subjects(&config)).to_string();
+    config["metadata"][SUBJECTS_KEY] = noted.into();
+    without_subjects(config)
+}
+
+fn without_subjects(mut config: Value) -> Value {
+    if subjects(&config).next().is_some() {
+        let name = config["name"].as_str().unwrap_or_default();
+        config["subjects"] = json!([format!("{FENCE_PREFIX}.{name}")]);
+    }
+    config
+}
+
+/// The configuration of the target's stream in a phase. For `Mirroring`, see [`mirror`].
+pub fn target(source: &Stream, phase: Phase, replicas: Option<u32>) -> Value {
+    let mut config = unfenced(source);
+    forget_server_metadata(&mut config);
+    config["metadata"][PHASE_KEY] = phase.text().into();
+    // It names the source's clusters and tags.
+    remove(&mut config, &["placement"]);
+    if let Some(replicas) = replicas {
+        config["num_replicas"] = replicas.into();
+    }
+    if phase != Phase::Done {
+        config["sealed"] = false.into();
+        // Until the consumers exist, nothing would be kept.
+        if config["retention"] == "interest" {
+            config["retention"] = "limits".into();
+        }
+    }
+    match phase {
+        Phase::Staged => without_subjects(config),
+        _ => config,
+    }
+}
+
+pub fn mirror(source: &Stream, api: &str, replicas: Option<u32>) -> Value {
+    let mut config = target(source, Phase::Mirroring, replicas);
+    // A mirror cannot have these, or would apply them a second time.
+    let own = [
+        "subjects",
+        "first_seq",
+        "republish",
+        "subject_transform",
+        "subject_delete_marker_ttl",
+        "allow_atomic",
+        "allow_batched",
+        "discard_new_per_subject",
+    ];
+    remove(&mut config, &own);
+    // Deletions on the source do not reach a mirror. They are repeated on it, and must not stall it until then.
+    remove(&mut config, &["deny_delete", "deny_purge", "discard"]);
+    if source.limit("duplicate_window").is_none() {
+        let max_age = source.limit("max_age").unwrap_or(u64::MAX);
+        config["duplicate_window"] = DUPLICATE_WINDOW_NS.min(max_age).into();
+    }
+    config["mirror"] = json!({"name": source.name(), "external": {"api": api}});
+    config
+}
+
+/// Has the local sources begin after what their origins held at the cut-over. The position in a backup is not enough: it
+/// is lost with the last sourced message, and from nats-server 2.15 on it holds for the original stream only.
+pub fn start_sources_after(config: &mut Value, last_seq_of: impl Fn(&str) -> Option<u64>) {
+    let sources = config.get_mut("sources").and_then(Value::as_array_mut);
+    for source in sources.into_iter().flatten().filter(|s| is_local(s)) {
+        if let Some(last_seq) = source["name"].as_str().and_then(&last_seq_of) {
+            let own_seq = source["opt_start_seq"].as_u64().unwrap_or(0);
+            source["opt_start_seq"] = own_seq.max(last_seq + 1).into();
+            remove(source, &["opt_start_time"]);
+        }
+    }
+}
+
+pub fn forget_server_metadata(config: &mut Value) {
+    if let Some(metadata) = config.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.retain(|key, _| !key.starts_with("_nats."));
+        if metadata.is_empty() {
+            remove(config, &["metadata"]);
+        }
+    }
+}
+
+pub fn remove(object: &mut Value, keys: &[&str]) {
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|key, _| !keys.contains(&key.as_str()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stream(config: Value) -> Stream {
+        Stream {
+            config,
+            ..Stream::default()
+        }
+    }
+
+    #[test]
+    fn fencing_twice_keeps_the_original_subjects() {
+        let original = json!({"name": "S", "subjects": ["a.>", "b"], "metadata": {"team": "x"}});
+        let once = stream(fenced(&stream(original.clone())));
+        assert_eq!(once.config["subjects"], json!(["_WEIR_MIGRATED.S"]));
+        let twice = stream(fenced(&once));
+        assert!(is_fenced(&twice));
+        assert_eq!(unfenced(&twice), original);
+    }
+
+    #[test]
+    fn a_copy_that_somebody_has_put_to_use_is_not_ours_any_more() {
+        let source = stream(json!({"name": "S", "subjects": ["a"]}));
+        let mut copy = stream(mirror(&source, "$JS.old.API", None));
+        assert_eq!(Phase::of(&copy), Some(Phase::Mirroring));
+        remove(&mut copy.config, &["mirror"]);
+        assert_eq!(Phase::of(&copy), None);
+        let mut copy = stream(target(&source, Phase::Staged, None));
+        assert_eq!(Phase::of(&copy), Some(Phase::Staged));
+        copy.config["subjects"] = json!(["a"]);
+        assert_eq!(Phase::of(&copy), None);
+    }
+
+    #[test]
+    fn interest_retention_and_the_seal_come_last() {
+        let source = stream(json!({"name": "S", "retention": "interest", "sealed": true}));
+        let promoted = target(&source, Phase::Promoted, None);
+        assert_eq!(
+            (&promoted["retention"], &promoted["sealed"]),
+            (&json!("limits"), &json!(false))
+        );
+        let done = target(&source, Phase::Done, None);
+        assert_eq!(
+            (&done["retention"], &done["sealed"]),
+            (&json!("interest"), &json!(true))
+        );
+    }
+}

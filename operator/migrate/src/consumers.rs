@@ -1,0 +1,118 @@
+//! Moves consumers with their positions.
+//!
+//! They are paused on both sides while they move, until a time that marks the pause as the migration's own.
+
+use anyhow::{Context as _, Result};
+use serde_json::{Value, json};
+
+use crate::Migration;
+use crate::config::{forget_server_metadata, remove};
+use crate::endpoint::Endpoint;
+use crate::model::Consumer;
+use crate::plan::PAUSE_VERSION;
+use crate::progress::say;
+
+/// Times in nanoseconds end in 2262.
+const PAUSED_UNTIL: &str = "2222-02-22T22:22:22Z";
+
+fn is_held(consumer: &Consumer) -> bool {
+    consumer.config["pause_until"] == PAUSED_UNTIL
+}
+
+/// Keeps workers from getting messages on the source that the target will deliver too.
+pub async fn pause(source: &Endpoint, stream: &str) -> Result<()> {
+    if source.version() < PAUSE_VERSION {
+        return Ok(());
+    }
+    for consumer in source
+        .consumers(stream)
+        .await?
+        .iter()
+        .filter(|consumer| !consumer.paused)
+    {
+        let call = format!("CONSUMER.PAUSE.{stream}.{}", consumer.name);
+        source
+            .act(&call, &json!({"pause_until": PAUSED_UNTIL}))
+            .await?;
+    }
+    Ok(())
+}
+
+pub async fn resume(endpoint: &Endpoint, stream: &str) -> Result<()> {
+    for consumer in endpoint
+        .consumers(stream)
+        .await?
+        .iter()
+        .filter(|consumer| is_held(consumer))
+    {
+        let call = format!("CONSUMER.PAUSE.{stream}.{}", consumer.name);
+        endpoint.act(&call, &Value::Null).await?;
+    }
+    Ok(())
+}
+
+/// Creates the consumers that the target lacks; a backup of a replicated stream can lack some too. Returns how many the
+/// source has.
+pub async fn carry_over(migration: &Migration, stream: &str) -> Result<usize> {
+    let consumers = migration.source.consumers(stream).await?;
+    for consumer in &consumers {
+        let moved = carry_one(migration, stream, consumer).await;
+        moved.with_context(|| format!("cannot move consumer {}", consumer.name))?;
+    }
+    resume(&migration.target, stream).await?;
+    Ok(consumers.len())
+}
+
+async fn carry_one(migration: &Migration, stream: &str, consumer: &Consumer) -> Result<()> {
+    let (target, name) = (&migration.target, &consumer.name);
+    match target.find_consumer(stream, name).await? {
+        // An interrupted run has created it, and perhaps not positioned it.
+        Some(copy) if copy.paused && copy.delivered.consumer_seq == 0 => {}
+        Some(_) => return Ok(()),
+        None => {
+            if !consumer.can_be_reset() {
+                say(
+                    stream,
+                    format_args!("consumer {name} gets deliver policy by_start_sequence"),
+                );
+            }
+            let config = config(consumer, migration.choices.replicas);
+            let body = json!({"stream_name": stream, "config": config, "action": "create"});
+            target
+                .act(&format!("CONSUMER.CREATE.{stream}.{name}"), &body)
+                .await?;
+        }
+    }
+    // Without an ack floor, its own start is right.
+    if consumer.can_be_reset()
+        && consumer
+            .delivered
+            .consumer_seq
+            .max(consumer.ack_floor.stream_seq)
+            > 0
+        && consumer.resume_seq() > 1
+    {
+        let body = json!({"seq": consumer.resume_seq()});
+        target
+            .act(&format!("CONSUMER.RESET.{stream}.{name}"), &body)
+            .await?;
+    }
+    Ok(())
+}
+
+fn config(consumer: &Consumer, replicas: Option<u32>) -> Value {
+    let mut config = consumer.config.clone();
+    forget_server_metadata(&mut config);
+    // A push consumer would deliver from its start at once.
+    if !consumer.paused {
+        config["pause_until"] = PAUSED_UNTIL.into();
+    }
+    if !consumer.can_be_reset() {
+        config["deliver_policy"] = "by_start_sequence".into();
+        config["opt_start_seq"] = consumer.resume_seq().into();
+    }
+    if replicas.is_some() {
+        remove(&mut config, &["num_replicas"]);
+    }
+    config
+}

@@ -1,0 +1,230 @@
+//! Moves a stream's subjects and consumers to the target, or back if that has not happened yet.
+//!
+//! The source is fenced before the target gets the subjects, so no message is stored by both. A failure before the target's
+//! promotion gives the subjects back to the source. After it, the only way is forward.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use serde_json::Value;
+
+use crate::config::{self, Phase};
+use crate::endpoint::Refusal;
+use crate::model::Stream;
+use crate::plan::{Method, Step, is_cut_over};
+use crate::progress::say;
+use crate::{Migration, backup, consumers, live, verify};
+
+/// How long a fenced stream's last sequence must stand still: publishes that it had accepted may still be stored.
+const QUIET: Duration = Duration::from_millis(100);
+const QUIET_ATTEMPTS_MAX: usize = 100;
+
+/// Marks a failure after which the target may have been promoted, so the source must stay fenced.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the source stays stopped, as the target may have taken over; run again with --cut-over or --undo"
+)]
+struct OutcomeUnknown;
+
+pub fn outcome_unknown(error: anyhow::Error) -> anyhow::Error {
+    error.context(OutcomeUnknown)
+}
+
+pub async fn run(migration: &Migration, step: &Step) -> Result<()> {
+    let name = &step.name;
+    let verified_seq = match &step.method {
+        Method::Live => Some(live::copy(migration, name).await?),
+        Method::Backup(_) => {
+            delete_copy(migration, name).await?;
+            backup::await_sources(migration, name).await?;
+            None
+        }
+        Method::Finish => return finish(migration, name).await,
+        Method::Done | Method::NeedsLink | Method::Blocked { .. } => return Ok(()),
+    };
+    let last_seq = match switch(migration, name, verified_seq).await {
+        Ok(last_seq) => last_seq,
+        Err(error) if error.is::<OutcomeUnknown>() => return Err(error),
+        Err(error) => {
+            match roll_back(migration, name).await {
+                Ok(()) => say(name, "the source takes publishes again"),
+                Err(error) => say(
+                    name,
+                    format_args!("run with --undo to restart the source: {error:#}"),
+                ),
+            }
+            return Err(error);
+        }
+    };
+    finish(migration, name).await?;
+    let original = migration.source.stream(name).await?;
+    ensure!(
+        original.state.last_seq == last_seq || original.grows_by_itself() || original.has_origins(),
+        "the source stored sequences {} to {} after the cut-over, and the target lacks them; \
+         is something resetting its subjects?",
+        last_seq + 1,
+        original.state.last_seq
+    );
+    Ok(())
+}
+
+/// The part during which publishes are stopped. Returns the source's last sequence.
+async fn switch(migration: &Migration, name: &str, verified_seq: Option<u64>) -> Result<u64> {
+    consumers::pause(&migration.source, name).await?;
+    let began = Instant::now();
+    let original = fence(migration, name).await?;
+    match verified_seq {
+        Some(verified_seq) => {
+            live::complete(migration, &original, verified_seq).await?;
+            promote(migration, &original).await?;
+        }
+        None => by_backup(migration, &original).await?,
+    }
+    let (last_seq, pause) = (original.state.last_seq, began.elapsed().as_secs_f64());
+    say(
+        name,
+        format_args!("cut over after sequence {last_seq}; publishes were stopped for {pause:.2} s"),
+    );
+    Ok(last_seq)
+}
+
+/// Returns the stream once it stores nothing more.
+async fn fence(migration: &Migration, name: &str) -> Result<Stream> {
+    let source = &migration.source;
+    let stream = source.stream(name).await?;
+    if stream.has("sealed") {
+        return Ok(stream);
+    }
+    source.update_stream(name, &config::fenced(&stream)).await?;
+    let mut earlier = source.stream(name).await?;
+    for _ in 0..QUIET_ATTEMPTS_MAX {
+        tokio::time::sleep(QUIET).await;
+        let stream = source.stream(name).await?;
+        let is_quiet = stream.state.last_seq == earlier.state.last_seq || stream.grows_by_itself();
+        if is_quiet && config::is_fenced(&stream) {
+            return Ok(stream);
+        }
+        earlier = stream;
+    }
+    bail!("the source keeps storing messages; is something resetting its subjects?")
+}
+
+async fn by_backup(migration: &Migration, original: &Stream) -> Result<()> {
+    let name = original.name();
+    // Schedules are restored only together with their subjects, and a stream with origins starts to consume them.
+    let is_staged = !original.has_origins() && !original.has("allow_msg_schedules");
+    let phase = if is_staged {
+        Phase::Staged
+    } else {
+        Phase::Promoted
+    };
+    let config = target_config(migration, original, phase).await?;
+    let (before, copy) = backup::transfer(migration, original, &config).await?;
+    let verified = verify::restored(migration, name, before, copy).await;
+    let samples = match is_staged {
+        true => verified?,
+        false => verified
+            .context("the restored stream is in use, but failed verification")
+            .map_err(outcome_unknown)?,
+    };
+    say(
+        name,
+        format_args!(
+            "restored {} messages, and verified the content of {samples}",
+            copy.messages
+        ),
+    );
+    match is_staged {
+        true => promote(migration, original).await,
+        false => Ok(()),
+    }
+}
+
+async fn promote(migration: &Migration, original: &Stream) -> Result<()> {
+    let name = original.name();
+    let now = migration.source.stream(name).await?;
+    let is_unchanged = now.state.last_seq == original.state.last_seq || now.grows_by_itself();
+    ensure!(
+        is_unchanged && (config::is_fenced(&now) || now.has("sealed")),
+        "the source was changed during the cut-over; is something resetting its subjects?"
+    );
+    let config = target_config(migration, original, Phase::Promoted).await?;
+    // Not repeated: the refusal of a second attempt would say nothing of the first.
+    let call = format!("STREAM.UPDATE.{name}");
+    match migration.target.call_once::<Value>(&call, &config).await {
+        Err(error) if !error.is::<Refusal>() => Err(outcome_unknown(error)),
+        result => result.map(drop),
+    }
+}
+
+async fn finish(migration: &Migration, name: &str) -> Result<()> {
+    let finished = async {
+        let count = consumers::carry_over(migration, name).await?;
+        let original = migration.source.stream(name).await?;
+        let config = target_config(migration, &original, Phase::Done).await?;
+        migration.target.update_stream(name, &config).await?;
+        say(name, format_args!("done; consumers moved: {count}"));
+        anyhow::Ok(())
+    };
+    finished
+        .await
+        .context("the target takes the publishes; run again with --cut-over to finish")
+}
+
+async fn target_config(migration: &Migration, original: &Stream, phase: Phase) -> Result<Value> {
+    let mut config = config::target(original, phase, migration.choices.replicas);
+    let mut last_seqs = BTreeMap::new();
+    for name in original.local_origins() {
+        if let Some(origin) = migration.source.find_stream(name).await? {
+            last_seqs.insert(name, origin.state.last_seq);
+        }
+    }
+    config::start_sources_after(&mut config, |name| last_seqs.get(name).copied());
+    Ok(config)
+}
+
+/// Deletes the target's stream if it is an unfinished copy.
+async fn delete_copy(migration: &Migration, name: &str) -> Result<bool> {
+    let phase = migration
+        .target
+        .find_stream(name)
+        .await?
+        .as_ref()
+        .and_then(Phase::of);
+    let is_copy = matches!(phase, Some(Phase::Mirroring | Phase::Staged));
+    if is_copy {
+        migration.target.delete_stream(name).await?;
+    }
+    Ok(is_copy)
+}
+
+/// Gives the source its subjects back and resumes its consumers. A mirror stays, for the next attempt.
+async fn roll_back(migration: &Migration, name: &str) -> Result<()> {
+    let original = migration.source.stream(name).await?;
+    if config::is_fenced(&original) {
+        migration
+            .source
+            .update_stream(name, &config::unfenced(&original))
+            .await?;
+    }
+    consumers::resume(&migration.source, name).await
+}
+
+/// False if the stream is cut over, and so left as it is.
+pub async fn undo(migration: &Migration, name: &str) -> Result<bool> {
+    let original = migration.source.stream(name).await?;
+    let copy = migration.target.find_stream(name).await?;
+    if copy.is_some_and(|copy| is_cut_over(&original, &copy)) {
+        return Ok(false);
+    }
+    // First, so that it cannot be promoted once the source has its subjects again.
+    if delete_copy(migration, name).await? {
+        say(name, "deleted the copy on the target");
+    }
+    roll_back(migration, name).await?;
+    if config::is_fenced(&original) {
+        say(name, "the source takes publishes again");
+    }
+    Ok(true)
+}

@@ -1,0 +1,121 @@
+//! Moves one account's JetStream data from a running NATS system to another: the work of `weir migrate`.
+//!
+//! `plan` decides how each stream moves, and `config` what its configuration is at each step; neither does I/O. `live` and
+//! `backup` copy a stream, `verify` compares the copy, and `cutover` switches over or undoes that.
+//!
+//! All state is in the metadata of the streams (see `config`), so any run can continue where another stopped. No request to
+//! the source deletes a stream, a message or one of the user's consumers. Start at [`Migration`].
+
+mod backup;
+mod config;
+mod consumers;
+mod cutover;
+mod endpoint;
+mod live;
+mod model;
+mod plan;
+mod progress;
+mod reader;
+mod verify;
+
+use anyhow::{Context as _, Result, ensure};
+
+pub use endpoint::{Endpoint, Login};
+pub use plan::{Choices, Plan};
+
+use model::{Link, Survey};
+use plan::Method;
+
+/// The domain under which the target reaches a source that has none of its own, through a subject mapping.
+const MAPPED_DOMAIN: &str = "old";
+
+pub struct Migration {
+    pub source: Endpoint,
+    pub target: Endpoint,
+    pub choices: Choices,
+}
+
+impl Migration {
+    /// Looks at both systems and changes neither.
+    pub async fn plan(&self) -> Result<Plan> {
+        let (source, target) = tokio::try_join!(self.source.survey(), self.target.survey())?;
+        let link = self.find_link(&source).await;
+        plan::plan(
+            &Survey {
+                source,
+                target,
+                link,
+            },
+            &self.choices,
+        )
+    }
+
+    /// Mirrors the streams that move live, and verifies them. They keep following the source afterwards.
+    pub async fn copy(&self, plan: &Plan) -> Result<()> {
+        plan.check_unblocked()?;
+        let live = || plan.steps.iter().filter(|step| step.method == Method::Live);
+        for step in live() {
+            let started = live::start(self, &step.name, &plan.link).await;
+            started.with_context(|| format!("cannot mirror {}", step.name))?;
+        }
+        for step in live() {
+            let copied = live::copy(self, &step.name).await;
+            copied.with_context(|| format!("cannot copy {}", step.name))?;
+        }
+        Ok(())
+    }
+
+    /// Copies and verifies each stream, and moves its subjects and consumers to the target. Stops at the first failure.
+    pub async fn cut_over(&self, plan: &Plan) -> Result<()> {
+        plan.check_unblocked()?;
+        for step in plan.steps.iter().filter(|step| step.method == Method::Live) {
+            let started = live::start(self, &step.name, &plan.link).await;
+            started.with_context(|| format!("cannot mirror {}", step.name))?;
+        }
+        for step in &plan.steps {
+            let moved = cutover::run(self, step).await;
+            moved.with_context(|| format!("cut-over of {} failed", step.name))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the streams that are not cut over to the source, and deletes their copies.
+    pub async fn undo(&self, plan: &Plan) -> Result<()> {
+        let mut kept = Vec::new();
+        for step in &plan.steps {
+            let undone = cutover::undo(self, &step.name).await;
+            if !undone.with_context(|| format!("cannot undo {}", step.name))? {
+                kept.push(step.name.as_str());
+            }
+        }
+        ensure!(
+            kept.is_empty(),
+            "already cut over, so the target may hold newer messages: {}",
+            kept.join(", ")
+        );
+        Ok(())
+    }
+
+    /// The link works if a prefix leads from the target to the source's own streams.
+    async fn find_link(&self, source: &model::System) -> Link {
+        let own_domain = source.domain.clone();
+        let domains = match &self.choices.source_domain {
+            Some(domain) => vec![domain.clone()],
+            None => own_domain
+                .into_iter()
+                .chain([MAPPED_DOMAIN.to_owned()])
+                .collect(),
+        };
+        let Some(stream) = source.streams.first() else {
+            return Link::Missing;
+        };
+        for domain in domains {
+            let api = format!("$JS.{domain}.API");
+            let seen = self.target.probe(&api, stream.name()).await;
+            if seen.is_some_and(|seen| seen.is_same_as(stream)) {
+                return Link::Up { api };
+            }
+        }
+        Link::Missing
+    }
+}

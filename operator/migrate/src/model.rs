@@ -1,0 +1,179 @@
+//! What the JetStream API tells of a system. Configurations stay JSON, so that options unknown here move too.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+pub struct Survey {
+    pub source: System,
+    pub target: System,
+    pub link: Link,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Link {
+    /// The target reaches the source's JetStream API under this prefix.
+    Up {
+        api: String,
+    },
+    Missing,
+}
+
+/// One account on a server or cluster.
+#[derive(Default)]
+pub struct System {
+    /// Major and minor.
+    pub version: (u32, u32),
+    pub domain: Option<String>,
+    pub is_clustered: bool,
+    pub streams: Vec<Stream>,
+}
+
+impl System {
+    pub fn stream(&self, name: &str) -> Option<&Stream> {
+        self.streams.iter().find(|stream| stream.name() == name)
+    }
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Stream {
+    pub config: Value,
+    pub created: String,
+    pub state: State,
+    pub mirror: Option<Following>,
+    pub sources: Vec<Following>,
+    /// Those that move; filled in by a survey of the source.
+    #[serde(skip)]
+    pub consumers: Vec<Consumer>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct State {
+    pub messages: u64,
+    pub bytes: u64,
+    pub first_seq: u64,
+    pub last_seq: u64,
+    pub consumer_count: u64,
+}
+
+/// How a mirror or source is doing.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Following {
+    pub name: String,
+    pub lag: u64,
+    /// Nanoseconds since the origin was heard; negative if never.
+    pub active: i64,
+    pub error: Option<Value>,
+}
+
+impl Stream {
+    pub fn name(&self) -> &str {
+        self.config["name"].as_str().unwrap_or_default()
+    }
+
+    /// A restored stream can have the creation time of its original, but not its metadata.
+    pub fn is_same_as(&self, other: &Stream) -> bool {
+        let own_config = |stream: &Stream| {
+            let mut config = stream.config.clone();
+            crate::config::forget_server_metadata(&mut config);
+            config
+        };
+        self.created == other.created && own_config(self) == own_config(other)
+    }
+
+    pub fn has(&self, option: &str) -> bool {
+        self.config[option] == true
+    }
+
+    pub fn limit(&self, option: &str) -> Option<u64> {
+        self.config[option].as_u64().filter(|limit| *limit > 0)
+    }
+
+    /// The configuration of its mirror or of each source.
+    fn origins(&self) -> impl Iterator<Item = &Value> {
+        let sources = self.config["sources"].as_array().into_iter().flatten();
+        sources.chain(
+            self.config
+                .get("mirror")
+                .filter(|mirror| mirror.is_object()),
+        )
+    }
+
+    pub fn has_origins(&self) -> bool {
+        self.origins().next().is_some()
+    }
+
+    /// The streams of its own account that it mirrors or sources.
+    pub fn local_origins(&self) -> impl Iterator<Item = &str> {
+        let local = self.origins().filter(|origin| is_local(origin));
+        local.filter_map(|origin| origin["name"].as_str())
+    }
+
+    pub fn has_external_origin(&self) -> bool {
+        !self.origins().all(is_local)
+    }
+
+    /// Whether it stores new messages even without subjects.
+    pub fn grows_by_itself(&self) -> bool {
+        self.has_external_origin()
+            || self.has("allow_msg_schedules")
+            || self.limit("subject_delete_marker_ttl").is_some()
+    }
+}
+
+pub fn is_local(origin: &Value) -> bool {
+    origin["external"]["api"].as_str().is_none_or(str::is_empty)
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Consumer {
+    pub name: String,
+    pub config: Value,
+    pub delivered: Position,
+    pub ack_floor: Position,
+    pub num_ack_pending: u64,
+    pub num_waiting: u64,
+    pub push_bound: bool,
+    pub paused: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Position {
+    pub consumer_seq: u64,
+    pub stream_seq: u64,
+}
+
+impl Consumer {
+    /// Ordered consumers and watchers are recreated by their clients, and those of mirrors and sources by the server.
+    pub fn moves(&self) -> bool {
+        let is_durable = self.config["durable_name"]
+            .as_str()
+            .is_some_and(|name| !name.is_empty());
+        let is_internal = self.config["direct"] == true
+            || self.config["sourcing"] == true
+            || self.config["ack_policy"] == "flow_control";
+        !is_internal && (is_durable || self.config["ack_policy"] != "none")
+    }
+
+    pub fn deliver_policy(&self) -> &str {
+        self.config["deliver_policy"].as_str().unwrap_or("all")
+    }
+
+    /// Whether the API can move it to a sequence.
+    pub fn can_be_reset(&self) -> bool {
+        ["all", "by_start_sequence", "by_start_time"].contains(&self.deliver_policy())
+    }
+
+    /// The first sequence that it has not finished with.
+    pub fn resume_seq(&self) -> u64 {
+        let done = match self.num_ack_pending {
+            0 => self.delivered.stream_seq,
+            _ => self.ack_floor.stream_seq,
+        };
+        (done + 1).max(self.config["opt_start_seq"].as_u64().unwrap_or(0))
+    }
+}

@@ -1,0 +1,396 @@
+//! Decides how each stream moves, and in which order.
+
+mod text;
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+
+use crate::config::{self, Phase};
+use crate::model::{Link, State, Stream, Survey};
+
+/// The first version with stream metadata, where the state of a migration is kept.
+const SOURCE_VERSION_MIN: (u32, u32) = (2, 10);
+/// The first version that can pause consumers.
+pub const PAUSE_VERSION: (u32, u32) = (2, 11);
+/// The first version that feeds a mirror from an interest stream without losing messages.
+const INTEREST_MIRROR_VERSION: (u32, u32) = (2, 14);
+/// The first version that restores the backups of every source.
+const TARGET_VERSION_MIN: (u32, u32) = (2, 15);
+/// The first version that can back up a memory stream.
+const MEMORY_BACKUP_VERSION: (u32, u32) = (2, 15);
+
+/// What the user has asked for.
+#[derive(Clone, Debug, Default)]
+pub struct Choices {
+    /// Only these streams; all if empty.
+    pub streams: Vec<String>,
+    pub skipped: Vec<String>,
+    /// Streams to move by backup although they could move live.
+    pub by_backup: Vec<String>,
+    /// Move everything by backup.
+    pub offline: bool,
+    /// Change the deliver policy of consumers that cannot be positioned otherwise.
+    pub rewrite_consumers: bool,
+    pub replicas: Option<u32>,
+    /// The domain under which the target reaches the source, if it is not to be detected.
+    pub source_domain: Option<String>,
+}
+
+#[derive(Debug)]
+pub struct Plan {
+    /// Origins come before the streams that mirror or source them.
+    pub(crate) steps: Vec<Step>,
+    pub(crate) link: Link,
+    /// The domain of the mapping that the source needs for a link; `None` if its own domain serves.
+    mapped_domain: Option<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Step {
+    pub name: String,
+    pub method: Method,
+    state: State,
+    consumers: usize,
+    notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Method {
+    Live,
+    /// With the reason why not live.
+    Backup(String),
+    /// The target takes the publishes, but the cut-over was interrupted after that.
+    Finish,
+    Done,
+    NeedsLink,
+    Blocked {
+        reason: String,
+        remedy: String,
+    },
+}
+
+impl Method {
+    fn is_blocked(&self) -> bool {
+        matches!(self, Method::NeedsLink | Method::Blocked { .. })
+    }
+}
+
+impl Plan {
+    /// # Errors
+    /// Which streams are blocked.
+    pub fn check_unblocked(&self) -> Result<()> {
+        let blocked = self.steps.iter().filter(|step| step.method.is_blocked());
+        let names: Vec<&str> = blocked.map(|step| step.name.as_str()).collect();
+        ensure!(
+            names.is_empty(),
+            "nothing was changed, because these streams are blocked: {}",
+            names.join(", ")
+        );
+        Ok(())
+    }
+}
+
+pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
+    let Survey {
+        source,
+        target,
+        link,
+    } = survey;
+    ensure!(
+        source.version >= SOURCE_VERSION_MIN,
+        "the source runs nats-server {}.{}; upgrade it to 2.10 or later first",
+        source.version.0,
+        source.version.1
+    );
+    ensure!(
+        target.version >= TARGET_VERSION_MIN,
+        "the target must be Weir, or nats-server 2.15 or later"
+    );
+    for name in [&choices.streams, &choices.skipped, &choices.by_backup]
+        .into_iter()
+        .flatten()
+    {
+        ensure!(
+            source.stream(name).is_some(),
+            "the source has no stream {name:?}"
+        );
+    }
+    let is_chosen = |stream: &&Stream| {
+        let is_in = |names: &[String]| names.iter().any(|name| name == stream.name());
+        (choices.streams.is_empty() || is_in(&choices.streams)) && !is_in(&choices.skipped)
+    };
+    let mut waiting: Vec<&Stream> = source.streams.iter().filter(is_chosen).collect();
+    waiting.sort_by_key(|stream| stream.name());
+    let mut steps: Vec<Step> = Vec::new();
+    while !waiting.is_empty() {
+        let is_waiting = |name: &str| waiting.iter().any(|stream| stream.name() == name);
+        let next = waiting
+            .iter()
+            .position(|stream| !stream.local_origins().any(is_waiting));
+        // In a cycle none is first, and each is blocked by its origin.
+        let stream = waiting.remove(next.unwrap_or(0));
+        let method = method(stream, survey, choices, &steps);
+        steps.push(Step {
+            name: stream.name().to_owned(),
+            state: stream.state,
+            consumers: stream.consumers.len(),
+            notes: match method {
+                Method::Live | Method::Backup(_) => notes(stream, &method, survey),
+                _ => Vec::new(),
+            },
+            method,
+        });
+    }
+    let has_own_domain = source.domain.is_some() && source.domain != target.domain;
+    let mapped_domain = match &choices.source_domain {
+        Some(domain) => Some(domain.clone()).filter(|_| choices.source_domain != source.domain),
+        None => (!has_own_domain).then(|| crate::MAPPED_DOMAIN.to_owned()),
+    };
+    Ok(Plan {
+        steps,
+        link: link.clone(),
+        mapped_domain,
+    })
+}
+
+fn blocked(reason: impl Into<String>, remedy: impl Into<String>) -> Method {
+    Method::Blocked {
+        reason: reason.into(),
+        remedy: remedy.into(),
+    }
+}
+
+/// Whether the target has taken over. Applications that update the stream afterwards may remove its mark.
+pub fn is_cut_over(source: &Stream, copy: &Stream) -> bool {
+    let takes_no_publishes = config::is_fenced(source) || source.has("sealed");
+    match Phase::of(copy) {
+        Some(Phase::Mirroring | Phase::Staged) => false,
+        Some(Phase::Promoted | Phase::Done) => takes_no_publishes,
+        None => config::is_fenced(source),
+    }
+}
+
+fn method(stream: &Stream, survey: &Survey, choices: &Choices, earlier: &[Step]) -> Method {
+    let name = stream.name();
+    let copy = survey.target.stream(name);
+    let phase = copy.and_then(Phase::of);
+    match (copy, phase) {
+        (None, _) | (_, Some(Phase::Mirroring | Phase::Staged)) => {}
+        (Some(copy), _) if copy.is_same_as(stream) => {
+            return blocked(
+                "the source and the target are the same stream",
+                "check --from and --to, and the accounts of both users",
+            );
+        }
+        (Some(copy), Some(Phase::Promoted)) if is_cut_over(stream, copy) => return Method::Finish,
+        (Some(copy), _) if is_cut_over(stream, copy) => return Method::Done,
+        (Some(_), _) => {
+            return blocked(
+                "the target has another stream of this name",
+                format!("delete that one, or pass --skip {name}"),
+            );
+        }
+    }
+    if let Some(obstacle) = obstacle(stream, survey, choices, earlier) {
+        return obstacle;
+    }
+    let is_mirrored = phase == Some(Phase::Mirroring);
+    let can_back_up =
+        stream.config["storage"] != "memory" || survey.source.version >= MEMORY_BACKUP_VERSION;
+    // A mirror of a stream that is empty but used may never learn its last sequence.
+    let is_emptied = stream.state.messages == 0 && stream.state.last_seq > 0;
+    let reason = why_not_live(stream, survey, choices, is_mirrored)
+        .or_else(|| (is_emptied && can_back_up && !is_mirrored).then(|| "it is empty".to_owned()));
+    match reason {
+        None if survey.link == Link::Missing => Method::NeedsLink,
+        None => Method::Live,
+        Some(reason) if can_back_up => Method::Backup(reason),
+        Some(reason) => blocked(
+            format!("{reason}, and nats-server before 2.15 cannot back up memory streams"),
+            format!("upgrade the source, or drain the stream and pass --skip {name}"),
+        ),
+    }
+}
+
+/// What keeps a stream from moving in any way.
+fn obstacle(
+    stream: &Stream,
+    survey: &Survey,
+    choices: &Choices,
+    earlier: &[Step],
+) -> Option<Method> {
+    let name = stream.name();
+    let replicas = choices
+        .replicas
+        .map(u64::from)
+        .or(stream.limit("num_replicas"));
+    if replicas > Some(1) && !survey.target.is_clustered {
+        return Some(blocked(
+            "it is replicated, and the target is a standalone server",
+            "pass --replicas 1",
+        ));
+    }
+    let original = config::unfenced(stream);
+    let overlaps = |other: &&Stream| {
+        let is_taken = |own: &str| {
+            config::subjects(&other.config)
+                .any(|its| subject::overlaps(own.as_bytes(), its.as_bytes()))
+        };
+        other.name() != name && config::subjects(&original).any(is_taken)
+    };
+    if let Some(other) = survey.target.streams.iter().find(overlaps) {
+        return Some(blocked(
+            format!(
+                "its subjects overlap with those of {} on the target",
+                other.name()
+            ),
+            "change the subjects of one of them",
+        ));
+    }
+    stream.local_origins().find_map(|origin_name| {
+        let origin = survey.source.stream(origin_name)?;
+        let copy = survey.target.stream(origin_name);
+        let step = earlier.iter().find(|step| step.name == origin_name);
+        let is_moved = step.is_some_and(|step| !step.method.is_blocked())
+            || copy.is_some_and(|copy| is_cut_over(origin, copy));
+        // Both instances of such an origin go on storing messages, under different sequences.
+        let diverges = origin.grows_by_itself() && !origin.config["mirror"].is_object();
+        if diverges {
+            Some(blocked(
+                format!("it copies {origin_name}, which stores messages even after its cut-over"),
+                format!("pass --skip {name}, and create it on the target afterwards"),
+            ))
+        } else if !is_moved {
+            Some(blocked(
+                format!("it copies {origin_name}, which does not move before it"),
+                format!("migrate {origin_name} too, or pass --skip {name}"),
+            ))
+        } else {
+            None
+        }
+    })
+}
+
+fn why_not_live(
+    stream: &Stream,
+    survey: &Survey,
+    choices: &Choices,
+    is_mirrored: bool,
+) -> Option<String> {
+    let is_interest = stream.config["retention"] == "interest";
+    // One for the verification, and one for the mirror.
+    let consumers = stream.state.consumer_count + if is_mirrored { 1 } else { 2 };
+    let reasons = [
+        (
+            stream.config["retention"] == "workqueue",
+            "a mirror would consume the work queue",
+        ),
+        (
+            stream.has("allow_msg_counter"),
+            "counters cannot be mirrored",
+        ),
+        (
+            stream.has("allow_msg_schedules"),
+            "a mirror does not run schedules",
+        ),
+        (stream.has("sealed"), "it is sealed"),
+        (
+            stream.has_origins(),
+            "it has a mirror or sources of its own",
+        ),
+        (
+            is_interest && survey.source.version < INTEREST_MIRROR_VERSION,
+            "a mirror of an interest stream needs nats-server 2.14",
+        ),
+        (
+            is_interest && stream.consumers.is_empty(),
+            "a mirror would consume an interest stream without consumers",
+        ),
+        (
+            stream
+                .limit("max_consumers")
+                .is_some_and(|limit| consumers > limit),
+            "max_consumers allows no consumer for the copy",
+        ),
+        (choices.offline, "--offline was given"),
+        (
+            choices.by_backup.iter().any(|name| name == stream.name()),
+            "--backup was given",
+        ),
+    ];
+    if let Some((_, reason)) = reasons.into_iter().find(|(applies, _)| *applies) {
+        return Some(reason.to_owned());
+    }
+    let fixed = stream
+        .consumers
+        .iter()
+        .find(|consumer| !consumer.can_be_reset());
+    fixed.filter(|_| !choices.rewrite_consumers).map(|consumer| {
+        format!(
+            "consumer {} has deliver policy {}, whose position cannot be set (see --rewrite-consumers)",
+            consumer.name,
+            consumer.deliver_policy()
+        )
+    })
+}
+
+/// What the user should know before the cut-over.
+fn notes(stream: &Stream, method: &Method, survey: &Survey) -> Vec<String> {
+    let mut notes = Vec::new();
+    let mut note = |applies: bool, text: &str| notes.extend(applies.then(|| text.to_owned()));
+    note(
+        config::is_fenced(stream),
+        "an interrupted cut-over has stopped its publishes: run with --cut-over or --undo",
+    );
+    note(
+        stream.name().starts_with("KV_") || stream.name().starts_with("OBJ_"),
+        "its clients must reconnect to the target at the cut-over",
+    );
+    let is_active =
+        |consumer: &crate::model::Consumer| consumer.num_waiting > 0 || consumer.push_bound;
+    note(
+        survey.source.version < PAUSE_VERSION && stream.consumers.iter().any(is_active),
+        "nats-server 2.10 cannot pause consumers: stop its workers first, or they will get messages twice",
+    );
+    let is_owner = |key: &String| key == "weir.dev/owner" || key.starts_with("io.nats.nack");
+    note(
+        stream.config["metadata"]
+            .as_object()
+            .is_some_and(|metadata| metadata.keys().any(is_owner)),
+        "an operator manages it: stop that first, or it will give the subjects back to the source",
+    );
+    note(
+        stream.config["placement"]
+            .as_object()
+            .is_some_and(|placement| {
+                placement
+                    .values()
+                    .any(|value| value != "" && value != &Value::Null)
+            }),
+        "its placement is dropped",
+    );
+    note(
+        stream.has_external_origin(),
+        "the target must reach its external origins under the same API prefixes",
+    );
+    note(
+        stream.config["sources"].is_array() && stream.local_origins().next().is_some(),
+        "its sources get an opt_start_seq, so that nothing is sourced twice",
+    );
+    if *method == Method::Live {
+        let fixed = stream
+            .consumers
+            .iter()
+            .filter(|consumer| !consumer.can_be_reset());
+        notes.extend(fixed.map(|consumer| {
+            format!(
+                "consumer {} gets deliver policy by_start_sequence",
+                consumer.name
+            )
+        }));
+    }
+    notes
+}
+
+#[cfg(test)]
+mod tests;

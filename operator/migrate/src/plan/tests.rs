@@ -1,0 +1,194 @@
+use serde_json::json;
+
+use super::*;
+use crate::model::{Consumer, System};
+
+fn stream(name: &str, options: Value) -> Stream {
+    let mut config =
+        json!({"name": name, "subjects": [name], "retention": "limits", "storage": "file"});
+    config
+        .as_object_mut()
+        .unwrap()
+        .extend(options.as_object().unwrap().clone());
+    Stream {
+        config,
+        created: "earlier".to_owned(),
+        ..Stream::default()
+    }
+}
+
+fn copy(config: Value) -> Stream {
+    Stream {
+        config,
+        ..Stream::default()
+    }
+}
+
+fn with_consumer(mut stream: Stream, policy: &str) -> Stream {
+    stream.consumers.push(Consumer {
+        name: "c".to_owned(),
+        config: json!({"deliver_policy": policy}),
+        ..Consumer::default()
+    });
+    stream
+}
+
+fn survey(source: Vec<Stream>, target: Vec<Stream>) -> Survey {
+    let system = |streams| System {
+        version: (2, 15),
+        streams,
+        ..System::default()
+    };
+    Survey {
+        source: system(source),
+        target: system(target),
+        link: Link::Up {
+            api: "$JS.old.API".to_owned(),
+        },
+    }
+}
+
+/// `NAME:method` of each step.
+fn methods(survey: &Survey, choices: &Choices) -> String {
+    let steps = plan(survey, choices).unwrap().steps.into_iter();
+    let words = steps.map(|step| {
+        let method = format!("{:?}", step.method);
+        format!("{}:{}", step.name, method.split(['(', ' ']).next().unwrap())
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+fn by_default(survey: &Survey) -> String {
+    methods(survey, &Choices::default())
+}
+
+#[test]
+fn what_a_mirror_would_harm_or_miss_goes_by_backup() {
+    for options in [
+        json!({"retention": "workqueue"}),
+        json!({"retention": "interest"}),
+        json!({"allow_msg_counter": true}),
+        json!({"allow_msg_schedules": true}),
+        json!({"sealed": true}),
+        json!({"max_consumers": 1}),
+        json!({"mirror": {"name": "S", "external": {"api": "$JS.hub.API"}}}),
+    ] {
+        let survey = survey(vec![stream("S", options.clone())], vec![]);
+        assert_eq!(by_default(&survey), "S:Backup", "{options}");
+    }
+    assert_eq!(
+        by_default(&survey(vec![stream("S", json!({}))], vec![])),
+        "S:Live"
+    );
+}
+
+#[test]
+fn the_version_of_the_source_limits_the_methods() {
+    let interest = with_consumer(stream("I", json!({"retention": "interest"})), "all");
+    let queue = stream("Q", json!({"retention": "workqueue", "storage": "memory"}));
+    let mut survey = survey(vec![interest, queue], vec![]);
+    assert_eq!(by_default(&survey), "I:Live Q:Backup");
+    survey.source.version = (2, 10);
+    assert_eq!(by_default(&survey), "I:Backup Q:Blocked");
+    survey.source.version = (2, 9);
+    assert!(plan(&survey, &Choices::default()).is_err());
+}
+
+#[test]
+fn consumers_are_rewritten_only_on_request() {
+    let survey = survey(vec![with_consumer(stream("S", json!({})), "new")], vec![]);
+    assert_eq!(by_default(&survey), "S:Backup");
+    let choices = Choices {
+        rewrite_consumers: true,
+        ..Choices::default()
+    };
+    assert_eq!(methods(&survey, &choices), "S:Live");
+}
+
+#[test]
+fn a_missing_link_is_explained_with_the_lines_that_are_needed() {
+    let mut survey = survey(vec![stream("S", json!({}))], vec![]);
+    survey.link = Link::Missing;
+    let text = |survey: &Survey| plan(survey, &Choices::default()).unwrap().to_string();
+    assert!(text(&survey).contains(r#"mappings { "$JS.old.API.>": "$JS.API.>" }"#));
+    survey.source.domain = Some("hub".to_owned());
+    assert!(text(&survey).contains("leafnodes { remotes:") && !text(&survey).contains("mappings"));
+    assert!(
+        plan(&survey, &Choices::default())
+            .unwrap()
+            .check_unblocked()
+            .is_err()
+    );
+    let offline = Choices {
+        offline: true,
+        ..Choices::default()
+    };
+    assert_eq!(methods(&survey, &offline), "S:Backup");
+}
+
+#[test]
+fn origins_move_before_their_copies() {
+    let streams = vec![
+        stream("A", json!({"mirror": {"name": "B"}})),
+        stream("B", json!({"sources": [{"name": "C"}]})),
+        stream("C", json!({})),
+        stream("X", json!({"sources": [{"name": "Y"}]})),
+        stream("Y", json!({"sources": [{"name": "X"}]})),
+    ];
+    let survey = survey(streams, vec![]);
+    assert_eq!(
+        by_default(&survey),
+        "C:Live B:Backup A:Backup X:Blocked Y:Blocked"
+    );
+    let choices = Choices {
+        streams: vec!["A".to_owned(), "B".to_owned()],
+        ..Choices::default()
+    };
+    assert_eq!(methods(&survey, &choices), "B:Blocked A:Blocked");
+}
+
+#[test]
+fn the_targets_own_streams_are_left_alone() {
+    let source = stream("S", json!({}));
+    for other in [
+        copy(source.config.clone()),
+        copy(json!({"name": "OTHER", "subjects": ["*"]})),
+        copy(config::target(&source, Phase::Done, None)),
+        source.clone(),
+    ] {
+        assert_eq!(
+            by_default(&survey(vec![source.clone()], vec![other])),
+            "S:Blocked"
+        );
+    }
+}
+
+#[test]
+fn a_run_continues_from_the_state_on_the_servers() {
+    let mut source = stream("S", json!({}));
+    source.config = config::fenced(&source);
+    for (config, expected) in [
+        (config::mirror(&source, "$JS.old.API", None), "S:Live"),
+        (config::target(&source, Phase::Promoted, None), "S:Finish"),
+        (config::target(&source, Phase::Done, None), "S:Done"),
+        (json!({"name": "S", "subjects": ["S"]}), "S:Done"),
+    ] {
+        assert_eq!(
+            by_default(&survey(vec![source.clone()], vec![copy(config)])),
+            expected
+        );
+    }
+}
+
+#[test]
+fn replicas_need_a_cluster_and_names_must_exist() {
+    let survey = survey(vec![stream("S", json!({"num_replicas": 3}))], vec![]);
+    assert_eq!(by_default(&survey), "S:Blocked");
+    let mut choices = Choices {
+        replicas: Some(1),
+        ..Choices::default()
+    };
+    assert_eq!(methods(&survey, &choices), "S:Live");
+    choices.skipped = vec!["TYPO".to_owned()];
+    assert!(plan(&survey, &choices).is_err());
+}
