@@ -13,6 +13,7 @@ pub mod client;
 pub mod config;
 pub mod frames;
 pub mod headers;
+pub mod leaf;
 pub mod log;
 pub mod mapping;
 pub mod peer_frames;
@@ -23,6 +24,7 @@ pub mod proxy;
 pub mod publish;
 pub mod raft;
 pub mod route;
+pub mod s2;
 pub mod segment;
 pub mod snapshot;
 pub mod token;
@@ -33,13 +35,14 @@ pub mod upgrade;
 pub type Check = fn(&[u8]);
 
 /// Every target by the name of its program and of its folder in `corpus/`.
-pub const TARGETS: [(&str, Check); 20] = [
+pub const TARGETS: [(&str, Check); 22] = [
     ("api", api::check),
     ("backup", backup::check),
     ("client", client::check),
     ("config", config::check),
     ("frames", frames::check),
     ("headers", headers::check),
+    ("leaf", leaf::check),
     ("log", log::check),
     ("mapping", mapping::check),
     ("peer_frames", peer_frames::check),
@@ -49,6 +52,7 @@ pub const TARGETS: [(&str, Check); 20] = [
     ("publish", publish::check),
     ("raft", raft::check),
     ("route", route::check),
+    ("s2", s2::check),
     ("segment", segment::check),
     ("snapshot", snapshot::check),
     ("token", token::check),

@@ -6,7 +6,7 @@ use wire::route::{Limits, Op, Parsed, encode, parse};
 use crate::pieces;
 
 /// The longest verb, its blank, the line end of the line and that of the payload, one byte to go on.
-const AROUND_BYTES: usize = 16;
+pub(crate) const AROUND_BYTES: usize = 16;
 
 pub fn check(input: &[u8]) {
     for dedicated in [false, true] {
@@ -45,7 +45,10 @@ fn check_again(op: &Op<'_>, limits: &Limits) {
         Op::Info(json) => return check_info(json),
         _ => return,
     }
-    let parsed = parse(&written, limits);
+    check_same(op, &written, parse(&written, limits));
+}
+
+pub(crate) fn check_same(op: &Op<'_>, written: &[u8], parsed: Result<Parsed<'_>, wire::Error>) {
     let Ok(Parsed::Complete {
         op: again,
         consumed,
@@ -65,7 +68,7 @@ fn check_again(op: &Op<'_>, limits: &Limits) {
     }
 }
 
-fn check_info(json: &[u8]) {
+pub(crate) fn check_info(json: &[u8]) {
     if let Ok(info) = ServerInfo::parse(json) {
         let again = ServerInfo::parse(&info.to_json());
         assert!(again.is_ok_and(|again| again == info));
