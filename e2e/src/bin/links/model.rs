@@ -52,9 +52,14 @@ impl Topology {
             is_bound: [true, rng.random_bool(0.7)],
             compression: ["off", "s2_auto", "s2_fast"].choose(rng).unwrap(),
         };
-        Topology {
-            clusters: (0..core + leaves).map(cluster).collect(),
+        let mut clusters: Vec<Cluster> = (0..core + leaves).map(cluster).collect();
+        // nats-server 2.15.2 does not withdraw a closed gateway's interest from its leafnodes.
+        for index in 0..core {
+            if core > 1 && clusters.iter().any(|it| it.hub == Some(index)) {
+                clusters[index].kind = kinds[0];
+            }
         }
+        Topology { clusters }
     }
 
     pub fn members(&self, cluster: usize) -> impl Iterator<Item = Server> + use<> {
