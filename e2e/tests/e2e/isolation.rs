@@ -1,6 +1,7 @@
 //! Tenants and users stay apart across routes, gateways and leafnodes, whatever bytes they send. `docs/security.md` states what is promised.
 
 mod hostile;
+mod leaves;
 mod markers;
 mod model;
 mod property;
