@@ -67,7 +67,7 @@ impl Holder {
         };
         let is_announced = policy::rule(source, link.kind).announces;
         match &link.dialect {
-            Dialect::Route { knows_sites, .. } => is_announced.then(|| match site {
+            Dialect::Route { knows_sites, .. } => is_announced.then_some(match site {
                 Some(site) if *knows_sites => Label::Site(site),
                 _ => Label::Plain,
             }),

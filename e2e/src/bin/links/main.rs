@@ -27,10 +27,12 @@ const USAGE: &str =
 const SCENARIOS_AT_ONCE: usize = 6;
 const SEEDS_AT_ONCE: usize = 3;
 
+type Steps = dyn for<'a> Fn(&'a Lab) -> LocalBoxFuture<'a, ()>;
+
 /// Panics unless the servers behave as it expects.
 pub struct Scenario {
     name: String,
-    run: Box<dyn for<'a> Fn(&'a Lab) -> LocalBoxFuture<'a, ()>>,
+    run: Box<Steps>,
 }
 
 impl Scenario {
