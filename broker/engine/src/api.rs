@@ -4,12 +4,14 @@
 //! streams, a stream's leader those about the stream; all others keep silent.
 
 mod account;
-mod assignment;
+pub(crate) mod assignment;
 pub(crate) mod audit;
 pub(crate) mod backup;
 mod backups;
 mod changes;
 mod consumers;
+pub(crate) mod departures;
+pub(crate) mod federated;
 mod leaders;
 mod messages;
 mod moves;
@@ -20,6 +22,7 @@ mod streams;
 
 mod workers;
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -32,6 +35,7 @@ use crate::bus::{Handler, Outgoing, SubscriptionId};
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
 use crate::env::Env;
+use crate::federation::Federation;
 use crate::leader::ConsumerLock;
 use crate::leader::LocalStream;
 use crate::meta::ReplyTo;
@@ -42,7 +46,7 @@ use tokio::sync::Semaphore;
 pub use changes::check_consumers_here;
 pub use consumers::{consumer_info, limits as consumer_limits};
 
-pub use streams::{announce, local_stream_infos, stream_info};
+pub use streams::{announce, gather_infos, local_stream_infos, stream_info};
 pub(crate) use workers::start as serve_requests;
 
 /// What the handlers of requests work with. Those that need only the cluster take that.
@@ -50,6 +54,7 @@ pub struct Api {
     cluster: Arc<Cluster>,
     pub accounts: Accounts,
     pub router: Arc<Router>,
+    pub(crate) federation: Arc<Federation>,
     /// Permits to send a backup.
     backups: Arc<Semaphore>,
     /// See [`offline::MAX_WAITING`].
@@ -60,6 +65,7 @@ impl Api {
     pub fn new(cluster: Arc<Cluster>) -> Arc<Api> {
         Arc::new(Api {
             router: Router::new(cluster.clone()),
+            federation: Federation::new(cluster.clone()),
             cluster,
             accounts: Accounts::default(),
             backups: Arc::new(Semaphore::new(backup::AT_ONCE)),
@@ -104,6 +110,8 @@ pub enum Outcome {
     },
     /// Another server answers, or this one does later.
     Silent,
+    /// Another cluster answers.
+    Relayed,
     /// This server does not lead any more, or is not sure to. The next leader answers.
     Leaderless,
 }
@@ -158,6 +166,8 @@ const SUBJECTS: &[&str] = &[
     "CONSUMER.LEADER.>",
     "CONSUMER.PEER.>",
 ];
+
+const MOVING: &str = "moving to another cluster";
 
 /// Calls that only users of the system account may make.
 const SYSTEM_SUBJECTS: &[&str] = &["META.>", "SERVER.>", "ACCOUNT.>"];
@@ -237,7 +247,7 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
         (Vec::new(), api::refuse(request.verb.response_name(), error))
     };
     let (headers, response) = match outcome {
-        Outcome::Silent => return,
+        Outcome::Silent | Outcome::Relayed => return,
         Outcome::Leaderless if lookup::may_wait(request.verb) => {
             return api.router.forward(job);
         }
@@ -309,7 +319,6 @@ fn is_rescue(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> boo
 }
 
 async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    use Verb::*;
     let of_system = job.account == api.system_account();
     let is_allowed = match of_system {
         true => request.verb.is_system_only(),
@@ -327,6 +336,22 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
             false => Outcome::Silent,
         };
     }
+    if !api.federation.is_active() {
+        return execute(api, job, request).await;
+    }
+    let reservation = match Box::pin(federated::route(api, job, request)).await {
+        ControlFlow::Break(outcome) => return outcome,
+        ControlFlow::Continue(reservation) => reservation,
+    };
+    let outcome = execute(api, job, request).await;
+    if let Some(reservation) = reservation {
+        reservation.settle();
+    }
+    outcome
+}
+
+async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    use Verb::*;
     if request.verb.needs_cluster() && !api.env().is_clustered() {
         return ApiError::CLUSTER_REQUIRED.into();
     }
@@ -342,9 +367,10 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
             assignment::wait_for_servers(api).await;
             backups::restore(api, job, request).await
         }
-        StreamNames => streams::names(api, job),
+        StreamNames => streams::names(api, job).await,
         StreamList => streams::list(api, job).await,
         MetaLeaderStepDown => leaders::meta_step_down(api, job).await,
+        MetaClusterRemove => federated::remove_cluster(api, job).await,
         ServerRemove => servers::remove(api, job).await,
         ServerEvacuate => servers::evacuate(api, job),
         AccountPurge => servers::purge_account(api, request),
@@ -407,6 +433,23 @@ async fn dispatch_to_stream(
     }
 }
 
+/// Why a stream that is moving or in conflict refuses a request. What it holds can still be inspected and backed up.
+fn suspension(replica: &LocalStream, verb: Verb) -> Option<String> {
+    if matches!(
+        verb,
+        Verb::StreamInfo | Verb::StreamSnapshot | Verb::StreamMsgGet
+    ) {
+        let is_frozen = verb != Verb::StreamInfo && replica.read(|machine| machine.is_frozen());
+        return is_frozen.then(|| MOVING.to_owned());
+    }
+    let suspension = replica.assignment.read().suspension();
+    suspension.or_else(|| {
+        replica
+            .read(|machine| machine.is_frozen())
+            .then(|| MOVING.to_owned())
+    })
+}
+
 /// The stream replica that has to answer, if it is on this server.
 fn of_stream(
     api: &Arc<Api>,
@@ -415,6 +458,9 @@ fn of_stream(
 ) -> Result<Arc<LocalStream>, Outcome> {
     if let Some(replica) = api.replica(&job.account, request.stream) {
         if replica.is_leader() {
+            if let Some(reason) = suspension(&replica, request.verb) {
+                return Err(ApiError::stream_offline_reason(reason).into());
+            }
             return match replica.failure() {
                 Some(reason) => Err(offline::refusal(request.verb, &reason).into()),
                 None if replica.read(|machine| machine.is_complete()) => Ok(replica),

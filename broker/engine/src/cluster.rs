@@ -43,6 +43,8 @@ pub struct Cluster {
     pub(crate) ready: watch::Sender<bool>,
     /// `None` on a standalone server.
     name: RwLock<Option<String>>,
+    /// What a standalone server is called in a super-cluster.
+    pub(crate) standalone_name: RwLock<String>,
     /// The servers that are connected.
     pub(crate) peers_up: Mutex<BTreeSet<NodeId>>,
     leaderless: leaderless::Leaderless,
@@ -56,6 +58,7 @@ impl Cluster {
     pub(crate) fn new(env: Arc<Env>, meta: Arc<MetaGroup>) -> Arc<Cluster> {
         Arc::new(Cluster {
             name: RwLock::new(env.options.cluster.clone()),
+            standalone_name: RwLock::default(),
             env,
             meta,
             registry: RwLock::default(),
@@ -89,6 +92,10 @@ impl Cluster {
     /// What the cluster is called; `None` on a server that stands alone.
     pub fn cluster_name(&self) -> Option<String> {
         self.name.read().clone()
+    }
+
+    pub(crate) fn standalone_name(&self) -> String {
+        self.standalone_name.read().clone()
     }
 
     pub fn env(&self) -> &Arc<Env> {

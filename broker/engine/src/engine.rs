@@ -10,6 +10,7 @@ mod checkpoints;
 mod clocks;
 mod company;
 mod copied;
+mod federation;
 mod formation;
 mod housekeeping;
 mod identity;
@@ -24,6 +25,7 @@ mod stalls;
 mod supervisor;
 
 mod takeover;
+mod transfer;
 mod upgrade;
 mod uplinks;
 mod usage;

@@ -4,9 +4,10 @@
 //! 2. `replica`: one stream's state, log, checkpoints and snapshots;
 //! 3. `leader`: proposes what clients publish and delivers to consumers;
 //! 4. `cluster`: the meta group, placement, accounts, and the replicas of this server;
-//! 5. `router`: leader lookup, buffering, forwarding and retry;
-//! 6. `api`: the handlers of requests;
-//! 7. [`Engine`]: assembles them and runs the background controllers.
+//! 5. `federation`: the other clusters of a super-cluster;
+//! 6. `router`: leader lookup, buffering, forwarding and retry;
+//! 7. `api`: the handlers of requests;
+//! 8. [`Engine`]: assembles them and runs the background controllers.
 //!
 //! The crate knows neither sockets nor the hub: the server gives it a [`bus::Bus`], a clock, a file
 //! system and a way to ask its peers, and so does the simulation.
@@ -22,6 +23,7 @@ mod cluster;
 mod encrypt;
 mod engine;
 pub mod env;
+mod federation;
 mod format;
 mod leader;
 pub mod level;
@@ -42,6 +44,7 @@ pub use engine::{
     ConsumerNumbers, Engine, Founding, Queue, RaftGroup, Remains, Running, Start, check_store,
     load_identity,
 };
+pub use federation::Membership;
 pub use leader::LocalStream;
 pub use meta::allowance::Allowance;
 pub use replica::Replica;

@@ -10,14 +10,18 @@ use serde::{Deserialize, Serialize};
 use storage::wal::GroupId;
 
 use crate::level::Level;
+use directory::Directory;
 
 pub(crate) mod allowance;
 mod assignment;
 mod command;
+pub(crate) mod directory;
+mod ownership;
 mod streams;
 
 pub use assignment::{Assignment, Move, Origin, StreamKey};
 pub use command::{Audit, MetaCommand, MetaEvent, ReplyTo};
+pub use ownership::{Departure, Ownership, Phase};
 pub use streams::{Load, Promised, Promises, Streams};
 
 /// The meta group's own id. Streams get ids from `FIRST_STREAM_GROUP` on and never share one.
@@ -48,9 +52,16 @@ pub struct MetaState {
     streams: Streams,
     #[serde(default)]
     level: Level,
+    #[serde(default, skip_serializing_if = "Directory::is_unused")]
+    directory: Directory,
 }
 
 impl MetaState {
+    /// The streams of the other clusters of a super-cluster.
+    pub fn directory(&self) -> &Directory {
+        &self.directory
+    }
+
     /// The feature level that the cluster has committed to.
     pub fn level(&self) -> Level {
         self.level
@@ -126,6 +137,23 @@ impl MetaState {
                 group,
                 replicas,
             } => self.finish_move((account, name), group, &replicas),
+            MetaCommand::ChangeDirectory { token, change } => {
+                self.directory.apply(token, change);
+                MetaEvent::DirectoryChanged
+            }
+            MetaCommand::SetOwnership {
+                account,
+                name,
+                ownership,
+            } => {
+                if let Some(stream) = self.stream(&account, &name).cloned() {
+                    self.streams.insert(Assignment {
+                        ownership,
+                        ..stream
+                    });
+                }
+                MetaEvent::OwnershipChanged((account, name))
+            }
             MetaCommand::AddStream { stream, reply } => self.add(*stream, reply),
             MetaCommand::UpdateStream { stream, reply } => self.update(*stream, reply),
             MetaCommand::RemoveStream {
@@ -210,6 +238,7 @@ mod tests {
             moving: None,
             is_restored: false,
             changed_from: None,
+            ownership: None,
         }
     }
 

@@ -116,6 +116,7 @@ pub struct Replica {
     pub applied: Notify,
     /// The assignment has changed.
     pub reassigned: Notify,
+    ownership_changes: watch::Sender<()>,
 }
 
 /// Everything the log decides.
@@ -190,6 +191,7 @@ impl Replica {
             ended: watch::Sender::new(false),
             applied: Notify::new(),
             reassigned: Notify::new(),
+            ownership_changes: watch::Sender::new(()),
             env,
         }))
     }
@@ -222,6 +224,12 @@ impl Replica {
     pub fn reassign(&self, assignment: Assignment) {
         *self.assignment.write() = assignment;
         self.reassigned.notify_one();
+        self.ownership_changes.send_replace(());
+    }
+
+    /// Changes whenever [`Assignment::ownership`] may have.
+    pub(crate) fn ownership_changes(&self) -> watch::Receiver<()> {
+        self.ownership_changes.subscribe()
     }
 
     pub fn account(&self) -> String {

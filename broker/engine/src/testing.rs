@@ -160,6 +160,7 @@ pub fn assignment(config: StreamConfig) -> Assignment {
         moving: None,
         is_restored: false,
         changed_from: None,
+        ownership: None,
     }
 }
 

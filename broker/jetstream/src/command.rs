@@ -163,6 +163,16 @@ pub enum Restore {
     Abandon,
     /// That was all; the stream's last sequence may be behind its last message.
     End { last_seq: u64 },
+    /// How far the source of a move has copied one of its own sources. Needs feature level 2, like all below.
+    Position {
+        source: String,
+        seq: u64,
+        identity: String,
+    },
+    /// For the source of a move: refuse every change from here on.
+    Freeze,
+    /// The move was cancelled.
+    Thaw,
 }
 
 /// Which messages a purge removes. `upto_seq` and `keep` exclude each other.

@@ -30,6 +30,7 @@ mod restore;
 mod schedules;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
 use std::collections::BTreeMap;
 
@@ -134,6 +135,13 @@ impl StreamMachine {
             self.run_schedules(&mut changes, effects)?;
         }
         match &command.action {
+            // No leader proposes these after a freeze. If one did, nothing may be acknowledged.
+            Action::PublishBatch(_)
+            | Action::FastBatch { .. }
+            | Action::AtomicBatch { .. }
+            | Action::Copy(_)
+            | Action::ConsumerProgress(_)
+                if self.is_frozen() => {}
             Action::PublishBatch(messages) => {
                 self.publish_batch(messages, &mut changes, effects)?
             }

@@ -11,6 +11,8 @@ pub const ACK: &[u8] = b"$JS.ACK.";
 const FLOW_CONTROL: &[u8] = b"$JS.FC.";
 /// API requests that a follower relays to its leader, after permissions were checked on the public subject.
 const RELAYED: &[u8] = b"$JS.LEADER.";
+/// What the clusters of a JetStream super-cluster tell each other.
+const FEDERATION: &[u8] = b"$JS.FED.";
 /// Replies from other clusters.
 pub const GATEWAY_REPLY: &[u8] = b"_GR_.";
 const GATEWAY_REPLIES: [&[u8]; 2] = [GATEWAY_REPLY, b"$GR."];
@@ -30,6 +32,7 @@ pub fn is_subject(subject: &[u8]) -> bool {
         && (is_gateway_reply(subject)
             || subject.starts_with(CONSENSUS)
             || subject.starts_with(RELAYED)
+            || subject.starts_with(FEDERATION)
             || (subject.starts_with(SERVICE_REPLY.as_bytes()) && subject.ends_with(MEASUREMENT)))
 }
 
@@ -61,7 +64,7 @@ pub fn without_gateway_prefix(subject: &[u8]) -> &[u8] {
 
 /// Whether the server itself executes requests to this subject.
 pub fn is_server_api(subject: &[u8]) -> bool {
-    [b"$JS.API.", RELAYED, b"$SYS."]
+    [b"$JS.API.", RELAYED, FEDERATION, b"$SYS."]
         .iter()
         .any(|prefix| subject.starts_with(prefix))
 }

@@ -29,9 +29,11 @@ use crate::sizing::Sizing;
 use crate::{memory, routes};
 
 mod default_store;
+mod federation;
 mod foreign;
 
 pub use default_store::DefaultStore;
+pub use federation::federate;
 
 /// How long the first servers wait for the rest once a majority is there.
 const FOUNDING_SETTLE: Duration = Duration::from_secs(1);

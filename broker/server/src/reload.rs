@@ -275,6 +275,7 @@ impl Reloader {
         if let Some(cluster) = self.parts.hub.cluster() {
             engine.set_cluster_name(&cluster.name);
         }
+        jetstream::federate(after, engine);
         engine.set_offer(jetstream::offer(&after.jetstream, engine.env().offer()));
         let limits = jetstream::batch_limits(&after.jetstream.limits.batch);
         engine.env().batches.set_limits(limits);

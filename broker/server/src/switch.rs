@@ -13,7 +13,7 @@ use settings::options::Cipher;
 use tokio::sync::Mutex;
 
 use crate::accounts;
-use crate::jetstream::{DefaultStore, JetStream};
+use crate::jetstream::{DefaultStore, JetStream, federate};
 
 /// How long tasks and readers of a JetStream that was turned off may keep its files open.
 const REMAINS_MAX: Duration = Duration::from_secs(10);
@@ -92,6 +92,7 @@ impl Switch {
         let jetstream = JetStream::start(options, &self.hub, state.store_dir(options)?).await?;
         tell_offer(options, &jetstream);
         accounts::admit(options, &jetstream.engine);
+        federate(options, &jetstream.engine);
         self.running.set(Some(jetstream.engine.clone()));
         self.hub.set_jetstream(JetStreamInfo {
             is_on: true,

@@ -25,6 +25,7 @@ mod reference;
 mod refusals;
 mod restart;
 mod rolling;
+mod super_cluster;
 mod switching;
 mod topologies;
 mod up;

@@ -120,6 +120,7 @@ async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
             report.api_errors += theirs.api_errors;
         }
     }
+    api.federation.add_usage(account, &mut report.usage);
     report
 }
 

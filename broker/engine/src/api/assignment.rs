@@ -59,6 +59,7 @@ pub fn assign(
         moving: None,
         is_restored: false,
         changed_from: None,
+        ownership: None,
     })
 }
 

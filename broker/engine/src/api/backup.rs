@@ -4,7 +4,7 @@
 //! moves. Neither direction keeps more than a few chunks and one message in memory.
 
 mod interest;
-mod listening;
+pub mod listening;
 mod pages;
 pub mod restore;
 pub mod send;

@@ -147,6 +147,9 @@ fn propose_update(
     if let Some(reason) = api.unsupported(&old.key()) {
         return Err(ApiError::stream_offline_reason(reason));
     }
+    if old.is_changing_cluster() {
+        return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
+    }
     if offline::is_absent(api, &old) {
         return Err(ApiError::STREAM_OFFLINE);
     }
@@ -274,7 +277,10 @@ async fn info_once_led(
     }
 }
 
-fn checked_config(job: &Job, request: &ApiRequest<'_>) -> Result<(StreamConfig, bool), ApiError> {
+pub fn checked_config(
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Result<(StreamConfig, bool), ApiError> {
     let ConfigRequest {
         mut config,
         pedantic,

@@ -1,6 +1,6 @@
 //! Requests about streams.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,10 +17,11 @@ use jetstream::{ApiError, StreamConfig};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Job, Outcome, offline};
+use super::{Job, Outcome, federated, offline};
 use crate::api::Api;
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
+use crate::federation::wire::Call;
 use crate::leader::LocalStream;
 use crate::peer::Question;
 
@@ -31,7 +32,7 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 /// announced by an earlier leader.
 const AWAITED_NS: i64 = 10_000_000_000;
 
-pub fn names(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+pub async fn names(cluster: &Arc<Api>, job: &Job) -> Outcome {
     if !cluster.meta().is_leader() {
         return Outcome::Silent;
     }
@@ -39,7 +40,7 @@ pub fn names(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = names_matching(cluster, &job.account, &request.subject);
+    let names = names_matching(cluster, &job.account, &request.subject).await;
     let (paged, streams) = Paged::slice(&names, request.offset, NAMES_PAGE);
     Outcome::respond(
         Verb::StreamNames,
@@ -57,12 +58,12 @@ struct List {
     streams: Vec<Value>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     missing: Vec<String>,
-    /// Why streams are missing that only a newer server can serve, by name.
+    /// Why streams are missing that only a newer server or an unreachable cluster can serve, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     offline: BTreeMap<String, String>,
 }
 
-pub async fn list(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+pub async fn list(cluster: &Arc<Api>, job: &Job) -> Outcome {
     if !cluster.meta().is_leader() {
         return Outcome::Silent;
     }
@@ -70,7 +71,7 @@ pub async fn list(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = names_matching(cluster, &job.account, &request.subject);
+    let names = names_matching(cluster, &job.account, &request.subject).await;
     let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
     if page.is_empty() {
         let empty = List {
@@ -81,7 +82,7 @@ pub async fn list(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         };
         return Outcome::respond(Verb::StreamList, &empty);
     }
-    let mut streams = gather_infos(cluster, &job.account, page).await;
+    let mut streams = gather_everywhere(cluster, &job.account, page).await;
     let found: Vec<&str> = streams.iter().filter_map(name_of).collect();
     let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
     let missing: Vec<String> = missing.cloned().collect();
@@ -93,7 +94,11 @@ pub async fn list(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     streams.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
     let offline = missing.iter().filter_map(|name| {
         let key = (job.account.clone(), name.clone());
-        let reason = cluster.unsupported(&key)?;
+        let unreachable = || {
+            let owner = cluster.federation.owner(&key.0, name)?;
+            Some(federated::unreachable(&owner))
+        };
+        let reason = cluster.unsupported(&key).or_else(unreachable)?;
         Some((key.1, reason))
     });
     let offline = offline.collect();
@@ -108,7 +113,7 @@ pub async fn list(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     )
 }
 
-pub fn info(cluster: &Arc<Cluster>, replica: &Arc<LocalStream>, job: &Job) -> Outcome {
+pub fn info(cluster: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     let request: InfoRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
@@ -127,7 +132,7 @@ pub fn info(cluster: &Arc<Cluster>, replica: &Arc<LocalStream>, job: &Job) -> Ou
     Outcome::respond(Verb::StreamInfo, &InfoResponse { paged, info })
 }
 
-/// A stream of a cluster and its mirrors there; nothing if it has none.
+/// A stream and its mirrors, those of its own cluster first; nothing if it has none.
 fn alternates(cluster: &Arc<Cluster>, replica: &LocalStream, cluster_name: &str) -> Vec<Alternate> {
     let (account, name) = replica.key();
     let alternate = |config: &StreamConfig| Alternate {
@@ -141,7 +146,16 @@ fn alternates(cluster: &Arc<Cluster>, replica: &LocalStream, cluster_name: &str)
             let origin = config.mirror.as_ref().map(|mirror| &mirror.name);
             config.name == name || origin == Some(&name)
         });
-        same.map(alternate).collect()
+        let entries = meta.directory().of(&account);
+        let mirrors = entries.filter(|(_, _, entry)| {
+            entry.is_mirror && entry.origins.iter().any(|origin| origin.name == name)
+        });
+        let remote = mirrors.map(|(owner, mirror, _)| Alternate {
+            name: mirror.clone(),
+            domain: cluster.env().options.domain.clone(),
+            cluster: owner.clone(),
+        });
+        same.map(alternate).chain(remote).collect()
     });
     if found.len() > 1 { found } else { Vec::new() }
 }
@@ -169,6 +183,17 @@ pub async fn purge(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
 /// Everything the API tells about a stream led here.
 pub fn stream_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> StreamInfo {
     let group = crate::cluster::info::cluster_info(cluster, replica);
+    let group = group.or_else(|| {
+        // A standalone server that shares its namespace says where the stream is.
+        let is_federated = cluster
+            .meta()
+            .read(|meta| !meta.directory().members().is_empty());
+        is_federated.then(|| ClusterInfo {
+            name: cluster.standalone_name(),
+            leader: cluster.env().options.server_name.clone(),
+            ..ClusterInfo::default()
+        })
+    });
     let origins = replica
         .leadership()
         .map(|leadership| leadership.copying.lock().infos(replica))
@@ -242,8 +267,40 @@ pub fn local_stream_infos(cluster: &Arc<Cluster>, account: &str, names: &[String
         .collect()
 }
 
+/// The infos of streams of any cluster that answers.
+async fn gather_everywhere(api: &Arc<Api>, account: &str, names: &[String]) -> Vec<Value> {
+    let (mut local, mut remote) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
+    for name in names {
+        let is_here = api.meta().read(|meta| {
+            meta.stream(account, name)
+                .is_some_and(|it| !it.is_arriving())
+        });
+        match api.federation.owner(account, name).filter(|_| !is_here) {
+            Some(owner) => remote.entry(owner).or_default().push(name.clone()),
+            None => local.push(name.clone()),
+        }
+    }
+    remote.retain(|owner, _| api.federation.is_reachable(owner));
+    let ask = async |(owner, names): (String, Vec<String>)| {
+        let account = account.to_owned();
+        api.federation
+            .call::<Vec<Value>>(&owner, Call::Infos { account, names })
+            .await
+    };
+    let here = async {
+        match local.is_empty() {
+            true => Vec::new(),
+            false => gather_infos(api, account, &local).await,
+        }
+    };
+    let elsewhere = futures::future::join_all(remote.into_iter().map(ask));
+    let (mut infos, theirs) = futures::future::join(here, elsewhere).await;
+    infos.extend(theirs.into_iter().flatten().flatten());
+    infos
+}
+
 /// The infos of streams led anywhere in the cluster, in the order of their names.
-async fn gather_infos(cluster: &Arc<Cluster>, account: &str, names: &[String]) -> Vec<Value> {
+pub async fn gather_infos(cluster: &Arc<Cluster>, account: &str, names: &[String]) -> Vec<Value> {
     let mut infos = local_stream_infos(cluster, account, names);
     let here = cluster.env().node();
     let others: Vec<_> = cluster.meta().read(|meta| {
@@ -294,16 +351,26 @@ fn name_of(info: &Value) -> Option<&str> {
     info.pointer("/config/name")?.as_str()
 }
 
-fn names_matching(cluster: &Arc<Cluster>, account: &str, filter: &str) -> Vec<String> {
-    cluster.meta().read(|meta| {
-        let streams = meta.streams().of(account).filter(|stream| {
-            let subjects = &stream.config.subjects;
-            filter.is_empty()
-                || subjects
-                    .iter()
-                    .any(|s| subject::overlaps(s.as_bytes(), filter.as_bytes()))
-        });
-        streams.map(|stream| stream.config.name.clone()).collect()
+/// In order, and of all clusters. Those of an unreachable one are the last known.
+async fn names_matching(api: &Arc<Api>, account: &str, filter: &str) -> Vec<String> {
+    api.federation.sync_all().await;
+    let matches = |subjects: &[String]| {
+        let overlaps = |s: &String| subject::overlaps(s.as_bytes(), filter.as_bytes());
+        filter.is_empty() || subjects.iter().any(overlaps)
+    };
+    api.meta().read(|meta| {
+        let local = meta.streams().of(account).map(|stream| &stream.config);
+        let local = local.filter(|config| matches(&config.subjects));
+        let remote = meta.directory().of(account);
+        let remote = remote.filter(|(_, _, entry)| entry.exists() && matches(&entry.subjects));
+        let names = local
+            .map(|config| &config.name)
+            .chain(remote.map(|(_, name, _)| name));
+        names
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .cloned()
+            .collect()
     })
 }
 

@@ -221,6 +221,7 @@ mod tests {
             moving: None,
             is_restored: false,
             changed_from: None,
+            ownership: None,
         }
     }
 

@@ -126,6 +126,11 @@ impl MetaGroup {
         read(&self.held.read().state)
     }
 
+    /// The index of the last command that [`MetaGroup::read`] shows.
+    pub fn applied_index(&self) -> u64 {
+        self.held.read().applied
+    }
+
     pub fn is_leader(&self) -> bool {
         matches!(*self.role.borrow(), Role::Leader { .. })
     }

@@ -13,6 +13,7 @@ use parking_lot::MutexGuard;
 
 use crate::cluster::meta_group::MetaGroup;
 use crate::meta::allowance::replicas_of;
+use crate::meta::directory::overlap;
 use crate::meta::{Assignment, MetaCommand, Promises, StreamKey};
 
 /// What was proposed and is not applied: by account, by stream and in its order; `None` removes the stream.
@@ -82,15 +83,15 @@ impl<'a> Plan<'a> {
             origins.collect::<Vec<_>>()
         };
         let mut to_visit = self.takers(account, config);
+        to_visit.extend(self.remote_takers(account, config));
         to_visit.extend(origins(&StreamSubjects::of(config)));
         to_visit.push(config.name.clone());
         let mut visited = BTreeSet::new();
         let mut neighbours = Vec::new();
         while let Some(name) = to_visit.pop() {
-            if let Some(stream) = self.stream(account, &name)
+            if let Some(neighbour) = self.neighbour(account, &name)
                 && visited.insert(name)
             {
-                let neighbour = StreamSubjects::of(&stream.config);
                 to_visit.extend(origins(&neighbour));
                 neighbours.push(neighbour);
             }
@@ -98,8 +99,38 @@ impl<'a> Plan<'a> {
         neighbours
     }
 
-    /// The names of the streams that take messages of a configuration's subjects now, or will.
-    fn takers(&self, account: &str, config: &StreamConfig) -> Vec<String> {
+    /// A stream of this cluster, or else of another.
+    fn neighbour(&self, account: &str, name: &str) -> Option<StreamSubjects> {
+        let local = self.stream(account, name);
+        local
+            .map(|stream| StreamSubjects::of(&stream.config))
+            .or_else(|| {
+                self.meta.read(|meta| {
+                    let (_, entry) = meta.directory().holders(account, name).next()?;
+                    Some(entry.neighbour(name))
+                })
+            })
+    }
+
+    fn remote_takers(&self, account: &str, config: &StreamConfig) -> Vec<String> {
+        let subjects = match config.subjects.as_slice() {
+            [] => std::slice::from_ref(&config.name),
+            subjects => subjects,
+        };
+        self.meta.read(|meta| {
+            let entries = meta.directory().of(account);
+            let takers = entries.filter(|(_, _, entry)| overlap(subjects, &entry.subjects));
+            takers.map(|(_, name, _)| name.clone()).collect()
+        })
+    }
+
+    /// Whether a change of the stream is proposed and not applied.
+    pub fn is_underway(&self, (account, name): &StreamKey) -> bool {
+        self.underway.latest(account, name).is_some()
+    }
+
+    /// The names of this cluster's streams that take messages of a configuration's subjects now, or will.
+    pub fn takers(&self, account: &str, config: &StreamConfig) -> Vec<String> {
         let subjects = match config.subjects.as_slice() {
             // It will get its name as its only subject.
             [] => std::slice::from_ref(&config.name),
@@ -122,7 +153,7 @@ impl<'a> Plan<'a> {
         names
     }
 
-    /// What is promised to an account's streams.
+    /// What is promised to an account's streams, in all clusters.
     pub fn promises(&self, account: &str) -> Promises {
         self.meta.read(|meta| {
             let mut promises = meta.streams().promises(account);
@@ -136,6 +167,7 @@ impl<'a> Plan<'a> {
                     tier.or_default().add(&stream.config);
                 }
             }
+            meta.directory().add_promises(account, &mut promises);
             promises
         })
     }
@@ -169,6 +201,10 @@ impl<'a> Plan<'a> {
                 before.map(|before| before.changed_to((**stream).clone()))
             }
             MetaCommand::RemoveStream { .. } => None,
+            MetaCommand::SetOwnership { ownership, .. } => before.map(|before| Assignment {
+                ownership: ownership.clone(),
+                ..before
+            }),
             _ => before,
         };
         Some((key, after))

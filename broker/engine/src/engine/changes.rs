@@ -58,11 +58,15 @@ fn answers(api: &Arc<Api>, reply: &Option<ReplyTo>) -> bool {
 }
 
 async fn applied(engine: &Engine, event: MetaEvent) {
-    if matches!(event, MetaEvent::Removed { .. } | MetaEvent::Updated { .. }) {
+    if matches!(
+        event,
+        MetaEvent::Removed { .. } | MetaEvent::Updated { .. } | MetaEvent::DirectoryChanged
+    ) {
         engine.shared.streams_changed.notify_one();
     }
     match event {
-        MetaEvent::ServerChanged => {}
+        MetaEvent::ServerChanged | MetaEvent::DirectoryChanged => {}
+        MetaEvent::OwnershipChanged(key) => follow_ownership(engine, &key),
         MetaEvent::ServerRemoved(node) => crate::cluster::membership::removed(engine, node),
         MetaEvent::Added { key, group, reply } => added(engine, &key, group, reply).await,
         MetaEvent::Updated { key, group, reply } => updated(engine, &key, group, reply).await,
@@ -71,16 +75,22 @@ async fn applied(engine: &Engine, event: MetaEvent) {
             let replica = engine
                 .replica_of_group(stream.group)
                 .filter(|replica| replica.is_leader());
-            if let Some(replica) = &replica {
+            // For clients a stream that changes its cluster is not deleted.
+            let is_deleted = reply.is_some() || !stream.is_changing_cluster();
+            if let Some(replica) = replica.as_ref().filter(|_| is_deleted) {
                 crate::replica::advisory::consumers_deleted(replica);
             }
             let leadership = replica.and_then(|replica| replica.leadership());
+            if let Some(replica) = engine.replica_of_group(stream.group) {
+                // How it ends depends on the last ownership, which it may not have heard of.
+                replica.assignment.write().ownership = stream.ownership.clone();
+            }
             remove(engine, &stream).await;
             // Who is told that the stream is gone, and publishes to it, waits for no answer.
             if let Some(leadership) = leadership {
                 leadership.over().await;
             }
-            if answers(engine, &reply) {
+            if is_deleted && answers(engine, &reply) {
                 answer(
                     engine.env(),
                     reply,
@@ -111,6 +121,19 @@ async fn applied(engine: &Engine, event: MetaEvent) {
             );
         }
         MetaEvent::AddRefused { .. } | MetaEvent::Missing { .. } => {}
+    }
+}
+
+/// Changes nothing else of the replica's assignment: later commands have their own events.
+fn follow_ownership(cluster: &Arc<Cluster>, key: &StreamKey) {
+    let Some(replica) = cluster.replica(&key.0, &key.1) else {
+        return;
+    };
+    let known = replica.assignment.read().clone();
+    if let Some(Assignment { ownership, .. }) = still_assigned(cluster, key, known.group)
+        && ownership != known.ownership
+    {
+        replica.reassign(Assignment { ownership, ..known });
     }
 }
 
@@ -411,6 +434,7 @@ pub(super) async fn reconcile(engine: &Engine) {
         }
     }
     for assignment in assigned {
+        follow_ownership(engine, &assignment.key());
         let opening = opening_of(engine.env(), &assignment);
         open(engine, assignment, opening, None).await;
     }

@@ -17,6 +17,7 @@ use super::Engine;
 use super::catching_up::CatchingUp;
 use crate::api::Api;
 use crate::cluster::Cluster;
+use crate::federation::wire::Call;
 use crate::leader::LocalStream;
 
 /// How often to look without a reason: what was due may have been missed while another server led.
@@ -84,9 +85,19 @@ async fn end_short_lived(api: &Arc<Api>) {
     }
 }
 
-async fn end_abandoned(cluster: &Arc<Cluster>) {
+/// Whether the directory has what every other cluster has now. A reader may be in any of them.
+async fn is_directory_current(api: &Api) -> bool {
+    let federation = &api.federation;
+    !federation.is_active()
+        || federation.call(&federation.name(), Call::Refresh).await == Some(true)
+}
+
+async fn end_abandoned(cluster: &Arc<Api>) {
     let seen = abandoned(cluster);
-    if seen.is_empty() || !CatchingUp::default().is_done(cluster).await {
+    if seen.is_empty()
+        || !is_directory_current(cluster).await
+        || !CatchingUp::default().is_done(cluster).await
+    {
         return;
     }
     for Abandoned {
@@ -166,7 +177,13 @@ fn is_in_use(
     let wanted = setups.into_iter().flatten();
     let wanted =
         wanted.filter(|setup| setup.source.name == origin && setup.source.consumer.is_none());
-    let wanted: Vec<String> = wanted.map(|setup| setup.consumer_name()).collect();
+    let mut wanted: Vec<String> = wanted.map(|setup| setup.consumer_name()).collect();
+    cluster.meta().read(|meta| {
+        let readers = meta.directory().holders(reader.account, reader.stream);
+        let origins = readers.flat_map(|(_, entry)| &entry.origins);
+        let origins = origins.filter(|copied| copied.name == origin);
+        wanted.extend(origins.map(|copied| copied.consumer.clone()));
+    });
     if wanted.is_empty() && reader.domain != domain {
         // A stream across a leafnode link, on servers without a domain. It deletes the consumer itself.
         return true;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use consensus::Role;
 use jetstream::consumer::End;
 
-use super::changes;
+use super::{changes, transfer};
 use crate::api::backup::restore;
 use crate::api::{self, Api};
 use crate::cluster::Cluster;
@@ -18,7 +18,9 @@ use crate::router::StreamRoutes;
 pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
     let mut roles = replica.role_changes();
     let mut routes = StreamRoutes::new(api.router.clone(), replica.clone());
+    let mut is_cut_over_due = false;
     while !replica.has_ended() {
+        let freezes = std::mem::take(&mut is_cut_over_due);
         let role_count = replica.role_count();
         let leads = matches!(*roles.borrow_and_update(), Role::Leader { .. });
         let mut leader = None;
@@ -26,6 +28,7 @@ pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
             if !leads {
                 return routes.follow().await;
             }
+            transfer::until_servable(&api, &replica, freezes).await;
             // Nothing else can be done with a stream that waits for its backup.
             restore::run(&api, &replica).await;
             let leader = leader.insert(Leader::start(&replica, role_count));
@@ -35,7 +38,11 @@ pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
                 api.spawn(async move { changes::conform(&leading, &replica).await });
             }
             api::announce(&api, &replica);
-            leader.run().await;
+            tokio::select! {
+                biased;
+                () = leader.run() => {}
+                is_due = transfer::until_suspended(&api, &replica) => is_cut_over_due = is_due,
+            }
         };
         tokio::select! {
             biased;

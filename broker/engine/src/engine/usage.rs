@@ -227,11 +227,24 @@ fn set_room(
     room.set(allowance.and_then(|allowance| allowance.left(replicas, storage, used)));
 }
 
-/// What is used here and elsewhere.
+/// What is used in all clusters by the accounts that use anything in this one.
+fn all_usage(engine: &Engine, here: BTreeMap<String, TierUsage>) -> BTreeMap<String, TierUsage> {
+    let mut used = cluster_usage(engine, here);
+    for (account, usage) in &mut used {
+        engine.federation.add_usage(account, usage);
+    }
+    used
+}
+
+pub(super) fn of_cluster(engine: &Engine) -> BTreeMap<String, TierUsage> {
+    cluster_usage(engine, engine.all_local_usage())
+}
+
+/// What is used here and on the other servers of this cluster.
 ///
 /// Just after a leader change or a deletion, a stale report counts a stream once too often. Only local usage counts for
 /// that account until the next report, so that nothing within its quota is refused.
-fn all_usage(
+fn cluster_usage(
     engine: &Engine,
     mut here: BTreeMap<String, TierUsage>,
 ) -> BTreeMap<String, TierUsage> {

@@ -8,6 +8,8 @@ use jetstream::config::{Placement, stored};
 use serde::{Deserialize, Serialize};
 use storage::wal::GroupId;
 
+use super::{Departure, Ownership};
+
 /// What a stream is known by: its account and its name.
 pub type StreamKey = (String, String);
 
@@ -35,6 +37,9 @@ pub struct Assignment {
         with = "stored::optional"
     )]
     pub changed_from: Option<Box<StreamConfig>>,
+    /// Only in a super-cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ownership: Option<Ownership>,
 }
 
 /// A change of servers that the stream's leader has not finished.
@@ -128,6 +133,27 @@ impl Assignment {
     pub fn unsupported(&self) -> Option<String> {
         let unsupported = self.config.unsupported();
         unsupported.or_else(|| self.first_config().unsupported())
+    }
+
+    /// Its move to another cluster.
+    pub fn departure(&self) -> Option<&Departure> {
+        match &self.ownership {
+            Some(Ownership::Leaving(departure)) => Some(departure),
+            _ => None,
+        }
+    }
+
+    pub fn is_arriving(&self) -> bool {
+        matches!(self.ownership, Some(Ownership::Arriving { .. }))
+    }
+
+    pub fn is_changing_cluster(&self) -> bool {
+        self.is_arriving() || self.departure().is_some()
+    }
+
+    /// Why this cluster does not serve the stream, if it does not.
+    pub fn suspension(&self) -> Option<String> {
+        self.ownership.as_ref()?.suspension()
     }
 
     pub fn key(&self) -> StreamKey {

@@ -5,7 +5,8 @@ use consensus::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Assignment, ServerFacts, StreamKey};
+use super::directory::DirectoryChange;
+use super::{Assignment, Ownership, ServerFacts, StreamKey};
 
 use crate::level::Level;
 
@@ -62,6 +63,17 @@ pub enum MetaCommand {
     RaiseLevel {
         level: Level,
     },
+    /// Needs feature level 2.
+    ChangeDirectory {
+        token: u64,
+        change: DirectoryChange,
+    },
+    /// Needs feature level 2.
+    SetOwnership {
+        account: String,
+        name: String,
+        ownership: Option<Ownership>,
+    },
 }
 
 impl MetaCommand {
@@ -101,12 +113,14 @@ impl MetaCommand {
                 Some(stream.key())
             }
             MetaCommand::RemoveStream { account, name, .. }
+            | MetaCommand::SetOwnership { account, name, .. }
             | MetaCommand::FinishMove { account, name, .. } => {
                 Some((account.clone(), name.clone()))
             }
             MetaCommand::PutServer { .. }
             | MetaCommand::RemoveServer { .. }
             | MetaCommand::RaiseLevel { .. }
+            | MetaCommand::ChangeDirectory { .. }
             | MetaCommand::SetEvacuating { .. } => None,
         }
     }
@@ -118,6 +132,8 @@ impl MetaCommand {
 pub enum MetaEvent {
     ServerChanged,
     ServerRemoved(NodeId),
+    DirectoryChanged,
+    OwnershipChanged(StreamKey),
     Added {
         key: StreamKey,
         group: u64,

@@ -53,6 +53,9 @@ pub struct ForwardedRequest {
     pub(crate) request: Forwarded,
     /// How long its client still waits for the answer.
     pub(crate) patience: Duration,
+    /// How often it was relayed between clusters.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) hops: u8,
 }
 
 /// What identifies a request beside its reply subject, which a client of any account can copy.
@@ -77,4 +80,8 @@ pub struct Reader {
     pub(crate) reply: String,
     /// Nanoseconds since 1970.
     pub(crate) expires_ns: Option<i64>,
+}
+
+fn is_zero(hops: &u8) -> bool {
+    *hops == 0
 }

@@ -53,7 +53,10 @@ async fn run(replica: Arc<LocalStream>) {
     });
     let mut listening = None;
     loop {
-        let is_allowed = replica.assignment.read().config.allow_direct;
+        let is_allowed = {
+            let assignment = replica.assignment.read();
+            assignment.config.allow_direct && assignment.suspension().is_none()
+        };
         if is_allowed != listening.is_some() {
             listening = is_allowed.then(|| listen(&replica, &handler));
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use jetstream::ApiError;
 use jetstream::api::stream::ConfigRequest;
+use jetstream::codec::{Reader, Writer};
 use jetstream::json::{self, Unknown};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -45,6 +46,8 @@ pub struct Routing {
     pub(super) is_repeat: bool,
     /// This copy is the one that this server executes.
     pub(super) is_claimed: bool,
+    /// How often it was relayed from one cluster to another.
+    pub hops: u8,
 }
 
 impl Routing {
@@ -55,6 +58,7 @@ impl Routing {
             is_delayed: false,
             is_repeat: false,
             is_claimed: false,
+            hops: 0,
         }
     }
 }
@@ -72,6 +76,37 @@ impl Job {
             subject: self.subject.clone(),
             request: String::from_utf8_lossy(&self.payload).into_owned(),
         }
+    }
+
+    /// The request for another cluster, which answers its client directly.
+    pub fn encode_relayed(&self) -> Bytes {
+        let mut out = Writer::default();
+        out.u8(self.routing.hops + 1);
+        out.str(&self.account);
+        out.str(&self.subject);
+        out.str(&self.reply);
+        out.bytes(&self.headers);
+        out.bytes(&self.payload);
+        out.finish()
+    }
+
+    pub fn decode_relayed(encoded: Bytes) -> Option<Job> {
+        let (limit, mut input) = (encoded.len(), Reader::new(encoded));
+        Some(Job {
+            routing: Routing {
+                hops: input.u8("hops").ok()?,
+                ..Routing::arriving()
+            },
+            account: input.string(limit, "account").ok()?,
+            subject: input.string(limit, "subject").ok()?,
+            reply: input.string(limit, "reply").ok()?,
+            headers: input.bytes(limit, "headers").ok()?,
+            payload: input.bytes(limit, "payload").ok()?,
+            connection: 0,
+            client: Value::Null,
+            is_audited: false,
+            is_tolerated: false,
+        })
     }
 
     /// The memory that it takes.
@@ -147,6 +182,7 @@ impl ForwardedRequest {
             account: job.account.clone(),
             request: Forwarded::copy(&request),
             patience,
+            hops: job.routing.hops,
         }
     }
 
@@ -165,6 +201,7 @@ impl ForwardedRequest {
             is_tolerated: false,
             routing: Routing {
                 waits_until: Some(Instant::now() + self.patience),
+                hops: self.hops,
                 ..Routing::arriving()
             },
         })

@@ -18,6 +18,7 @@ use crate::leader::LocalStream;
 use crate::leader::nobody_listens;
 
 use crate::leader::inbox::{Request, RequestKind};
+use crate::meta::Phase;
 use crate::peer::{Forwarded, Question};
 
 /// Requests that wait for a leader; clients ask again for what comes on top.
@@ -41,6 +42,7 @@ pub(super) fn pull_subject(stream: &str) -> String {
 pub struct PullBuffer {
     waiting: mpsc::Sender<Parked>,
     task: JoinHandle<()>,
+    replica: Arc<LocalStream>,
 }
 
 struct Parked {
@@ -65,7 +67,11 @@ impl PullBuffer {
         let id = bus.subscribe_in_group(&account, &pull_subject(&stream), PULL_GROUP, handler);
         let listening = Listening { bus, ids: vec![id] };
         let task = tokio::spawn(run(router.clone(), replica.clone(), listening, requests));
-        PullBuffer { waiting, task }
+        PullBuffer {
+            waiting,
+            task,
+            replica: replica.clone(),
+        }
     }
 
     fn works(&self) -> bool {
@@ -81,7 +87,7 @@ impl PullBuffer {
 impl Drop for PullBuffer {
     fn drop(&mut self) {
         // Once it takes nothing more it ends by itself, when everything is passed on.
-        if self.works() {
+        if self.works() && !has_moved(&self.replica) {
             self.task.abort();
         }
     }
@@ -112,27 +118,60 @@ async fn run(
     let mut parked = Vec::new();
     loop {
         tokio::select! {
-            biased;
-            () = replica.ended() => return,
-            // The sender lives as long as the replica.
-            _ = roles.changed() => end = Instant::now() + LINGER,
-            _ = requests.recv_many(&mut parked, BATCH) => place(&router, &replica, &mut parked).await,
-            () = sleep_until(end) => match replica.leader() {
-                Some(_) => break,
-                None => end = Instant::now() + LINGER,
-            },
-        }
+                    biased;
+                    () = replica.ended() => match has_moved(&replica) {
+         true => break,
+         false => return,
+        },
+                    // The sender lives as long as the replica.
+                    _ = roles.changed() => end = Instant::now() + LINGER,
+                    _ = requests.recv_many(&mut parked, BATCH) => place(&router, &replica, &mut parked).await,
+                    () = sleep_until(end) => match replica.leader() {
+                        Some(_) if !replica.read(|machine| machine.is_frozen()) => break,
+                        _ => end = Instant::now() + LINGER,
+                    },
+                }
     }
     drop(listening);
     requests.close();
     while requests.recv_many(&mut parked, BATCH).await > 0 {
         place(&router, &replica, &mut parked).await;
     }
+    send_after(&replica, parked).await;
+}
+
+/// Whether the replica has ended because another cluster serves its stream now.
+fn has_moved(replica: &LocalStream) -> bool {
+    let assignment = replica.assignment.read();
+    let departure = assignment.departure();
+    replica.has_ended() && departure.is_some_and(|departure| departure.phase == Phase::Committed)
+}
+
+/// Publishes requests again, for the cluster that the stream has moved to.
+async fn send_after(replica: &LocalStream, parked: Vec<Parked>) {
+    let (bus, account) = (&*replica.env.bus, replica.account());
+    let Some(first) = parked.first() else { return };
+    reply::until_awaited(
+        bus,
+        &account,
+        &String::from_utf8_lossy(&first.request.subject),
+    )
+    .await;
+    for Parked { request, .. } in parked {
+        let again = Outgoing {
+            reply: request.reply.clone().map(Bytes::from),
+            headers: request.headers.clone().into(),
+            ..Outgoing::new(request.subject.clone(), request.payload.clone())
+        };
+        if !bus.deliver(&account, &[again]).is_empty() {
+            bus.publish(&account, refusal(request).as_slice());
+        }
+    }
 }
 
 /// Gives requests to whoever leads; those that waited too long are refused.
 async fn place(router: &Router, replica: &LocalStream, parked: &mut Vec<Parked>) {
-    while !parked.is_empty() {
+    while !parked.is_empty() && !has_moved(replica) {
         let requests: Vec<Forwarded> = parked.iter().map(|parked| parked.request.clone()).collect();
         if take(router, replica, &requests) || pass_on(replica, requests).await {
             return parked.clear();

@@ -175,6 +175,24 @@ impl Router {
         true
     }
 
+    /// Takes a request that another cluster relays. It may be ahead of its client's interest in the answer.
+    pub fn take_relayed(self: &Arc<Self>, job: Job) {
+        if job.account == self.cluster.system_account() {
+            return;
+        }
+        let is_awaited = self.cluster.env.bus.has_interest(&job.account, &job.reply);
+        let permit = self.awaiting_interest.clone().try_acquire_owned().ok();
+        let Some(permit) = permit.filter(|_| !is_awaited) else {
+            return self.queue.add(job);
+        };
+        let router = self.clone();
+        self.cluster.spawn(async move {
+            reply::until_awaited(&*router.cluster.env.bus, &job.account, &job.reply).await;
+            router.queue.add(job);
+            drop(permit);
+        });
+    }
+
     /// Whether this server executed a request that a new leader has got too.
     pub fn has_executed(&self, request: &ForwardedRequest) -> bool {
         request

@@ -97,6 +97,10 @@ impl StreamRoutes {
     }
 
     fn buffer_pulls(&mut self) {
+        // They are for the cluster that the stream comes from.
+        if self.replica.assignment.read().is_arriving() {
+            return;
+        }
         self.pulls = Some(PullBuffer::start(
             &self.router,
             &self.replica,

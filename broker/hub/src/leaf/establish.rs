@@ -295,7 +295,7 @@ impl LeafSession {
             },
             filter: Filter {
                 permissions,
-                ..leaf_filter(hub, account.name(), &peer.server)
+                ..leaf_filter(hub, account.name(), &peer.server, answer.is_none())
             },
             has_headers: peer.has_headers && !hub.limits().no_header_support,
             reply_hash: Hash::default(),

@@ -1,7 +1,8 @@
 //! Which JetStream subjects stay on their side of a link.
 //!
 //! Each JetStream system answers the same API subjects. If those crossed a link, a request would be executed twice, so
-//! another system is reached only through the prefix of its domain.
+//! another system is reached only through the prefix of its domain. Weir clusters that form one system relay management
+//! requests themselves, over `$JS.FED.`; pulls and direct gets are queue groups, and cross like any other.
 
 use routing::link::filter::Filter;
 
@@ -12,26 +13,64 @@ use crate::hub::Hub;
 const API: [&str; 3] = ["$JS.API.>", "$JSC.>", "$NRG.>"];
 /// Buckets of the same name may exist in several domains.
 const BUCKETS: [&str; 2] = ["$KV.>", "$OBJ.>"];
+/// What every cluster of one system handles by itself.
+const PER_CLUSTER: [&str; 18] = [
+    "$JS.API.INFO",
+    "$JS.API.STREAM.>",
+    "$JS.API.META.>",
+    "$JS.API.SERVER.>",
+    "$JS.API.ACCOUNT.>",
+    "$JS.API.CONSUMER.CREATE.>",
+    "$JS.API.CONSUMER.DURABLE.>",
+    "$JS.API.CONSUMER.NAMES.>",
+    "$JS.API.CONSUMER.LIST.>",
+    "$JS.API.CONSUMER.INFO.>",
+    "$JS.API.CONSUMER.DELETE.>",
+    "$JS.API.CONSUMER.PAUSE.>",
+    "$JS.API.CONSUMER.UNPIN.>",
+    "$JS.API.CONSUMER.RESET.>",
+    "$JS.API.CONSUMER.LEADER.>",
+    "$JS.API.CONSUMER.PEER.>",
+    "$JS.LEADER.>",
+    "$NRG.>",
+];
 
-pub(crate) fn leaf_filter(hub: &Hub, account: &str, remote: &RemoteServer) -> Filter {
+pub(crate) fn leaf_filter(
+    hub: &Hub,
+    account: &str,
+    remote: &RemoteServer,
+    is_solicited: bool,
+) -> Filter {
+    let (own, leafnodes) = (hub.jetstream(), hub.leafnodes());
+    let is_system = account == hub.system_account();
+    let shares_domain = own.is_on && own.domain == remote.domain;
+    // Only the side that dials knows whether another of its links carries the system account. If none does, its own
+    // filter keeps the two systems apart.
+    let mut remotes = leafnodes.remotes.iter();
+    let may_extend =
+        !is_solicited || remotes.any(|remote| remote.terms.account == hub.system_account());
+    if shares_domain && may_extend && remote.weir_link > 0 {
+        return within_one_system(is_system);
+    }
+    if shares_domain && is_system && remote.weir_link == 0 {
+        tracing::warn!(
+            "Leafnode {:?} is a nats-server that shares the system account and JetStream domain, but its JetStream cannot form one system with Weir's. Only core NATS crosses this link; give each side its own domain to share streams",
+            remote.name
+        );
+    }
     let mut filter = Filter {
         blocks_reserved: true,
         ..Filter::default()
     };
-    let leafnodes = hub.leafnodes();
-    if leafnodes
-        .open_jetstream_accounts
-        .iter()
-        .any(|open| open == account)
-    {
+    let mut open = leafnodes.open_jetstream_accounts.iter();
+    if open.any(|open| open == account) {
         return filter;
     }
     filter.blocked = [&API[..], &BUCKETS].concat();
-    if account != hub.system_account() {
+    if !is_system {
         // Mirrors and sources get the answers of their origins on `$JSC.R.`.
         filter.blocked.retain(|subject| *subject != "$JSC.>");
     }
-    let own = hub.jetstream();
     if own.is_on && !own.domain.is_empty() && own.domain != remote.domain {
         filter
             .inbound_only
@@ -40,10 +79,21 @@ pub(crate) fn leaf_filter(hub: &Hub, account: &str, remote: &RemoteServer) -> Fi
     filter
 }
 
-pub(crate) fn gateway_filter(_remote: &RemoteServer) -> Filter {
+pub(crate) fn gateway_filter(remote: &RemoteServer) -> Filter {
+    match remote.weir_link {
+        0 => Filter {
+            blocked: API.to_vec(),
+            blocks_reserved: true,
+            ..Filter::default()
+        },
+        _ => within_one_system(true),
+    }
+}
+
+fn within_one_system(carries_system_account: bool) -> Filter {
     Filter {
-        blocked: API.to_vec(),
-        blocks_reserved: true,
+        blocked: PER_CLUSTER.to_vec(),
+        blocks_reserved: !carries_system_account,
         ..Filter::default()
     }
 }
@@ -51,4 +101,34 @@ pub(crate) fn gateway_filter(_remote: &RemoteServer) -> Filter {
 /// Whether interest in this subject shows that the peer is a nats-server with clustered JetStream.
 pub(crate) fn is_foreign_clustering(subject: &[u8]) -> bool {
     subject.starts_with(b"$NRG.") || subject.starts_with(b"$JSC.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gateway_to_weir_carries_reads_and_federation_but_no_management() {
+        let to = |weir_link| {
+            gateway_filter(&RemoteServer {
+                weir_link,
+                ..RemoteServer::default()
+            })
+        };
+        for subject in [
+            "$JS.API.CONSUMER.MSG.NEXT.S.C",
+            "$JS.API.DIRECT.GET.S",
+            "$JS.FED.ALL",
+        ] {
+            assert!(!to(1).is_blocked(subject.as_bytes()), "{subject}");
+            assert!(to(0).is_blocked(subject.as_bytes()), "{subject}");
+        }
+        for subject in [
+            "$JS.API.STREAM.CREATE.S",
+            "$JS.API.CONSUMER.CREATE.S",
+            "$JS.LEADER.x",
+        ] {
+            assert!(to(1).is_blocked(subject.as_bytes()), "{subject}");
+        }
+    }
 }

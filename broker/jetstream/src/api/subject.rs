@@ -79,6 +79,7 @@ verbs! {
     ServerRemove "SERVER.REMOVE" "meta_server_remove_response";
     ServerEvacuate "SERVER.EVACUATE" "meta_server_evacuate_response";
     MetaRescue "META.RESCUE" "meta_rescue_response";
+    MetaClusterRemove "META.CLUSTER.REMOVE" "meta_cluster_remove_response";
     AccountPurge "ACCOUNT.PURGE" "account_purge_response";
     AccountStreamMove "ACCOUNT.STREAM.MOVE" "stream_update_response";
     AccountStreamCancelMove "ACCOUNT.STREAM.CANCEL_MOVE" "stream_cancel_move_response";
@@ -103,7 +104,7 @@ impl Verb {
         use Verb::*;
         match self {
             AccountInfo | StreamNames | StreamList | MetaLeaderStepDown | ServerRemove
-            | ServerEvacuate | MetaRescue => Tail::Nothing,
+            | ServerEvacuate | MetaRescue | MetaClusterRemove => Tail::Nothing,
             DirectGet => Tail::StreamAndSubject,
             ConsumerCreate => Tail::StreamConsumerSubject,
             ConsumerNames | ConsumerList => Tail::Stream,
@@ -295,6 +296,6 @@ mod tests {
             });
             assert!(reached, "{}", verb.name());
         }
-        assert_eq!(Verb::ALL.len(), 37);
+        assert_eq!(Verb::ALL.len(), 38);
     }
 }

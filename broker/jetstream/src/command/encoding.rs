@@ -43,6 +43,9 @@ const RESTORE_MESSAGES: u8 = 3;
 const RESTORE_END: u8 = 4;
 const RESTORE_ABANDON: u8 = 5;
 const RESTORE_REMOVE: u8 = 6;
+const RESTORE_POSITION: u8 = 7;
+const RESTORE_FREEZE: u8 = 8;
+const RESTORE_THAW: u8 = 9;
 
 impl Command {
     /// The binary form for the stream's log.
@@ -367,6 +370,18 @@ fn write_restore(out: &mut Writer, part: &Restore) {
             }
         }
         Restore::Abandon => out.u8(RESTORE_ABANDON),
+        Restore::Position {
+            source,
+            seq,
+            identity,
+        } => {
+            out.u8(RESTORE_POSITION);
+            out.str(source);
+            out.u64(*seq);
+            out.str(identity);
+        }
+        Restore::Freeze => out.u8(RESTORE_FREEZE),
+        Restore::Thaw => out.u8(RESTORE_THAW),
         Restore::End { last_seq } => {
             out.u8(RESTORE_END);
             out.u64(*last_seq);
@@ -399,6 +414,13 @@ fn read_restore(input: &mut Reader) -> Result<Restore, Damaged> {
             Restore::Remove(ranges)
         }
         RESTORE_ABANDON => Restore::Abandon,
+        RESTORE_POSITION => Restore::Position {
+            source: input.string(MAX_CONFIG_BYTES, "source")?,
+            seq: input.u64("sequence")?,
+            identity: input.string(MAX_NAME_BYTES, "identity")?,
+        },
+        RESTORE_FREEZE => Restore::Freeze,
+        RESTORE_THAW => Restore::Thaw,
         _ => return Err(input.damaged("part of a backup")),
     })
 }

@@ -142,6 +142,12 @@ impl Dedupe {
             })
     }
 
+    /// Each id with its sequence and time, oldest first.
+    pub(super) fn ids(&self) -> impl Iterator<Item = (&[u8], u64, i64)> {
+        self.entries(0)
+            .map(|entry| (entry.id, entry.seq, entry.time_ns))
+    }
+
     pub(super) fn oldest_ns(&self) -> Option<i64> {
         self.entries(0).next().map(|oldest| oldest.time_ns)
     }

@@ -21,6 +21,9 @@ impl StreamMachine {
         changes: &mut Changes,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, messages::Error> {
+        if self.is_frozen() && !matches!(action, Action::Restore(_)) {
+            return Ok(Err(ApiError::STREAM_MOVE_IN_PROGRESS));
+        }
         match action {
             Action::DeleteMsg { seq, no_erase } => self.delete_msg(*seq, *no_erase, changes),
             Action::Purge(purge) => self.purge(purge, changes, effects),

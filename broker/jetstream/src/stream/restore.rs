@@ -28,6 +28,8 @@ pub enum Restoration {
     Begun,
     /// The rest will not come.
     Abandoned,
+    /// The stream is whole, but takes no changes: it is moving to another cluster.
+    Frozen,
 }
 
 impl StreamMachine {
@@ -57,7 +59,9 @@ impl StreamMachine {
         changes: &mut Changes,
     ) -> Result<Outcome, messages::Error> {
         let is_next = match (self.restoration, part) {
-            (Restoration::Complete, _) => false,
+            (Restoration::Complete | Restoration::Frozen, Restore::Freeze | Restore::Thaw) => true,
+            (Restoration::Complete | Restoration::Frozen, _) => false,
+            (_, Restore::Freeze | Restore::Thaw) => false,
             (_, Restore::Abandon) => true,
             (Restoration::Abandoned, _) => false,
             (Restoration::Awaited, Restore::Begin { .. } | Restore::End { .. }) => true,
@@ -90,6 +94,17 @@ impl StreamMachine {
                 }
             }
             Restore::Abandon => self.restoration = Restoration::Abandoned,
+            Restore::Position {
+                source,
+                seq,
+                identity,
+            } => {
+                let (seq, identity) = (*seq, identity.clone());
+                self.copied
+                    .insert(source.clone(), Position { seq, identity });
+            }
+            Restore::Freeze => self.restoration = Restoration::Frozen,
+            Restore::Thaw => self.restoration = Restoration::Complete,
             Restore::End { last_seq } => self.complete(*last_seq, changes)?,
         }
         Ok(Ok(Answer::Restored))
@@ -207,6 +222,7 @@ impl StreamMachine {
             Restoration::Awaited => 1,
             Restoration::Begun => 2,
             Restoration::Abandoned => 3,
+            Restoration::Frozen => 4,
         });
     }
 }
@@ -217,6 +233,7 @@ pub(super) fn decode_restoration(input: &mut Reader) -> Result<Restoration, Dama
         1 => Ok(Restoration::Awaited),
         2 => Ok(Restoration::Begun),
         3 => Ok(Restoration::Abandoned),
+        4 => Ok(Restoration::Frozen),
         _ => Err(input.damaged("restoration")),
     }
 }

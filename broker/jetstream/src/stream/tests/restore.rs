@@ -135,3 +135,47 @@ fn a_source_goes_on_where_its_last_message_was() {
     let position = stream.machine.position(&source.key());
     assert_eq!((position.seq, position.identity.as_str()), (17, "id"));
 }
+
+#[test]
+fn a_moved_stream_equals_its_frozen_source() {
+    let (mut source, mut copy) = (Fixture::new(config()), fixture(config()));
+    let send_messages = |source: &Fixture, copy: &mut Fixture| {
+        let after_seq = copy.machine.store().last_seq();
+        let messages = source.machine.messages_after(after_seq, 1 << 20).unwrap();
+        copy.part(Restore::Messages(messages)).unwrap();
+    };
+    let delete = |seq| Action::DeleteMsg {
+        seq,
+        no_erase: true,
+    };
+    (0..4).for_each(|_| assert!(source.put("a") > 0));
+    copy.now_ns = source.now_ns;
+    copy.part(Restore::Begin { first_seq: 1 }).unwrap();
+    send_messages(&source, &mut copy);
+    source.put("a");
+    source
+        .publish("a", &[("Nats-Msg-Id", "gone")], "x")
+        .unwrap();
+    for seq in [1, 3, 6] {
+        source.answer(delete(seq)).unwrap();
+    }
+
+    source.part(Restore::Freeze).unwrap();
+    let publish = Action::PublishBatch(vec![message("a", &[], "x")]);
+    assert!(source.apply(publish).is_empty());
+    assert_eq!(
+        source.answer(delete(2)),
+        Err(ApiError::STREAM_MOVE_IN_PROGRESS)
+    );
+    send_messages(&source, &mut copy);
+    for action in source.machine.closing_actions() {
+        copy.answer(action).unwrap();
+    }
+    assert_eq!(copy.seqs(), [2, 4, 5]);
+    let again = copy.publish("a", &[("Nats-Msg-Id", "gone")], "x").unwrap();
+    assert_eq!((again.seq, again.duplicate), (6, true));
+    assert_eq!(copy.put("a"), 7);
+
+    source.part(Restore::Thaw).unwrap();
+    assert_eq!(source.put("a"), 7);
+}

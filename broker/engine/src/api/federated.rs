@@ -1,0 +1,290 @@
+//! What a super-cluster adds to the API: a request is executed in the cluster that has its stream, and new names and
+//! subjects are claimed first. The meta leader of the client's cluster decides.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::sync::Arc;
+use std::time::Duration;
+
+use jetstream::api::stream::RestoreRequest;
+use jetstream::api::{ApiRequest, SUCCESS, Verb};
+use jetstream::config::{validate_create, validate_update};
+use jetstream::{ApiError, StreamConfig};
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::{Api, Job, Outcome, assignment, changes, departures};
+use crate::bus::Outgoing;
+use crate::cluster::placement;
+use crate::federation::claims::Reservation;
+use crate::federation::rules::{Claim, Refusal};
+use crate::federation::wire::{self, Call};
+use crate::meta::{Assignment, Ownership};
+
+/// How often a request is relayed: to the owner, and on from there if the stream has just moved.
+const HOPS_MAX: u8 = 2;
+/// How long a claim is repeated while another cluster wants the same, and the longest pause in between.
+const CLAIM_PATIENCE: Duration = Duration::from_secs(3);
+const CLAIM_BACKOFF_MS: u64 = 400;
+
+/// Either the request's outcome, or leave to handle it here.
+type Routed = ControlFlow<Outcome, Option<Reservation>>;
+
+pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
+    use Verb::*;
+    if request.stream.is_empty() || request.verb.is_system_only() {
+        return Continue(None);
+    }
+    let local = api.assignment(&(job.account.clone(), request.stream.to_owned()));
+    if !api.meta().is_leader() {
+        return match local.is_some_and(|local| local.is_arriving()) {
+            true => Break(Outcome::Silent),
+            false => Continue(None),
+        };
+    }
+    let federation = &api.federation;
+    match (local, request.verb) {
+        (Some(local), _) if local.is_arriving() => arriving(api, job, request, &local).await,
+        (_, StreamCreate | StreamRestore) => create(api, job, request).await,
+        (Some(local), StreamUpdate) => update(api, job, request, &local).await,
+        (Some(local), StreamDelete) => match departures::check_settled(api, &local).await {
+            Ok(()) => Continue(None),
+            Err(error) => Break(error.into()),
+        },
+        (Some(local), StreamCancelMove) if local.departure().is_some() => {
+            Break(departures::cancel(api, &local, request.verb).await)
+        }
+        (Some(_), _) => Continue(None),
+        (None, _) => {
+            // A stream that was created this moment is known only as a claim.
+            let claim = claim_of(job, request.stream, Vec::new(), None);
+            if federation.owner(&job.account, request.stream).is_none() {
+                federation.refresh_rivals(&claim).await;
+            }
+            match federation.owner(&job.account, request.stream) {
+                Some(owner) => Break(relay(api, job, &owner)),
+                None => Continue(None),
+            }
+        }
+    }
+}
+
+/// The source serves a stream until it activates the copy. A copy whose source is gone can be deleted.
+async fn arriving(api: &Api, job: &Job, request: &ApiRequest<'_>, local: &Assignment) -> Routed {
+    let Some(Ownership::Arriving { from, .. }) = &local.ownership else {
+        return Continue(None);
+    };
+    let federation = &api.federation;
+    let is_orphan = request.verb == Verb::StreamDelete
+        && (!federation.is_member(from)
+            || federation.sync(from).await
+                && federation.directory(|directory| {
+                    let mut holders = directory.holders(&job.account, request.stream);
+                    holders.all(|(cluster, _)| cluster != from)
+                }));
+    match is_orphan {
+        true => Continue(None),
+        false => Break(relay(api, job, from)),
+    }
+}
+
+fn relay(api: &Api, job: &Job, cluster: &str) -> Outcome {
+    if job.routing.hops >= HOPS_MAX {
+        return ApiError::CLUSTER_NOT_AVAIL.into();
+    }
+    let message = Outgoing::new(wire::relay_subject(cluster), job.encode_relayed());
+    match api.federation.is_reachable(cluster) && api.federation.send(message) {
+        true => Outcome::Relayed,
+        false => ApiError::stream_offline_reason(unreachable(cluster)).into(),
+    }
+}
+
+pub(super) fn unreachable(cluster: &str) -> String {
+    format!("cluster {cluster:?} is unreachable")
+}
+
+fn claim_of(job: &Job, name: &str, subjects: Vec<String>, created_ns: Option<i64>) -> Claim {
+    Claim {
+        account: job.account.clone(),
+        name: name.to_owned(),
+        subjects,
+        created_ns,
+    }
+}
+
+/// The other cluster that a configuration asks for.
+fn placed_elsewhere<'a>(api: &Api, config: &'a StreamConfig) -> Option<&'a str> {
+    let cluster = config.placement.as_ref()?.cluster.as_str();
+    (!cluster.is_empty() && cluster != api.federation.name()).then_some(cluster)
+}
+
+/// `None` if the request is malformed, which its handler reports.
+fn asked_config(job: &Job, request: &ApiRequest<'_>) -> Option<(StreamConfig, bool)> {
+    if request.verb != Verb::StreamRestore {
+        return changes::checked_config(job, request).ok();
+    }
+    let RestoreRequest { mut config, .. } = job.read(jetstream::json::parse).ok()?;
+    if config.name.is_empty() {
+        request.stream.clone_into(&mut config.name);
+    }
+    jetstream::level::forget_all(&mut config.metadata);
+    (config.name == request.stream).then_some((config, false))
+}
+
+async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
+    let Some((asked, pedantic)) = asked_config(job, request) else {
+        return Continue(None);
+    };
+    let (federation, account) = (&api.federation, &job.account);
+    assignment::wait_for_servers(api).await;
+    changes::wait_for_backup(api, account, &asked.name).await;
+    let mut claim = claim_of(job, &asked.name, asked.subjects.clone(), None);
+    let deadline = Instant::now() + CLAIM_PATIENCE;
+    loop {
+        if api.meta().plan().stream(account, &asked.name).is_some() {
+            return Continue(None);
+        }
+        federation.refresh_rivals(&claim).await;
+        if let Some(owner) = federation.owner(account, &asked.name) {
+            return Break(relay(api, job, &owner));
+        }
+        if let Some(cluster) = placed_elsewhere(api, &asked) {
+            return Break(match federation.is_reachable(cluster) {
+                true => relay(api, job, cluster),
+                false => no_such_place(api, cluster).into(),
+            });
+        }
+        refresh_origins(api, account, &asked).await;
+        let context = changes::context(api, &api.meta().plan(), account, &asked, pedantic);
+        match validate_create(&asked, &context) {
+            Ok(config) => claim.subjects = config.subjects,
+            Err(error) => return Break(error.into()),
+        }
+        if let Some(routed) = try_claim(api, &claim, deadline).await {
+            return routed;
+        }
+    }
+}
+
+/// A mirror inherits settings from its origin, which may be so new that only its claim is known.
+async fn refresh_origins(api: &Api, account: &str, config: &StreamConfig) {
+    let federation = &api.federation;
+    let is_claimed = |name: &str| {
+        federation.directory(|directory| {
+            let mut entries = directory.of(account);
+            entries.any(|(_, known, entry)| known == name && !entry.exists())
+        })
+    };
+    let mut origins = config.mirror.iter().chain(&config.sources);
+    if origins.any(|origin| is_claimed(&origin.name)) {
+        federation.sync_all().await;
+    }
+}
+
+pub(super) fn no_such_place(api: &Api, cluster: &str) -> ApiError {
+    let refusal = placement::Refusal::Cluster;
+    match api.federation.is_member(cluster) {
+        true => ApiError::cluster_no_peers(format_args!("{refusal}, {}", unreachable(cluster))),
+        false => ApiError::cluster_no_peers(refusal),
+    }
+}
+
+async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assignment) -> Routed {
+    let Some((asked, pedantic)) = asked_config(job, request) else {
+        return Continue(None);
+    };
+    let added = |subjects: &[String]| -> Vec<String> {
+        let added = subjects.iter();
+        let added = added.filter(|subject| !old.config.subjects.contains(subject));
+        added.cloned().collect()
+    };
+    let mut claim = claim_of(
+        job,
+        &asked.name,
+        added(&asked.subjects),
+        Some(old.created_ns),
+    );
+    let deadline = Instant::now() + CLAIM_PATIENCE;
+    loop {
+        api.federation.refresh_rivals(&claim).await;
+        let context = changes::context(api, &api.meta().plan(), &job.account, &asked, pedantic);
+        let config = match validate_update(&old.config, &asked, &context) {
+            Ok(config) => config,
+            Err(error) => return Break(error.into()),
+        };
+        // A standalone server accepts any placement, so a stream may name a cluster that never existed.
+        let target = placed_elsewhere(api, &asked).filter(|cluster| {
+            api.federation.is_member(cluster) || config.placement != old.config.placement
+        });
+        if target.is_some() || old.departure().is_some() {
+            return Break(departures::update(api, old, config, target).await);
+        }
+        claim.subjects = added(&config.subjects);
+        if claim.subjects.is_empty() {
+            return Continue(None);
+        }
+        if let Some(routed) = try_claim(api, &claim, deadline).await {
+            return routed;
+        }
+    }
+}
+
+/// `None`, after a pause, if another cluster wants or has the same and the request is to be looked at again.
+async fn try_claim(api: &Api, claim: &Claim, deadline: Instant) -> Option<Routed> {
+    match api.federation.claim(claim).await {
+        Ok(reservation) => Some(Continue(Some(reservation))),
+        Err(Refusal::Deposed) => Some(Break(Outcome::Leaderless)),
+        Err(Refusal::Rival(rival)) if Instant::now() < deadline => {
+            let pause = api.env().random.draw() % CLAIM_BACKOFF_MS;
+            tokio::time::sleep(Duration::from_millis(pause)).await;
+            api.federation.sync(&rival).await;
+            None
+        }
+        Err(refusal) => Some(Break(unavailable(refusal).into())),
+    }
+}
+
+/// The error that clients retry, with its cause.
+pub(crate) fn unavailable(cause: impl std::fmt::Display) -> ApiError {
+    let error = ApiError::CLUSTER_NOT_AVAIL;
+    ApiError {
+        description: format!("{}: {cause}", error.description).into(),
+        ..error
+    }
+}
+
+/// Takes a cluster that is lost for good out of the super-cluster, here and in every reachable cluster.
+pub(super) async fn remove_cluster(api: &Api, job: &Job) -> Outcome {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Request {
+        cluster: String,
+    }
+    if !api.meta().is_leader() {
+        return Outcome::Silent;
+    }
+    let cluster = match job.read(jetstream::json::parse) {
+        Ok(Request { cluster }) => cluster,
+        Err(error) => return error.into(),
+    };
+    let federation = &api.federation;
+    let refuse =
+        |why: &str| ApiError::stream_general_error(format_args!("cluster {cluster:?} {why}"));
+    if !federation.is_member(&cluster) {
+        return refuse("is not another member of this super-cluster").into();
+    }
+    if federation.is_reachable(&cluster) {
+        return refuse("is still connected").into();
+    }
+    for member in federation.reachable_members() {
+        let cluster = cluster.clone();
+        match federation.call(&member, Call::Forget { cluster }).await {
+            Some(true) => {}
+            Some(false) => return refuse(&format!("is still connected to {member:?}")).into(),
+            None => return unavailable(unreachable(&member)).into(),
+        }
+    }
+    match federation.forget(&cluster).await {
+        true => Outcome::respond(Verb::MetaClusterRemove, &SUCCESS),
+        false => ApiError::CLUSTER_NOT_AVAIL.into(),
+    }
+}

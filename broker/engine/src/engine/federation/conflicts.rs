@@ -1,0 +1,96 @@
+//! Suspends the younger of two streams that share a name or subjects across clusters, and resumes it when they no longer do.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::api::{Api, departures};
+use crate::federation::rules::{self, Conflict};
+use crate::meta::{Assignment, Ownership, Phase, StreamKey};
+
+const LOOK: Duration = Duration::from_millis(250);
+
+pub(super) async fn run(api: Arc<Api>) {
+    let mut settled_at = None;
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let applied = Some(api.meta().applied_index());
+        if !api.meta().is_leader() {
+            settled_at = None;
+        } else if settled_at != applied && settle(&api).await {
+            settled_at = applied;
+        }
+    }
+}
+
+fn find(api: &Api) -> BTreeMap<StreamKey, Conflict> {
+    let here = api.federation.name();
+    api.meta().read(|meta| rules::conflicts(meta, &here))
+}
+
+/// Returns whether nothing is left to do.
+async fn settle(api: &Api) -> bool {
+    // A stale entry suspends nothing.
+    let rivals = find(api).into_iter().filter(|(key, _)| {
+        let stream = api.assignment(key);
+        stream.is_some_and(|stream| stream.suspension().is_none())
+    });
+    let mut confirmed = BTreeSet::new();
+    for cluster in rivals
+        .map(|(_, rival)| rival.cluster)
+        .collect::<BTreeSet<_>>()
+    {
+        if api.federation.sync(&cluster).await {
+            confirmed.insert(cluster);
+        }
+    }
+    let conflicts = find(api);
+    let affected: Vec<Assignment> = api.meta().read(|meta| {
+        let suspended = meta.streams().iter();
+        let suspended =
+            suspended.filter(|one| matches!(one.ownership, Some(Ownership::Conflict { .. })));
+        let resolved = suspended.filter(|stream| !conflicts.contains_key(&stream.key()));
+        let rivals = conflicts
+            .keys()
+            .filter_map(|key| meta.stream(&key.0, &key.1));
+        let serving = rivals.filter(|stream| stream.suspension().is_none());
+        resolved.chain(serving).cloned().collect()
+    });
+    for local in &affected {
+        let key = local.key();
+        let (account, stream) = (&key.0, &key.1);
+        let Some(rival) = conflicts.get(&key) else {
+            if departures::set_ownership(api, local, None).await {
+                tracing::info!(account, stream, "stream resumed: its conflict is resolved");
+            }
+            continue;
+        };
+        if !confirmed.contains(&rival.cluster) {
+            continue;
+        }
+        let reason = format!(
+            "its name or subjects conflict with the older stream {:?} in cluster {:?}",
+            rival.stream, rival.cluster
+        );
+        match local.departure() {
+            Some(departure) if departure.phase == Phase::Copying => {
+                departures::abandon(api, local, &reason).await;
+            }
+            Some(_) => {}
+            None => {
+                let conflict = Ownership::Conflict {
+                    reason: reason.clone(),
+                };
+                if departures::set_ownership(api, local, Some(conflict)).await {
+                    tracing::error!(
+                        account,
+                        stream,
+                        reason,
+                        "stream suspended; its data is kept"
+                    );
+                }
+            }
+        }
+    }
+    affected.is_empty()
+}

@@ -1,0 +1,213 @@
+//! The meta leaders' part in a move between clusters. The source records each decision before it tells the target, and
+//! repeats itself until the target confirms; the target never decides anything.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use jetstream::ApiError;
+
+use crate::api::{Api, assignment, departures, federated};
+use crate::federation::rules::{Claim, Refusal};
+use crate::federation::wire::{Arrival, Call, Prepared};
+use crate::meta::{Assignment, MetaCommand, MetaState, Ownership, Phase, StreamKey};
+
+const LOOK: Duration = Duration::from_millis(50);
+/// Time between two attempts of the same step.
+const RETRY: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(api: Arc<Api>) {
+    let (mut leaving, mut seen_at) = (Vec::new(), None);
+    let (mut steps, mut running) = (FuturesUnordered::new(), BTreeSet::new());
+    loop {
+        tokio::select! {
+            biased;
+            Some(step) = steps.next() => drop(running.remove(&step)),
+            () = tokio::time::sleep(LOOK) => {}
+        }
+        if !api.meta().is_leader() {
+            continue;
+        }
+        let applied = Some(api.meta().applied_index());
+        if std::mem::replace(&mut seen_at, applied) != applied {
+            leaving = api.meta().read(|meta| {
+                let streams = meta.streams().iter();
+                let streams = streams.filter(|stream| stream.departure().is_some());
+                streams.cloned().collect()
+            });
+        }
+        for stream in &leaving {
+            let step = stream.departure().map(|it| (it.id, it.phase as u8));
+            if running.insert(step) {
+                let (api, stream) = (&api, stream.clone());
+                steps.push(async move {
+                    advance(api, &stream).await;
+                    tokio::time::sleep(RETRY).await;
+                    step
+                });
+            }
+        }
+    }
+}
+
+async fn advance(api: &Api, stream: &Assignment) {
+    let Some(departure) = stream.departure() else {
+        return;
+    };
+    let (federation, key, id, to) = (&api.federation, stream.key(), departure.id, &departure.to);
+    if !federation.is_member(to) {
+        departures::set_ownership(api, stream, None).await;
+        return;
+    }
+    match departure.phase {
+        Phase::Copying => drop(departures::prepare(api, stream, departure).await),
+        Phase::Cancelled => {
+            if federation.call(to, Call::Abort { key, id }).await == Some(true) {
+                departures::set_ownership(api, stream, None).await;
+            }
+        }
+        Phase::Committed => {
+            let activate = Call::Activate {
+                key: key.clone(),
+                id,
+                created_ns: stream.created_ns,
+            };
+            match federation.call(to, activate).await {
+                // Requests have to find the copy before the original is gone.
+                Some(true) if federation.sync(to).await && remove(api, stream).await => {
+                    tracing::info!(account = key.0, stream = key.1, to, "stream move completed");
+                }
+                Some(false) => {
+                    departures::abandon(api, stream, "the target has lost its copy").await;
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Deletes one side of a move, unless it has changed since. True once that is applied.
+async fn remove(api: &Api, stream: &Assignment) -> bool {
+    let (account, name) = stream.key();
+    let is_same = |now: &Assignment| now.group == stream.group && now.ownership == stream.ownership;
+    let is_proposed = {
+        let mut plan = api.meta().plan();
+        let command = MetaCommand::RemoveStream {
+            account: account.clone(),
+            name: name.clone(),
+            reply: None,
+        };
+        plan.stream(&account, &name)
+            .is_some_and(|now| is_same(&now))
+            && plan.propose(&command).is_ok()
+    };
+    let is_gone = |meta: &MetaState| !meta.stream(&account, &name).is_some_and(is_same);
+    is_proposed && api.federation.applied(is_gone).await
+}
+
+/// On the source: records what the stream's leader reports. Only a move that is still copying can end either way.
+pub(super) async fn conclude(api: &Api, key: &StreamKey, id: u64, failure: Option<String>) -> bool {
+    let Some(stream) = api.assignment(key) else {
+        return false;
+    };
+    let departure = stream.departure();
+    match (
+        departure.filter(|it| it.id == id && it.phase == Phase::Copying),
+        failure,
+    ) {
+        (None, _) => false,
+        (Some(_), Some(reason)) => departures::abandon(api, &stream, &reason).await,
+        (Some(departure), None) => {
+            let committed = departure.in_phase(Phase::Committed);
+            departures::set_ownership(api, &stream, Some(committed)).await
+        }
+    }
+}
+
+fn is_copy(stream: &Assignment, of_move: u64) -> bool {
+    matches!(stream.ownership, Some(Ownership::Arriving { id, .. }) if id == of_move)
+}
+
+/// On the target: creates the stream that receives the copy.
+pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> Option<Prepared> {
+    let Arrival {
+        id,
+        account,
+        config,
+        created_ns,
+    } = arrival;
+    let name = config.name.clone();
+    let planned = api.meta().plan().stream(&account, &name);
+    match planned {
+        Some(stream) if is_copy(&stream, id) => return Some(Ok(())),
+        // Activated since this was sent.
+        Some(stream) if stream.created_ns == created_ns && stream.ownership.is_none() => {
+            return None;
+        }
+        // Left by an earlier move of this stream, which the source has given up.
+        Some(stream) if stream.created_ns == created_ns && stream.is_arriving() => {
+            remove(api, &stream).await.then_some(())?;
+        }
+        Some(_) => return Some(Err(ApiError::STREAM_NAME_EXIST)),
+        None => {}
+    }
+    if api.accounts.allowance(&account).is_none() {
+        return Some(Err(ApiError::NOT_ENABLED_FOR_ACCOUNT));
+    }
+    if let Some(reason) = config.unsupported() {
+        return Some(Err(ApiError::stream_update(reason)));
+    }
+    if config.num_replicas > 1 && !api.env().is_clustered() {
+        return Some(Err(ApiError::STREAM_REPLICAS_NOT_SUPPORTED));
+    }
+    let claim = Claim {
+        account: account.clone(),
+        name: name.clone(),
+        subjects: config.subjects.clone(),
+        created_ns: Some(created_ns),
+    };
+    api.federation.sync(&from).await.then_some(())?;
+    let reservation = match api.federation.claim(&claim).await {
+        Ok(reservation) => reservation,
+        Err(Refusal::Deposed) => return None,
+        Err(refusal) => return Some(Err(federated::unavailable(refusal))),
+    };
+    let mut plan = api.meta().plan();
+    if plan.stream(&account, &name).is_none() {
+        let stream = match assignment::assign(api, &account, config) {
+            Ok(stream) => Box::new(Assignment {
+                created_ns,
+                is_restored: true,
+                ownership: Some(Ownership::Arriving { id, from }),
+                ..stream
+            }),
+            Err(error) => return Some(Err(error)),
+        };
+        let reply = None;
+        (plan.propose(&MetaCommand::AddStream { stream, reply })).ok()?;
+    }
+    drop(plan);
+    reservation.settle();
+    Some(Ok(()))
+}
+
+/// On the target: lets the copy serve. False if there is none.
+pub(super) async fn activate(api: &Api, key: &StreamKey, id: u64, created_ns: i64) -> Option<bool> {
+    match api.assignment(key) {
+        Some(stream) if is_copy(&stream, id) => {
+            (departures::set_ownership(api, &stream, None).await).then_some(true)
+        }
+        stream => Some(stream.is_some_and(|it| it.created_ns == created_ns && !it.is_arriving())),
+    }
+}
+
+/// On the target: deletes the copy. True once there is none.
+pub(super) async fn abort(api: &Api, key: &StreamKey, id: u64) -> bool {
+    let planned = api.meta().plan().stream(&key.0, &key.1);
+    match planned.filter(|stream| is_copy(stream, id)) {
+        Some(stream) => remove(api, &stream).await,
+        None => true,
+    }
+}

@@ -1,0 +1,114 @@
+//! The stream leaders' part in a move between clusters, and when a leader may serve clients.
+//!
+//! The source copies its messages while it serves. Then it stops serving, freezes the stream through its log, so that no
+//! later leader takes a write either, and sends the rest. Its meta group commits or cancels the move
+//! (`federation::moves`), and only a stream whose move is known not to be committed thaws.
+
+mod source;
+mod target;
+mod wire;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jetstream::command::{Action, Restore};
+
+use super::catching_up::CatchingUp;
+use crate::api::Api;
+use crate::leader::LocalStream;
+use crate::meta::{Departure, Ownership, Phase};
+
+/// Pause before a step is tried again.
+const RETRY: Duration = Duration::from_millis(200);
+
+fn ownership(replica: &LocalStream) -> Option<Ownership> {
+    replica.assignment.read().ownership.clone()
+}
+
+fn copying(ownership: &Option<Ownership>) -> Option<&Departure> {
+    match ownership {
+        Some(Ownership::Leaving(departure)) if departure.phase == Phase::Copying => Some(departure),
+        _ => None,
+    }
+}
+
+/// Returns once the ownership differs from `known`.
+async fn changed(replica: &LocalStream, known: &Option<Ownership>) {
+    let mut changes = replica.ownership_changes();
+    while ownership(replica) == *known {
+        // The sender lives as long as the replica.
+        changes.changed().await.ok();
+    }
+}
+
+/// Runs beside a leader that serves, and returns when it has to stop: true if the stream is to be frozen.
+pub(super) async fn until_suspended(api: &Arc<Api>, replica: &Arc<LocalStream>) -> bool {
+    loop {
+        let now = ownership(replica);
+        if now.as_ref().and_then(Ownership::suspension).is_some() {
+            return false;
+        }
+        let catch_up = async {
+            match copying(&now) {
+                Some(departure) => Box::pin(source::catch_up(api, replica, departure)).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = changed(replica, &now) => {}
+            () = catch_up => return true,
+        }
+    }
+}
+
+/// On a leader that does not serve: returns once it may.
+pub(super) async fn until_servable(api: &Arc<Api>, replica: &Arc<LocalStream>, freezes: bool) {
+    while freezes
+        && replica
+            .request(Action::Restore(Restore::Freeze))
+            .await
+            .is_none()
+    {
+        tokio::time::sleep(RETRY).await;
+    }
+    loop {
+        let now = ownership(replica);
+        let is_suspended = now.as_ref().and_then(Ownership::suspension).is_some();
+        if !is_suspended && !replica.read(|machine| machine.is_frozen()) {
+            return;
+        }
+        let work = Box::pin(async {
+            match (&now, copying(&now)) {
+                (Some(Ownership::Arriving { id, .. }), _) => target::run(api, replica, *id).await,
+                _ if is_suspended => std::future::pending().await,
+                (_, Some(departure)) => source::cut_over(api, replica, departure).await,
+                (_, None) => thaw(api, replica).await,
+            }
+        });
+        tokio::select! {
+            biased;
+            () = changed(replica, &now) => {}
+            () = work => {}
+        }
+    }
+}
+
+/// This server may not have heard of the move yet, so it asks the meta leader first.
+async fn thaw(api: &Arc<Api>, replica: &LocalStream) {
+    let mut catching_up = CatchingUp::default();
+    while !catching_up.is_done(api).await {
+        tokio::time::sleep(RETRY).await;
+    }
+    let group = replica.assignment.read().group;
+    let stays = api.assignment(&replica.key()).is_some_and(|stream| {
+        let departure = stream.departure();
+        stream.group == group && departure.is_none_or(|it| it.phase == Phase::Cancelled)
+    });
+    if !stays
+        || replica.request(Action::Restore(Restore::Thaw)).await
+            != Some(Ok(jetstream::Answer::Restored))
+    {
+        tokio::time::sleep(RETRY).await;
+    }
+}

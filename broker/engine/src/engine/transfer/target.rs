@@ -1,0 +1,71 @@
+//! Receives the copy of a moving stream into the stream's log. A later leader goes on from what was applied.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use jetstream::command::Action;
+use jetstream::stream::Restoration;
+use jetstream::{ApiError, Command};
+use tokio::sync::mpsc;
+
+use super::wire::{Part, Progress, Reply, WINDOW};
+use crate::api::Api;
+use crate::api::backup::listening::Listening;
+use crate::bus::Outgoing;
+use crate::engine::federation::Mailbox;
+use crate::federation::wire::{json, transfer_subject};
+use crate::leader::LocalStream;
+
+/// Never ends.
+pub(super) async fn run(api: &Api, replica: &LocalStream, id: u64) {
+    // A standalone server opens its streams before it has a system account.
+    while api.federation.membership().is_none() {
+        tokio::time::sleep(super::RETRY).await;
+    }
+    let (sender, mut letters) = mpsc::channel(2 * WINDOW);
+    let (env, mailbox) = (api.env(), Arc::new(Mailbox(sender)));
+    let subject = transfer_subject(id);
+    let _listening = Listening::open(&env.bus, env.system_account(), &subject, mailbox.clone());
+    let mut expected = None;
+    while let Some(letter) = letters.recv().await {
+        let (Some(to), Some(part)) = (letter.reply, Part::decode(letter.payload)) else {
+            continue;
+        };
+        let reply = if part.number == 0 || expected == Some((part.session, part.number)) {
+            let reply = apply(replica, part.commands).await;
+            let next = (part.session, part.number.wrapping_add(1));
+            expected = matches!(reply, Reply::Applied(_)).then_some(next);
+            reply
+        } else {
+            Reply::Interrupted
+        };
+        api.federation.send(Outgoing::new(to, json(&reply)));
+    }
+}
+
+async fn apply(replica: &LocalStream, commands: Vec<Bytes>) -> Reply {
+    if commands.is_empty() && !replica.confirm_leader().await {
+        return Reply::Interrupted;
+    }
+    for command in commands {
+        let action = match Command::decode(command).map(|command| command.action) {
+            Ok(action @ (Action::Restore(_) | Action::RememberIds(_))) => action,
+            _ => return Reply::Refused("the target cannot read the copy".into()),
+        };
+        if !replica.share().fits(1) || replica.is_full() {
+            return Reply::Refused("insufficient storage or account quota in the target".into());
+        }
+        match replica.request(action).await {
+            Some(Ok(_)) => {}
+            Some(Err(error)) if error != ApiError::CLUSTER_NOT_AVAIL => {
+                return Reply::Refused(error.to_string());
+            }
+            _ => return Reply::Interrupted,
+        }
+    }
+    Reply::Applied(replica.read(|machine| Progress {
+        has_begun: machine.restoration() != Restoration::Awaited,
+        is_complete: machine.is_complete(),
+        last_seq: machine.store().last_seq(),
+    }))
+}

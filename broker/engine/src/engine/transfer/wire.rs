@@ -1,0 +1,69 @@
+//! What the two leaders of a moving stream send each other.
+
+use bytes::Bytes;
+use jetstream::Command;
+use jetstream::codec::{Reader, Writer};
+use jetstream::command::Action;
+use serde::{Deserialize, Serialize};
+
+/// Parts that the source sends before it waits for a reply.
+pub const WINDOW: usize = 8;
+
+/// Parts are numbered within a session. Number 0 opens it, and any failure ends it, so none is ever skipped.
+pub struct Part {
+    pub session: u64,
+    pub number: u64,
+    /// Encoded commands for the log of the copy.
+    pub commands: Vec<Bytes>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reply {
+    Applied(Progress),
+    /// The source is to open another session.
+    Interrupted,
+    /// The move cannot succeed.
+    Refused(String),
+}
+
+/// How far the copy is.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Progress {
+    pub has_begun: bool,
+    pub is_complete: bool,
+    pub last_seq: u64,
+}
+
+pub fn encode_action(action: Action) -> Bytes {
+    let command = Command {
+        time_ns: 0,
+        proposal: None,
+        action,
+    };
+    command.encode()
+}
+
+impl Part {
+    pub fn encode(&self) -> Bytes {
+        let mut out = Writer::default();
+        out.u64(self.session);
+        out.u64(self.number);
+        self.commands.iter().for_each(|command| out.bytes(command));
+        out.finish()
+    }
+
+    pub fn decode(payload: Bytes) -> Option<Part> {
+        let mut input = Reader::new(payload);
+        let mut part = Part {
+            session: input.u64("session").ok()?,
+            number: input.u64("number").ok()?,
+            commands: Vec::new(),
+        };
+        while input.remaining() > 0 {
+            let command = input.bytes(input.remaining(), "command").ok()?;
+            part.commands.push(command);
+        }
+        Some(part)
+    }
+}

@@ -1,0 +1,62 @@
+//! Why a stream of a super-cluster is not simply served by the cluster that holds it.
+
+use jetstream::StreamConfig;
+use jetstream::config::stored;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ownership {
+    Leaving(Box<Departure>),
+    /// It receives the copy of a move, and serves nothing until the source activates it.
+    Arriving {
+        id: u64,
+        from: String,
+    },
+    /// An older stream of another cluster has its name or subjects. It keeps its data and serves nothing.
+    Conflict {
+        reason: String,
+    },
+}
+
+/// A move to another cluster, as the source records it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Departure {
+    pub id: u64,
+    pub to: String,
+    /// The configuration that the stream gets there.
+    #[serde(with = "stored")]
+    pub config: StreamConfig,
+    pub phase: Phase,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    Copying,
+    /// The target has everything and may be serving already.
+    Committed,
+    /// The target is yet to confirm that it has dropped its copy.
+    Cancelled,
+}
+
+impl Ownership {
+    /// Why clients are not served here, if they are not.
+    pub fn suspension(&self) -> Option<String> {
+        match self {
+            Ownership::Leaving(departure) => (departure.phase == Phase::Committed)
+                .then(|| format!("moving to cluster {:?}", departure.to)),
+            Ownership::Arriving { from, .. } => Some(format!("moving from cluster {from:?}")),
+            Ownership::Conflict { reason } => Some(reason.clone()),
+        }
+    }
+}
+
+impl Departure {
+    pub fn in_phase(&self, phase: Phase) -> Ownership {
+        Ownership::Leaving(Box::new(Departure {
+            phase,
+            ..self.clone()
+        }))
+    }
+}

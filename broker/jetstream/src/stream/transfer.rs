@@ -1,0 +1,100 @@
+//! Moves a stream to another cluster, as commands for a stream there that awaits a restore.
+//!
+//! Messages are copied while the source runs. Once it is frozen, [`StreamMachine::closing_actions`] gives all that
+//! changed behind them and all that is not a message.
+
+use backup::legacy::REMOVED_RANGES_MAX;
+use bytes::Bytes;
+use messages::ReadLimits;
+
+use super::StreamMachine;
+use super::restore::Restoration;
+use crate::command::{
+    Action, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_IDS, MAX_BATCH_MESSAGES, MessageId, Publish,
+    Restore,
+};
+
+/// Upper bound of what a command needs for one message id besides its text, bytes.
+const ID_OVERHEAD_BYTES: usize = 32;
+
+impl StreamMachine {
+    /// Whether the stream refuses every change until it is thawed.
+    pub fn is_frozen(&self) -> bool {
+        self.restoration == Restoration::Frozen
+    }
+
+    /// The next messages after `after_seq`; none at the end.
+    pub fn messages_after(
+        &self,
+        after_seq: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<CopiedMessage>, messages::Error> {
+        let limits = ReadLimits {
+            messages_max: MAX_BATCH_MESSAGES,
+            bytes_max: bytes_max as _,
+        };
+        let batch = self.store.read_batch(after_seq + 1, limits)?;
+        let copies = batch.into_iter().map(|stored| CopiedMessage {
+            seq: stored.seq,
+            time_ns: stored.time_ns,
+            message: Publish {
+                subject: stored.subject,
+                headers: stored.headers,
+                payload: stored.payload,
+            },
+        });
+        Ok(copies.collect())
+    }
+
+    /// What completes a copy that has been given all messages. It may be given any prefix of these more than once.
+    pub fn closing_actions(&self) -> Vec<Action> {
+        let state = self.store.state();
+        let before_first = (state.first_seq > 1).then(|| 1..=state.first_seq - 1);
+        let gaps = self.store.deleted();
+        let removed: Vec<_> = before_first.into_iter().chain(gaps).collect();
+        let removed = removed.chunks(REMOVED_RANGES_MAX);
+        let removed = removed.map(|ranges| Restore::Remove(ranges.to_vec()));
+        let consumers = self.consumers.iter().map(|(name, one)| Restore::Consumer {
+            name: name.clone(),
+            config: Box::new(one.config.clone()),
+            state: one.state.clone(),
+        });
+        let positions = self.copied.iter().map(|(source, at)| Restore::Position {
+            source: source.clone(),
+            seq: at.seq,
+            identity: at.identity.clone(),
+        });
+        let parts = removed.chain(consumers).chain(positions);
+        let mut actions: Vec<Action> = parts.map(Action::Restore).collect();
+        actions.extend(self.ids_of_removed().into_iter().map(Action::RememberIds));
+        let last_seq = state.last_seq;
+        actions.push(Action::Restore(Restore::End { last_seq }));
+        actions
+    }
+
+    /// The part of the duplicate window that the copy cannot read from its messages, in batches.
+    fn ids_of_removed(&self) -> Vec<Vec<MessageId>> {
+        let (mut batches, mut bytes) = (Vec::<Vec<MessageId>>::new(), 0);
+        for (id, seq, time_ns) in self.dedupe.ids() {
+            if self.store.contains(seq) {
+                continue;
+            }
+            bytes += id.len() + ID_OVERHEAD_BYTES;
+            let entry = MessageId {
+                id: Bytes::copy_from_slice(id),
+                seq,
+                time_ns,
+            };
+            match batches.last_mut() {
+                Some(batch) if batch.len() < MAX_BATCH_IDS && bytes < MAX_BATCH_BYTES / 2 => {
+                    batch.push(entry)
+                }
+                _ => {
+                    bytes = id.len() + ID_OVERHEAD_BYTES;
+                    batches.push(vec![entry]);
+                }
+            }
+        }
+        batches
+    }
+}

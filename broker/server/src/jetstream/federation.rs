@@ -1,0 +1,30 @@
+//! Whether this server's JetStream can be part of a super-cluster.
+
+use engine::{Engine, Membership};
+use settings::Options;
+
+use crate::accounts::system_account;
+
+/// Does nothing on a server without gateways, a leafnode listener or a remote for the system account.
+pub fn federate(options: &Options, engine: &Engine) {
+    let system = system_account(options);
+    let has_gateway = options.gateway.port.is_some();
+    let mut remotes = options.leafnodes.enabled_remotes();
+    let extends = remotes.any(|remote| remote.account == system && !remote.is_hub);
+    let mut remotes = options.leafnodes.enabled_remotes();
+    let dials_system = remotes.any(|remote| remote.account == system);
+    if !has_gateway && !dials_system && options.leafnodes.port.is_none() {
+        return;
+    }
+    let name = options
+        .cluster
+        .name
+        .as_ref()
+        .or(options.server_name.as_ref());
+    engine.federate(Membership {
+        // The server id changes with each start; the store's does not.
+        standalone_name: name.map_or_else(|| engine.env().node().to_string(), String::clone),
+        votes: has_gateway || !extends,
+        initiates: has_gateway || dials_system,
+    });
+}
