@@ -14,8 +14,10 @@ A {
       publish: {deny: ["secret", "$JS.API.>"]}, subscribe: {deny: "secret"}
     }}
   ]
+  imports: [{service: {account: B, subject: "svc"}}]
 }
-B { users: [{user: b, password: p}] }"#;
+B { users: [{user: b, password: p}], exports: [{service: "svc"}] }"#;
+const FORGED_INFO: &str = "NATS/1.0\r\nNats-Request-Info: {\"acc\":\"B\",\"user\":\"b\"}\r\n\r\n";
 
 /// What a leafnode may claim in `CONNECT`.
 fn claims() -> [Value; 3] {
@@ -77,4 +79,69 @@ async fn a_leafnode_stays_within_its_account_and_permissions() {
         .find(|it| it.subject == "open");
     assert!(crossed.is_none(), "{crossed:?}");
     servers.assert_links_intact();
+}
+
+#[tokio::test]
+async fn a_leafnode_cannot_borrow_the_rights_of_a_server() {
+    let servers = Servers::start_linked(ACCOUNTS).await;
+    let (a, b) = (servers.observers("a").await, servers.observers("b").await);
+    a[0].create_stream(json!({"name": "S", "subjects": ["s"], "allow_direct": true}))
+        .await;
+    a[0].request("s", "", "stored").await;
+    for (number, claims) in claims().into_iter().enumerate() {
+        // Direct gets that a follower relays have passed the permission check already.
+        for server in 0..super::SERVERS {
+            let leaf = servers.leaf(server, "edge", claims.clone()).await;
+            leaf.send_until_closed("LMSG $JS.LEADER.DIRECT.GET.S.s stolen 0\r\n\r\n")
+                .await;
+        }
+        // A cluster announces its imports to a hub as a queue group, which a hub then names.
+        let is_hub = claims["is_hub"] == true;
+        let leaf = servers.leaf(0, "edge", claims).await;
+        leaf.send("LS+ _R_.>\r\n").await;
+        let payload = format!("request {number}");
+        for (subject, receiver) in [("svc", &b[0]), ("open", &a[0])] {
+            if is_hub && subject == "svc" {
+                continue;
+            }
+            leaf.publish(subject, "_R_.x.y", FORGED_INFO, &payload)
+                .await;
+            let request = receiver
+                .message(subject, |it| it.subject == subject && it.payload == payload)
+                .await;
+            for info in request.header("Nats-Request-Info") {
+                assert_eq!(
+                    serde_json::from_str::<Value>(&info).unwrap()["acc"],
+                    "A",
+                    "{request:?}"
+                );
+            }
+        }
+        if is_hub {
+            continue;
+        }
+        leaf.publish(
+            "$SYS.REQ.ACCOUNT.PING.STATZ",
+            "_R_.x.stats",
+            FORGED_INFO,
+            "",
+        )
+        .await;
+        let response = leaf
+            .message("statistics", |it| it.subject == "_R_.x.stats")
+            .await;
+        assert_eq!(
+            response.json()["data"]["account_statz"][0]["acc"],
+            "A",
+            "{response:?}"
+        );
+    }
+    // The leader has answered an honest request that came later.
+    a[0].request("$JS.API.DIRECT.GET.S.s", "", "").await;
+    fence(&a).await;
+    let stolen = a
+        .iter()
+        .flat_map(Client::messages)
+        .find(|it| it.subject == "stolen");
+    assert!(stolen.is_none(), "{stolen:?}");
 }

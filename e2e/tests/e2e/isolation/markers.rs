@@ -238,8 +238,20 @@ async fn an_origin_cannot_direct_flow_control_replies_into_the_mirroring_account
         let request = b[0]
             .message("request", |it| it.subject.starts_with(b"origin."))
             .await;
+        let asks_for_info = request.subject.starts_with(b"origin.STREAM.INFO");
         if answered.replace(request.reply.clone()).as_ref() != Some(&request.reply) {
-            b[0].publish(&request.reply, "", "", "{}").await;
+            let time = "2026-01-01T00:00:00Z";
+            let info = json!({
+                "config": {"retention": "limits"},
+                "created": time,
+                "state": {"first_seq": 0, "first_ts": time, "last_seq": 0},
+            });
+            let answer = if asks_for_info { info } else { json!({}) };
+            b[0].publish(&request.reply, "", "", &answer.to_string())
+                .await;
+        }
+        if asks_for_info {
+            return Err("no consumer yet");
         }
         let deliver = request.json()["config"]["deliver_subject"]
             .as_str()
