@@ -24,7 +24,7 @@ use crate::{
     auth::{AuthFailure, ConnectRequest},
     client::{grant_responses, set_expiry},
     drive::Protocol,
-    link::{RemoteServer, jetstream::leaf_filter},
+    link::{LinkSession, RemoteServer, jetstream::leaf_filter},
     reload::send_away,
 };
 
@@ -66,7 +66,9 @@ impl LeafSession {
             facts.claimed = Claimed::new(&options);
             (facts.introduced, facts.is_logging_in) = (true, true);
         }
-        let login = self.ask(&options, None).await?;
+        let login = self.ask(&options, None).await.inspect_err(|_| {
+            self.note_error(format!("authentication error - {}", Claimed::new(&options)));
+        })?;
         self.check_server(&options)?;
         let account = self.hub.account(&login.account);
         let mut rules = login.permissions.rules().cloned().unwrap_or_default();

@@ -61,6 +61,11 @@ pub(super) async fn solicit(
         && handshake.tls.is_none()
         && !handshake.is_websocket
     {
+        if !info.tls_required {
+            return Err(refused(
+                "TLS is configured, but the remote server does not offer it",
+            ));
+        }
         handshake = handshake.connect_tls(tls()?, tls_name).await?;
     }
     let compression = Negotiated::new(&terms.compression, &info.compression, &handshake);

@@ -92,7 +92,7 @@ On the source's servers, unless they have a leafnode port already (needs a resta
             write!(
                 f,
                 "
-In the source's account, or at the top level if it has no accounts (a reload is enough):
+In the source's account, or at the top level if it has no accounts (reload; if the link is already up, reconnect it):
 
   mappings {{ \"$JS.{domain}.API.>\": \"$JS.API.>\" }}
 
