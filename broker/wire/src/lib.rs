@@ -34,6 +34,7 @@ pub mod headers;
 mod info;
 pub mod leaf;
 mod lexer;
+pub mod mqtt;
 pub mod proxy;
 pub mod route;
 

@@ -1,0 +1,4 @@
+//! MQTT 3.1.1 and 5.0, free of I/O: no sockets, clocks or files. `docs/internals/mqtt.md` has the design.
+
+pub mod limits;
+pub mod session;

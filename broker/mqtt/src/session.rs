@@ -1,0 +1,219 @@
+//! What a connection asks of its account's session store, and what it is told.
+//!
+//! The store applies each [`Request`] once and in order, also across a failover. Every [`Event`] reflects durable state.
+
+use bytes::Bytes;
+
+/// A session expiry interval that never ends.
+pub const NEVER: u32 = u32::MAX;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum QoS {
+    #[default]
+    AtMostOnce,
+    AtLeastOnce,
+    ExactlyOnce,
+}
+
+impl QoS {
+    pub fn from_level(level: u8) -> Option<QoS> {
+        match level {
+            0 => Some(QoS::AtMostOnce),
+            1 => Some(QoS::AtLeastOnce),
+            2 => Some(QoS::ExactlyOnce),
+            _ => None,
+        }
+    }
+}
+
+/// An application message in its NATS form. `B` is `&[u8]` on the way in and [`Bytes`] on the way out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Message<B> {
+    pub subject: B,
+    /// Empty if there is no response topic.
+    pub reply: B,
+    /// The header block, with the marks of [`wire::mqtt`] and the properties.
+    pub headers: B,
+    pub payload: B,
+    pub qos: QoS,
+    pub retain: bool,
+    /// In a [`Delivery`], what is left of it.
+    pub expiry_seconds: Option<u32>,
+}
+
+impl<B> Message<B> {
+    pub fn map<'a, C>(&'a self, convert: impl Fn(&'a B) -> C) -> Message<C> {
+        Message {
+            subject: convert(&self.subject),
+            reply: convert(&self.reply),
+            headers: convert(&self.headers),
+            payload: convert(&self.payload),
+            qos: self.qos,
+            retain: self.retain,
+            expiry_seconds: self.expiry_seconds,
+        }
+    }
+}
+
+impl<B: AsRef<[u8]>> Message<B> {
+    pub fn borrowed(&self) -> Message<&[u8]> {
+        self.map(AsRef::as_ref)
+    }
+
+    pub fn size(&self) -> usize {
+        let parts = [&self.subject, &self.reply, &self.headers, &self.payload];
+        parts.iter().map(|part| part.as_ref().len()).sum()
+    }
+}
+
+/// A topic filter in its NATS form.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Filter {
+    /// A valid subscription subject. `a.>` also matches `a`, and a leading wildcard matches no subject that begins with `$`.
+    pub subject: Box<[u8]>,
+    /// The share name; empty unless the subscription is shared.
+    pub share: Box<[u8]>,
+}
+
+impl Filter {
+    /// The NATS subscriptions that together match what this filter does.
+    pub fn subjects(&self) -> impl Iterator<Item = &[u8]> {
+        std::iter::once(&*self.subject).chain(self.subject.strip_suffix(b".>"))
+    }
+
+    /// Whether a subject that one of [`Filter::subjects`] matches is hidden from this filter.
+    pub fn hides(&self, subject: &[u8]) -> bool {
+        subject.starts_with(b"$")
+            && matches!(subject::tokens(&self.subject).next(), Some(b"*" | b">"))
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SubscriptionOptions {
+    /// As granted.
+    pub qos: QoS,
+    pub no_local: bool,
+    pub retain_as_published: bool,
+    /// 0 if there is none.
+    pub identifier: u32,
+}
+
+/// When a subscription is sent the retained messages. A shared one never is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RetainHandling {
+    #[default]
+    Always,
+    IfNew,
+    Never,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Will<B> {
+    pub message: Message<B>,
+    pub delay_seconds: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Connect<'a> {
+    pub client_id: &'a [u8],
+    pub clean_start: bool,
+    /// 0 ends the session with the connection; see also [`NEVER`].
+    pub expiry_seconds: u32,
+    /// QoS 1 and 2 deliveries in flight, at least 1.
+    pub window: u16,
+    /// Unacknowledged deliveries are sent again after this long; 0 for only on reconnection.
+    pub resend_ms: u32,
+    pub will: Option<Will<&'a [u8]>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request<'a> {
+    /// The first request of a connection. Answered by [`Event::Attached`] or [`Event::Closed`].
+    Connect(Connect<'a>),
+    /// The last request of a connection, however it ended.
+    Disconnect {
+        publish_will: bool,
+        /// Replaces the session expiry interval.
+        expiry_seconds: Option<u32>,
+    },
+    /// Removes the will, which the user may no longer publish.
+    DropWill,
+    Subscribe {
+        filter: Filter,
+        options: SubscriptionOptions,
+        retained: RetainHandling,
+    },
+    Unsubscribe(Filter),
+    /// `packet_id` matters for QoS 2 only.
+    Publish {
+        message: Message<&'a [u8]>,
+        packet_id: u16,
+    },
+    /// PUBREL from the device.
+    Release(u16),
+    /// PUBREC from the device. PUBREL follows the answer.
+    Received(u16),
+    /// Ends a delivery: PUBACK, PUBCOMP, a PUBREC with an error, or a delivery that was not sent because the device may not or
+    /// cannot take it.
+    Settle(u16),
+}
+
+impl Request<'_> {
+    /// Whether the connection gets an [`Event::Answer`].
+    pub fn is_answered(&self) -> bool {
+        use Request::*;
+        !matches!(self, Connect(_) | Disconnect { .. } | DropWill | Settle(_))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Done,
+    /// A publish was taken, but no device subscribes to it.
+    NoSubscribers,
+    /// A QoS 2 publish was taken before.
+    Duplicate,
+    /// No such subscription or packet identifier.
+    NotFound,
+    /// Refused by a limit; nothing was stored.
+    QuotaExceeded,
+    /// The connection has lost its session. [`Event::Closed`] follows or has come.
+    Detached,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Delivery {
+    /// QoS and retain flag are those to send.
+    pub message: Message<Bytes>,
+    /// 0 for QoS 0, which is not settled.
+    pub packet_id: u16,
+    pub duplicate: bool,
+    /// Of the matching subscriptions.
+    pub identifiers: Vec<u32>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Closure {
+    TakenOver,
+    QuotaExceeded,
+    /// The store does not answer, or has given this broker up.
+    Unavailable,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// The connection has its session. Precedes all other events but [`Event::Closed`].
+    Attached {
+        is_present: bool,
+        subscriptions: Vec<(Filter, SubscriptionOptions)>,
+        /// For [`wire::mqtt::StoreQueue::new`].
+        store_id: u64,
+    },
+    /// To the oldest request without one, of those that are [answered](Request::is_answered).
+    Answer(Outcome),
+    Deliver(Delivery),
+    /// Send PUBREL again, after a reconnection or a timeout.
+    Release(u16),
+    /// The last event.
+    Closed(Closure),
+}

@@ -1,0 +1,136 @@
+//! The headers that mark a NATS message for MQTT's session store, and the subjects of that store.
+//!
+//! A *stored* message (QoS 1 or 2, or retained) reaches devices only through the store; any other goes straight to their
+//! connections. The store subscribes to its sessions' filters in a queue group of its own, which routing offers only the stored
+//! messages that did not come from the store's own devices.
+
+use std::fmt::Write;
+
+use crate::headers::{self, Builder};
+
+/// The QoS, as nats-server writes it.
+pub const QOS: &str = "Nmqtt-Pub";
+/// The retain flag, `0` or `1`. With either, a QoS 0 message goes through the store.
+pub const RETAIN: &str = "Nmqtt-Retain";
+/// The message expiry interval in seconds.
+pub const EXPIRY: &str = "Nmqtt-Expiry";
+/// With `true`, the store answers on the reply subject once the message is durable.
+pub const CONFIRM: &str = "Nmqtt-Confirm";
+/// Names the store that already has the message under this subject.
+const ORIGIN: &str = "Nmqtt-Origin";
+/// What all these names begin with.
+pub const HEADER_PREFIX: &str = "Nmqtt-";
+
+/// Requests from brokers to a store.
+pub const STORE: &str = "$MQTT.store.";
+/// Events from a store to one broker.
+pub const EDGE: &str = "$MQTT.edge.";
+/// The records in a store's stream.
+pub const STATE: &str = "$MQTT.state";
+/// What the name of a store's queue group begins with.
+const QUEUE: &str = "$MQTT.store-";
+
+/// What the headers of a message say about its delivery to devices.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Marks {
+    pub qos: u8,
+    pub retain: Option<bool>,
+    pub expiry_seconds: Option<u32>,
+    pub confirm: bool,
+}
+
+impl Marks {
+    /// Values that make no sense are ignored.
+    pub fn read(block: &[u8]) -> Marks {
+        let mut marks = Marks::default();
+        for (name, value) in headers::iter(block) {
+            match (std::str::from_utf8(name).unwrap_or_default(), value) {
+                (QOS, [qos @ b'0'..=b'2']) => marks.qos = qos - b'0',
+                (RETAIN, [flag @ (b'0' | b'1')]) => marks.retain = Some(*flag == b'1'),
+                (EXPIRY, _) => {
+                    let text = std::str::from_utf8(value).ok();
+                    marks.expiry_seconds = text.and_then(|text| text.parse().ok());
+                }
+                (CONFIRM, b"true") => marks.confirm = true,
+                _ => {}
+            }
+        }
+        marks
+    }
+
+    pub fn is_stored(&self) -> bool {
+        self.qos > 0 || self.retain.is_some()
+    }
+}
+
+/// The queue group of one store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreQueue(String);
+
+impl StoreQueue {
+    pub fn new(store_id: u64) -> StoreQueue {
+        StoreQueue(format!("{QUEUE}{store_id:x}"))
+    }
+
+    pub fn name(&self) -> &str {
+        &self.0
+    }
+
+    /// The header block for the copy that NATS subscribers get of a message which this store already has.
+    pub fn stamp(&self, subject: &[u8], block: &[u8]) -> Vec<u8> {
+        let mut origin = String::with_capacity(16);
+        write!(origin, "{:x}", origin_of(self.0.as_bytes(), subject)).ok();
+        let builder = Builder::extending_by(block, ORIGIN.len() + origin.len() + 4);
+        builder.add(ORIGIN, origin).build()
+    }
+}
+
+/// Whether a queue group is a store's. Clients cannot join those.
+#[inline]
+pub fn is_store_queue(queue: &[u8]) -> bool {
+    queue.starts_with(QUEUE.as_bytes())
+}
+
+/// Whether the store with this queue group wants the message. The stamp covers the subject, so that a copy which was mapped or
+/// republished to another subject counts as new.
+pub fn is_for_store(queue: &[u8], subject: &[u8], block: &[u8]) -> bool {
+    let is_own = || {
+        let origin = headers::get(block, ORIGIN).and_then(|it| std::str::from_utf8(it).ok());
+        origin.and_then(|it| u64::from_str_radix(it, 16).ok()) == Some(origin_of(queue, subject))
+    };
+    !block.is_empty() && !is_own() && Marks::read(block).is_stored()
+}
+
+/// Whether only servers use this subject, as a destination or for replies.
+#[inline]
+pub fn is_internal(subject: &[u8]) -> bool {
+    subject.starts_with(STORE.as_bytes())
+        || subject.starts_with(EDGE.as_bytes())
+        || subject == STATE.as_bytes()
+}
+
+fn origin_of(queue: &[u8], subject: &[u8]) -> u64 {
+    u64::from(crc32fast::hash(queue)) << 32 | u64::from(crc32fast::hash(subject))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_wants_stored_messages_except_its_own() {
+        let (own, other) = (StoreQueue::new(1), StoreQueue::new(2));
+        let wants = |store: &StoreQueue, subject: &str, block: &[u8]| {
+            is_for_store(store.name().as_bytes(), subject.as_bytes(), block)
+        };
+        assert!(!wants(&own, "a", b""));
+        assert!(!wants(&own, "a", b"NATS/1.0\r\nNmqtt-Pub:0\r\n\r\n"));
+        assert!(!wants(&own, "a", b"NATS/1.0\r\nNmqtt-Pub:7\r\n\r\n"));
+        let marked = b"NATS/1.0\r\nNmqtt-Pub:1\r\n\r\n";
+        assert!(wants(&own, "a", marked));
+        let stamped = own.stamp(b"a", marked);
+        assert!(!wants(&own, "a", &stamped));
+        assert!(wants(&own, "republished.a", &stamped));
+        assert!(wants(&other, "a", &stamped));
+    }
+}
