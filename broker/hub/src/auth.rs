@@ -25,6 +25,11 @@ pub trait Authenticator: Send + Sync + 'static {
         Box::pin(async { true })
     }
 
+    /// Whether this server can keep streams for the account, and so MQTT sessions.
+    fn has_jetstream(&self, _account: &str) -> bool {
+        true
+    }
+
     /// May take its time (a password hash, a lookup): the connection waits, the thread does not
     /// unless the future blocks it.
     fn authenticate(&self, request: ConnectRequest) -> BoxFuture<'_, Result<Login, AuthFailure>>;
@@ -39,6 +44,8 @@ pub struct ConnectRequest {
     pub kind: ConnectionKind,
     /// The nonce this connection was sent in INFO; empty when none was sent.
     pub nonce: String,
+    /// The client id of an MQTT connection; empty for others.
+    pub mqtt_client: String,
     pub peer: SocketAddr,
     pub tls: Option<PeerTls>,
     /// Who the connection is already, when its rights are looked at again.

@@ -27,12 +27,11 @@ use wire::{
     headers::Builder,
 };
 
-use self::login::Refusal;
-pub(crate) use self::login::{grant_responses, max_payload, set_expiry};
 use crate::{
+    admission::Refusal,
     drive::{Next, Protocol},
     hub::Hub,
-    info::Door,
+    info::kind_of,
     snapshot::Remains,
     snapshot::snapshot,
     watch::ClientEvent,
@@ -173,7 +172,7 @@ impl Session {
     }
 
     fn must_log_in(&self) -> bool {
-        let kind = Door::of(&self.connection).kind();
+        let kind = kind_of(&self.connection);
         self.hub.authenticator().auth_required_of(kind)
     }
 
@@ -283,7 +282,7 @@ impl Session {
             self.complain(&Error::InvalidPublishSubject);
         }
         // Permissions are about the subject that a message really goes to.
-        let is_checked = self.restricted || reserved::is_subject(&publish.subject);
+        let is_checked = self.restricted || reserved::is_closed_to_clients(&publish.subject);
         let elsewhere = match is_checked {
             true => account.mapped(&publish.subject),
             false => None,
@@ -447,7 +446,7 @@ impl Session {
         sid: &[u8],
     ) -> Result<(), Error> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        if queue == Some(reserved::SYSTEM_QUEUE) || !self.permissions.can_subscribe(subject, queue)
+        if queue.is_some_and(reserved::is_queue) || !self.permissions.can_subscribe(subject, queue)
         {
             return Err(Error::SubscribeDenied {
                 subject: text(subject),

@@ -64,6 +64,10 @@ pub(crate) enum Next {
     Login(Box<ConnectOptions>),
     /// A login without CONNECT; then the rest of the buffer.
     ImplicitLogin,
+    /// Nothing is read until [`Protocol::events`] says otherwise; then the rest of the buffer.
+    Pause,
+    /// So much time; then the rest of the buffer.
+    Wait(Duration),
     /// Nothing: the connection ends.
     Close,
 }
@@ -83,6 +87,16 @@ pub(crate) trait Protocol: Send {
     fn end(&mut self);
     /// Whether this connection waits when its targets are far behind.
     fn stalls(&self) -> bool;
+    /// Acts on events from elsewhere than the socket; see [`wish::EVENTS`]. Returns whether reading is paused.
+    fn events(&mut self) -> bool {
+        false
+    }
+    /// Whether events that were left for a full socket can be acted on now.
+    fn has_events(&self) -> bool {
+        false
+    }
+    /// The connection is closed: appends what its peer is told about that.
+    fn last_words(&mut self) {}
 }
 
 /// Why a turn ended without waiting for the socket.
@@ -136,6 +150,7 @@ pub(crate) struct Driver<P> {
     needed: usize,
     /// `leftover` was put aside complete or not: look at it before reading.
     unread: bool,
+    is_paused: bool,
     mishaps: Arc<Mishaps>,
     guest: Guest,
 }
@@ -150,6 +165,7 @@ impl<P: Protocol> Driver<P> {
             leftover: Vec::new(),
             needed: 0,
             unread: false,
+            is_paused: false,
             mishaps: hub.mishaps.clone(),
             guest: hub.guests.welcome(),
         }
@@ -214,6 +230,7 @@ impl<P: Protocol> Driver<P> {
     /// The last words of a connection. A peer that does not read them is not waited for, unless it is the server that
     /// ends: then what is on its way gets a moment to arrive.
     async fn say_goodbye(&mut self) {
+        batch::run(|| self.protocol.last_words());
         let reason = self.connection.close_reason();
         self.connection.flush();
         if reason == CloseReason::ServerShutdown {
@@ -265,13 +282,25 @@ impl<P: Protocol> Driver<P> {
             self.protocol.refresh_limits();
         }
         if wishes & wish::REAUTHENTICATE != 0 {
+            if wishes & wish::EVENTS != 0 {
+                self.connection.wish(wish::EVENTS);
+            }
             return Poll::Ready(Turn::LoginAgain);
         }
         if let Err(error) = self.write(cx) {
             self.lost(CloseReason::WriteError, &error);
             return Poll::Ready(Turn::End);
         }
+        if wishes & wish::EVENTS != 0 || self.protocol.has_events() {
+            self.is_paused = batch::run(|| self.protocol.events());
+            if self.connection.is_closed() {
+                return Poll::Ready(Turn::End);
+            }
+        }
         for _ in 0..READS_PER_TURN {
+            if self.is_paused {
+                return Poll::Pending;
+            }
             let step = if self.unread {
                 self.process_leftover()
             } else {
@@ -375,6 +404,14 @@ impl<P: Protocol> Driver<P> {
             Next::Read { needed } => self.needed = needed,
             Next::Login(options) => return self.leave_for_login(Some(options)),
             Next::ImplicitLogin => return self.leave_for_login(None),
+            Next::Pause => {
+                self.unread = !self.leftover.is_empty();
+                self.is_paused = true;
+            }
+            Next::Wait(pause) => {
+                self.unread = !self.leftover.is_empty();
+                return Step::Leave(Turn::Wait(pause));
+            }
             Next::Close => return Step::Leave(Turn::End),
         }
         match pause(lag, buf.len()) {

@@ -11,7 +11,7 @@ use routing::{
 use wire::ServerInfo;
 
 use crate::{
-    client::max_payload,
+    admission::max_payload,
     hub::{Hub, Phase},
     route::split,
 };
@@ -41,6 +41,15 @@ impl Door {
             Door::Clients => ConnectionKind::Standard,
             Door::WebSockets => ConnectionKind::WebSocket,
         }
+    }
+}
+
+/// What a client connection is to permissions and authentication.
+pub(crate) fn kind_of(connection: &Connection) -> ConnectionKind {
+    match (connection.is_mqtt(), Door::of(connection)) {
+        (true, Door::Clients) => ConnectionKind::Mqtt,
+        (true, Door::WebSockets) => ConnectionKind::MqttWs,
+        (false, door) => door.kind(),
     }
 }
 

@@ -5,6 +5,7 @@
 //!
 //! Start with [`Hub`], then `drive` (the task of one connection) and `client` (the protocol of one client).
 
+mod admission;
 mod auth;
 mod client;
 mod closed;

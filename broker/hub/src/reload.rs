@@ -8,7 +8,7 @@ use wire::{CloseReason, Error, encode};
 
 use crate::{
     hub::Hub,
-    info::Door,
+    info::kind_of,
     options::{Advertised, ClusterOptions, JetStreamInfo, Limits, TlsOptions},
     websocket::WebSocketOptions,
 };
@@ -46,7 +46,7 @@ impl Hub {
     /// list is empty for those that showed none.
     pub fn recheck_certificates(&self, accepts: impl Fn(ConnectionKind, &[Vec<u8>]) -> bool) {
         for connection in self.clients.lock().values() {
-            let kind = Door::of(connection).kind();
+            let kind = kind_of(connection);
             let is_accepted = match &connection.facts.lock().tls {
                 Some(tls) => accepts(kind, &tls.certificates),
                 None => true,
@@ -142,7 +142,7 @@ impl Hub {
 
 /// Tells a client why, and ends its connection.
 pub(crate) fn send_away(client: &Arc<Connection>, error: &Error, reason: CloseReason) {
-    if let Some(text) = error.text() {
+    if let Some(text) = error.text().filter(|_| !client.is_mqtt()) {
         client.send(text.len(), |out| encode::err(out, &text));
     }
     client.flush();

@@ -184,7 +184,19 @@ fn check(connection: &Arc<Connection>, demands: &Demands) {
         end(connection, reason);
         return;
     }
-    ping_when_due(connection, age_ms, demands);
+    match connection.is_mqtt() {
+        true => check_keep_alive(connection, age_ms),
+        false => ping_when_due(connection, age_ms, demands),
+    }
+}
+
+/// MQTT clients ping by themselves.
+fn check_keep_alive(connection: &Connection, age_ms: u64) {
+    let limit_ms = u64::from(connection.silence_limit_ms.load(Ordering::Acquire));
+    let silent_ms = age_ms.saturating_sub(connection.last_in_ms.load(Ordering::Relaxed));
+    if limit_ms > 0 && silent_ms > limit_ms {
+        connection.close(CloseReason::StaleConnection);
+    }
 }
 
 fn ping_when_due(connection: &Arc<Connection>, age_ms: u64, demands: &Demands) {
@@ -247,7 +259,8 @@ fn store_now(to: &AtomicU64, connection: &Connection) {
 
 /// Tells the peer why, then ends the connection.
 pub(crate) fn end(connection: &Arc<Connection>, error: Error) {
-    if let Some(text) = error.text() {
+    // An MQTT session words the close reason itself.
+    if let Some(text) = error.text().filter(|_| !connection.is_mqtt()) {
         connection.send(text.len(), |out| encode::err(out, &text));
     }
     connection.flush();

@@ -59,6 +59,7 @@ impl Account {
 fn connection_of(sub: &Sub) -> Option<&Connection> {
     match &sub.target {
         Target::Client(target) => Some(target),
+        Target::Encoded(encoded) => Some(&encoded.connection),
         Target::Link(remote) => Some(&remote.link.connection),
         Target::Shadow(shadow) => connection_of(&shadow.of),
         Target::Handler(_) | Target::Service(_) => None,

@@ -39,6 +39,8 @@ pub mod wish {
     pub const REAUTHENTICATE: u8 = 2;
     /// The server's limits may have changed: look at them again.
     pub const REFRESH_LIMITS: u8 = 4;
+    /// Events wait for the connection's protocol.
+    pub const EVENTS: u8 = 8;
 }
 
 /// Bits of [`Connection::set_trait`].
@@ -115,6 +117,9 @@ pub struct Connection {
     /// Milliseconds from `started_at` to the end of the present stage: without a login the auth
     /// timeout, after it the login's expiry.
     pub deadline_ms: AtomicU64,
+    /// An MQTT client is closed when it has been silent for this long; 0 = never.
+    pub silence_limit_ms: AtomicU32,
+    is_mqtt: AtomicBool,
     pub pings_out: AtomicU32,
     /// Round trip in microseconds; 0 = not measured.
     pub rtt_us: AtomicU64,
@@ -131,6 +136,8 @@ pub struct Facts {
     pub name: Box<str>,
     pub lang: Box<str>,
     pub version: Box<str>,
+    /// The client id of an MQTT connection.
+    pub mqtt_client: Box<str>,
     /// Who it says it is; see `login` for who that is.
     pub claimed: Claimed,
     /// It sent a CONNECT.
@@ -191,6 +198,8 @@ impl Connection {
             last_in_ms: AtomicU64::new(0),
             last_ping_us: AtomicU64::new(0),
             deadline_ms: AtomicU64::new(u64::MAX),
+            silence_limit_ms: AtomicU32::new(0),
+            is_mqtt: AtomicBool::new(false),
             pings_out: AtomicU32::new(0),
             rtt_us: AtomicU64::new(0),
             remote_interest: AtomicUsize::new(0),
@@ -243,6 +252,16 @@ impl Connection {
         let _ = self
             .state
             .compare_exchange(from, to, Ordering::AcqRel, Ordering::Relaxed);
+    }
+
+    /// Whether it speaks MQTT, and so must be sent no NATS operation.
+    pub fn is_mqtt(&self) -> bool {
+        self.is_mqtt.load(Ordering::Relaxed)
+    }
+
+    /// Must be called before anybody else knows the connection.
+    pub fn set_mqtt(&self) {
+        self.is_mqtt.store(true, Ordering::Relaxed);
     }
 
     pub fn set_trait(&self, bit: u8, on: bool) {

@@ -2,9 +2,11 @@
 //!
 //! - `deliver` (here): what becomes of each kind of interest.
 //! - [`queue`]: which member of a queue group it is.
+//! - [`encoded`]: clients of other protocols.
 //! - [`hops`]: which links it is sent on.
 //! - [`reply`]: replies that name their way back.
 
+mod encoded;
 mod hops;
 mod queue;
 mod reply;
@@ -15,7 +17,10 @@ use subject::Matches;
 use wire::{Field, encode, route::Queues};
 
 use self::hops::{Hop, Hops};
-pub use self::reply::to_requester;
+pub use self::{
+    encoded::{Encoded, Encoder},
+    reply::to_requester,
+};
 use crate::{
     account::Account,
     backlog::{is_critical, settle},
@@ -83,6 +88,14 @@ impl Message<'_> {
     fn is_for_queue(&self, name: &[u8]) -> bool {
         let chosen = self.relayed.and_then(|relayed| relayed.queues);
         chosen.is_none_or(|chosen| chosen.iter().any(|queue| *queue == *name))
+            && (!wire::mqtt::is_store_queue(name) || self.is_for_store(name))
+    }
+
+    /// Whether the MQTT session store with this queue group wants it. Asked before a link or an import is chosen, so plain
+    /// messages never travel for a store's sake.
+    fn is_for_store(&self, queue: &[u8]) -> bool {
+        wire::mqtt::is_for_store(queue, &self.subject, &self.body[..self.header_len])
+            && !self.is_from_consumer()
     }
 
     #[inline]
@@ -177,6 +190,7 @@ pub fn deliver_uncached<F: Followed>(message: &Message<'_>, followed: F) -> bool
 pub fn to_local<F: Followed>(message: &Message<'_>, sub: &Sub, followed: F) -> bool {
     match &sub.target {
         Target::Client(target) => to_client(message, sub, target, followed),
+        Target::Encoded(encoded) => encoded::deliver(message, sub, encoded, followed),
         Target::Handler(_) => to_handler(message, sub, followed),
         Target::Service(_) | Target::Shadow(_) => to_other_account(message, sub, followed.trace()),
         Target::Link(_) => false,
@@ -192,7 +206,7 @@ fn to_other_account(message: &Message<'_>, sub: &Sub, trace: Option<&Arc<Trace>>
     match &sub.target {
         Target::Service(link) => sharing::request(message, link, trace),
         Target::Shadow(shadow) => sharing::to_importer(message, shadow, sub.subject(), trace),
-        Target::Client(_) | Target::Handler(_) | Target::Link(_) => false,
+        Target::Client(_) | Target::Encoded(_) | Target::Handler(_) | Target::Link(_) => false,
     }
 }
 
@@ -264,8 +278,8 @@ fn to_client<F: Followed>(
         return false;
     };
     // Before the request is queued: another thread may flush it, and the response arrive, at once.
-    if let (Some(reply), true) = (message.reply, target.has_trait(traits::REPLIES)) {
-        target.grant_reply(&reply);
+    if let Some(reply) = message.reply {
+        target.allow_reply(&reply);
     }
     let size = line_size(message, sid.len()) + body.len();
     out.append(size, |buf| {
@@ -379,6 +393,14 @@ impl Connection {
                 .lock()
                 .as_mut()
                 .is_some_and(|grants| grants.take(subject, Instant::now()))
+    }
+
+    /// The connection is sent a request: with `allow_responses` it may answer.
+    #[inline]
+    pub fn allow_reply(&self, reply: &[u8]) {
+        if self.has_trait(traits::REPLIES) {
+            self.grant_reply(reply);
+        }
     }
 
     #[cold]

@@ -40,6 +40,11 @@ pub fn sent(connection: &Connection, operations: &[u8]) {
 #[cold]
 fn log(connection: &Connection, direction: &str, operations: &[u8]) {
     let who = name(connection);
+    if connection.is_mqtt() {
+        // Binary, and a CONNECT holds credentials.
+        tracing::trace!("{who} - {direction} [{} bytes of MQTT]", operations.len());
+        return;
+    }
     let mut rest = operations;
     while let Some((operation, after)) = Operation::first(rest) {
         rest = after;
@@ -62,6 +67,8 @@ pub fn name(connection: &Connection) -> String {
         OriginKind::Gateway => "gid",
         OriginKind::Leaf if connection.has_trait(traits::WEBSOCKET) => "lid_ws",
         OriginKind::Leaf => "lid",
+        _ if connection.is_mqtt() && connection.has_trait(traits::WEBSOCKET) => "mid_ws",
+        _ if connection.is_mqtt() => "mid",
         _ if connection.has_trait(traits::WEBSOCKET) => "wid",
         _ => "cid",
     };
@@ -74,10 +81,15 @@ pub fn name(connection: &Connection) -> String {
         "" => String::new(),
         version => format!("v{version}"),
     };
-    let program: Vec<&str> = [version.as_str(), &facts.lang, &facts.name]
-        .into_iter()
-        .filter(|part| !part.is_empty())
-        .collect();
+    let program: Vec<&str> = [
+        version.as_str(),
+        &facts.lang,
+        &facts.name,
+        &facts.mqtt_client,
+    ]
+    .into_iter()
+    .filter(|part| !part.is_empty())
+    .collect();
     // Writing to a string cannot fail.
     if !program.is_empty() {
         let _ = write!(name, " - {:?}", program.join(":"));

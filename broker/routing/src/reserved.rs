@@ -1,7 +1,7 @@
 //! Subjects that carry server metadata. Clients can neither publish to the first kind nor name the second as a reply
 //! subject, which is why servers may trust them. `docs/security.md` lists every such marker.
 
-use wire::headers::SERVICE_REPLY;
+use wire::{headers::SERVICE_REPLY, mqtt};
 
 /// Appended to the reply subject of an imported service by the server that reports a latency measurement.
 pub const MEASUREMENT: &[u8] = b".T.M";
@@ -36,13 +36,26 @@ pub fn is_subject(subject: &[u8]) -> bool {
             || (subject.starts_with(SERVICE_REPLY.as_bytes()) && subject.ends_with(MEASUREMENT)))
 }
 
+/// Whether clients cannot publish to this subject. Leafnodes that use their hub's MQTT session store can to some of these.
+#[inline(always)]
+pub fn is_closed_to_clients(subject: &[u8]) -> bool {
+    matches!(subject.first(), Some(b'$' | b'_'))
+        && (is_subject(subject) || mqtt::is_internal(subject))
+}
+
+/// Whether only servers may join this queue group.
+pub fn is_queue(queue: &[u8]) -> bool {
+    queue == SYSTEM_QUEUE || mqtt::is_store_queue(queue)
+}
+
 /// Whether only servers use this reply subject.
 #[inline]
 pub fn is_reply(reply: &[u8]) -> bool {
     !reply.starts_with(INBOX)
         && (reply.starts_with(SERVICE_REPLY.as_bytes())
             || reply.starts_with(ACK)
-            || is_gateway_reply(reply))
+            || is_gateway_reply(reply)
+            || mqtt::is_internal(reply))
 }
 
 /// Whether a message with this reply subject was sent by a consumer, to wherever its user pointed it.
@@ -67,6 +80,7 @@ pub fn is_server_api(subject: &[u8]) -> bool {
     [b"$JS.API.", RELAYED, FEDERATION, b"$SYS."]
         .iter()
         .any(|prefix| subject.starts_with(prefix))
+        || mqtt::is_internal(subject)
 }
 
 #[inline]

@@ -46,6 +46,8 @@ pub struct ConnectionSnapshot {
     pub tls_first: bool,
     /// Came over WebSocket.
     pub is_websocket: bool,
+    /// The client id of an MQTT connection; empty before its CONNECT.
+    pub mqtt_client: Option<String>,
     /// It is a leafnode link.
     pub is_leaf: bool,
     pub account: String,
@@ -213,6 +215,7 @@ pub fn snapshot(connection: &Connection) -> ConnectionSnapshot {
         tls_cipher: facts.tls.as_ref().map(|tls| tls.cipher.clone()),
         tls_first: facts.tls_first,
         is_websocket: connection.has_trait(traits::WEBSOCKET),
+        mqtt_client: connection.is_mqtt().then(|| facts.mqtt_client.to_string()),
         is_leaf: connection.kind == OriginKind::Leaf,
         account: account.map_or(String::new(), |account| account.name().to_owned()),
         was_let_in: facts.was_let_in,
@@ -272,6 +275,7 @@ pub fn sub_snapshot((account, tag): (&str, &str), sub: &Sub) -> SubscriptionSnap
         max: sub.max(),
         cid: match &sub.target {
             Target::Client(connection) => connection.id,
+            Target::Encoded(encoded) => encoded.connection.id,
             Target::Link(remote) => remote.link.connection.id,
             Target::Handler(_) | Target::Service(_) | Target::Shadow(_) => 0,
         },

@@ -14,6 +14,7 @@ use wire::{Field, FieldBuf};
 
 use crate::{
     connection::Connection,
+    deliver::Encoded,
     delivery::Handler,
     interest::Holder,
     link::{Link, Site},
@@ -42,6 +43,8 @@ impl PartialEq for Sub {
 /// Where the messages of a subscription go.
 pub enum Target {
     Client(Arc<Connection>),
+    /// A client of another protocol.
+    Encoded(Box<Encoded>),
     /// Interest of another server; it fans out to its own clients.
     Link(Remote),
     Handler(Arc<dyn Handler>),
@@ -133,7 +136,10 @@ impl Sub {
 impl Subscription {
     /// Whether somebody of this account and server made it.
     pub fn is_local(&self) -> bool {
-        matches!(self.target, Target::Client(_) | Target::Handler(_))
+        matches!(
+            self.target,
+            Target::Client(_) | Target::Encoded(_) | Target::Handler(_)
+        )
     }
 
     /// The link that its messages leave on, and the import that they cross before, if it is not served on this server.
@@ -145,7 +151,9 @@ impl Subscription {
                 Target::Link(remote) => Some((remote, Some(&shadow.link))),
                 _ => None,
             },
-            Target::Client(_) | Target::Handler(_) | Target::Service(_) => None,
+            Target::Client(_) | Target::Encoded(_) | Target::Handler(_) | Target::Service(_) => {
+                None
+            }
         }
     }
 

@@ -257,6 +257,7 @@ mod tests {
 
     fn stranger() -> ConnectRequest {
         ConnectRequest {
+            mqtt_client: String::new(),
             cid: 1,
             options: ConnectOptions::default(),
             kind: ConnectionKind::Standard,

@@ -13,7 +13,8 @@ impl Session {
             .account
             .as_ref()
             .is_some_and(|account| account.name() == self.hub.options().system_account);
-        reserved::is_subject(subject) && !(is_system && subject.starts_with(reserved::CONSENSUS))
+        reserved::is_closed_to_clients(subject)
+            && !(is_system && subject.starts_with(reserved::CONSENSUS))
     }
 
     #[cold]

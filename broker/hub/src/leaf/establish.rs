@@ -21,8 +21,8 @@ use super::{
     session::{Bound, LeafSession, Role},
 };
 use crate::{
+    admission::{grant_responses, set_expiry},
     auth::{AuthFailure, ConnectRequest},
-    client::{grant_responses, set_expiry},
     drive::Protocol,
     link::{LinkSession, RemoteServer, jetstream::leaf_filter},
     reload::send_away,
@@ -212,6 +212,7 @@ impl LeafSession {
             return Err(AuthFailure::Violation);
         }
         let request = ConnectRequest {
+            mqtt_client: String::new(),
             cid: self.connection.id,
             options: options.clone(),
             kind: if is_websocket {

@@ -24,7 +24,7 @@ use super::{
     remotes::{MISCONFIGURED_DELAY, Remote},
 };
 use crate::{
-    client::max_payload,
+    admission::max_payload,
     drive::{Driver, Next, Protocol},
     hub::{Hub, Phase},
     link::{self, Handshake, LinkSession},

@@ -210,7 +210,9 @@ fn deliver_mapped(
     mut relayed: Relayed<'_>,
     mapped: &[u8],
 ) {
-    let Some(subject) = Field::new(mapped).filter(|subject| !reserved::is_subject(subject)) else {
+    let Some(subject) =
+        Field::new(mapped).filter(|subject| !reserved::is_closed_to_clients(subject))
+    else {
         return;
     };
     if link.ingress_group().is_some() {
@@ -260,7 +262,7 @@ fn deliver_traced(
     let is_checked = matches!(arrived.source(), Source::Link(kind) if !kind.is_ingress());
     let may_publish = |destination: &[u8]| {
         is_checked
-            || !reserved::is_subject(destination)
+            || !reserved::is_closed_to_clients(destination)
                 && !link.filter.is_blocked(destination)
                 && (link.is_trusted() || permits(link, destination, None) == Ok(true))
     };

@@ -170,7 +170,7 @@ fn end(cast: impl Iterator<Item = Cast>) {
 /// account only, and what was imported is not passed on.
 fn has_shadows(sub: &Sub) -> bool {
     match &sub.target {
-        Target::Client(_) => true,
+        Target::Client(_) | Target::Encoded(_) => true,
         Target::Handler(_) => {
             !sub.subject().starts_with(b"$") && !sub.subject().starts_with(b"_R_.")
         }

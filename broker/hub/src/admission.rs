@@ -1,0 +1,173 @@
+//! The steps of a login that clients of every protocol share.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use identity::Login;
+use routing::{
+    account::Account,
+    claimed::Claimed,
+    connection::{Connection, traits},
+};
+use wire::{ConnectOptions, Error};
+
+use crate::{
+    auth::{AuthFailure, ConnectRequest},
+    hub::Hub,
+    info::kind_of,
+    options::Limits,
+};
+
+/// Notes what the client says about itself, true or not.
+pub(crate) fn introduce(connection: &Connection, options: &ConnectOptions) {
+    let mut facts = connection.facts.lock();
+    facts.name = options.name.as_str().into();
+    facts.lang = options.lang.as_str().into();
+    facts.version = options.version.as_str().into();
+    facts.claimed = Claimed::new(options);
+    facts.introduced = true;
+    facts.is_logging_in = true;
+}
+
+/// Asks the authenticator. `login` is who the connection is already.
+pub(crate) async fn ask(
+    hub: &Hub,
+    connection: &Connection,
+    options: &ConnectOptions,
+    login: Option<Login>,
+) -> Result<Login, AuthFailure> {
+    let mut options = options.clone();
+    let request = {
+        let facts = connection.facts.lock();
+        if let Some(cookies) = &facts.cookies {
+            cookies.complete(&mut options);
+        }
+        ConnectRequest {
+            cid: connection.id,
+            options,
+            kind: kind_of(connection),
+            nonce: facts.nonce.to_string(),
+            mqtt_client: facts.mqtt_client.to_string(),
+            peer: connection.peer,
+            tls: facts.tls.as_deref().cloned(),
+            login,
+        }
+    };
+    hub.authenticator().authenticate(request).await
+}
+
+/// A known user is not let in: the disconnect event tells where it would have been.
+pub(crate) fn note_refused(hub: &Hub, connection: &Connection, login: Login) {
+    let mut facts = connection.facts.lock();
+    facts.account = Some(hub.account(&login.account));
+    facts.login = Some(Box::new(login));
+}
+
+/// The client is in its account.
+pub(crate) fn remember(
+    connection: &Connection,
+    account: Option<Arc<Account>>,
+    options: Box<ConnectOptions>,
+    login: Login,
+) {
+    let mut facts = connection.facts.lock();
+    facts.account = account;
+    facts.was_let_in = true;
+    facts.is_logging_in = false;
+    facts.login = Some(Box::new(login));
+    facts.options = has_credentials(&options).then_some(options);
+}
+
+/// Checks the credentials of a client of `account` again, and remembers its new login.
+pub(crate) async fn check_again(
+    hub: &Hub,
+    connection: &Connection,
+    account: &Arc<Account>,
+) -> Result<Login, Refusal> {
+    let (options, login) = {
+        let facts = connection.facts.lock();
+        let login = facts.login.as_deref().cloned();
+        (facts.options.clone().unwrap_or_default(), login)
+    };
+    let login = match ask(hub, connection, &options, login).await {
+        Ok(login) => login,
+        Err(AuthFailure::UnknownUser) => return Err(Refusal::Silent),
+        Err(AuthFailure::UserRevoked) => return Err(Refusal::Told(Error::UserRevoked)),
+        Err(AuthFailure::UserExpired) => return Err(Refusal::Told(Error::UserExpired)),
+        Err(AuthFailure::AccountExpired) => return Err(Refusal::Told(Error::AccountExpired)),
+        Err(failure) => return Err(Refusal::Told(failure.into())),
+    };
+    if login.account != account.name() || account.is_removed() {
+        return Err(Refusal::Silent);
+    }
+    let mut facts = connection.facts.lock();
+    facts.account = Some(account.clone());
+    facts.login = Some(Box::new(login.clone()));
+    Ok(login)
+}
+
+/// Subscriptions that a user and the server both allow.
+pub(crate) fn max_subscriptions(login: &Login, server: &Limits) -> usize {
+    let of_server = (server.max_subscriptions > 0).then_some(server.max_subscriptions as u64);
+    let limits = login.limits.max_subscriptions.into_iter().chain(of_server);
+    limits.min().map_or(usize::MAX, |max| max as usize)
+}
+
+/// Bytes of a message that a user, its account and the server all allow.
+pub(crate) fn max_payload(login: &Login, account: Option<&Account>, server: &Limits) -> usize {
+    let of_account = account.map(|account| account.limits().max_payload);
+    let of_account = of_account.and_then(|max| u64::try_from(max).ok());
+    let limits = login.limits.max_payload.into_iter().chain(of_account);
+    let limits = limits.map(|max| usize::try_from(max).unwrap_or(usize::MAX));
+    limits.fold(server.max_payload, usize::min)
+}
+
+/// Why a login that was good is not any more.
+pub(crate) enum Refusal {
+    Told(Error),
+    Silent,
+}
+
+/// Counts the connection in its account, if there is room in the cluster.
+pub(crate) fn join(account: &Account) -> Result<(), Error> {
+    let max = usize::try_from(account.limits().max_connections).unwrap_or(usize::MAX);
+    let before = account.connections.fetch_add(1, Ordering::Relaxed) + account.elsewhere.total();
+    if before >= max {
+        account.connections.fetch_sub(1, Ordering::Relaxed);
+        return Err(Error::MaxAccountConnections);
+    }
+    Ok(())
+}
+
+/// Makes a connection end when its login does.
+pub(crate) fn set_expiry(connection: &Connection, login: &Login) {
+    let deadline_ms = login.ends_at_s().map_or(u64::MAX, |at_s| {
+        let at_ms = u64::try_from(at_s).unwrap_or(0).saturating_mul(1000);
+        at_ms.saturating_sub(connection.started_unix_ms())
+    });
+    connection.deadline_ms.store(deadline_ms, Ordering::Relaxed);
+}
+
+/// Requests in flight stay answerable if the user keeps its response permission.
+pub(crate) fn grant_responses(connection: &Connection, login: &Login) {
+    let mut grants = connection.replies.lock();
+    match login.permissions.responses() {
+        Some(_) => grants
+            .get_or_insert_default()
+            .set_permissions(&login.permissions),
+        None => *grants = None,
+    }
+    connection.set_trait(traits::REPLIES, grants.is_some());
+}
+
+fn has_credentials(options: &ConnectOptions) -> bool {
+    [
+        &options.user,
+        &options.pass,
+        &options.auth_token,
+        &options.nkey,
+        &options.jwt,
+        &options.proxy_sig,
+    ]
+    .iter()
+    .any(|credential| !credential.is_empty())
+}

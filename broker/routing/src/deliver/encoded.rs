@@ -1,0 +1,76 @@
+//! Subscriptions of clients that speak another protocol than NATS.
+
+use std::sync::Arc;
+
+use super::{Followed, LINE_OVERHEAD_BYTES, Message, takes_still, why_not};
+use crate::{backlog::settle, batch, connection::Connection, subscription::Sub, trace::Missed};
+
+/// Writes the messages of one subscription in its client's protocol. Called on the publisher's task.
+pub trait Encoder: Send + Sync {
+    /// Whether the subscription wants this message at all.
+    fn accepts(&self, message: &Message<'_>) -> bool;
+    /// Appends the message, or nothing if the client cannot take it. Returns whether it did. The connection's outbound lock is held.
+    fn encode(&self, message: &Message<'_>, out: &mut Vec<u8>) -> bool;
+}
+
+/// A client, and how one of its subscriptions writes to it.
+pub struct Encoded {
+    pub connection: Arc<Connection>,
+    pub encoder: Box<dyn Encoder>,
+}
+
+pub(super) fn deliver<F: Followed>(
+    message: &Message<'_>,
+    sub: &Sub,
+    encoded: &Encoded,
+    followed: F,
+) -> bool {
+    let target = &encoded.connection;
+    if !encoded.encoder.accepts(message) {
+        return false;
+    }
+    let takes = target.is_open() || takes_still(message, target);
+    if !takes || sub.denies_delivery(&message.subject, message.shown.as_deref()) {
+        if let Some(trace) = followed.trace() {
+            trace.missed(target, sub, why_not(message, sub, target));
+        }
+        return false;
+    }
+    let is_rehearsal = followed.trace().is_some_and(|trace| trace.is_rehearsal());
+    let is_delivered = is_rehearsal || append(message, sub, encoded);
+    match followed.trace() {
+        Some(trace) if is_delivered => trace.reached(target, sub),
+        Some(trace) if sub.is_closed() => trace.missed(target, sub, Missed::SubscriptionClosed),
+        _ => {}
+    }
+    is_delivered
+}
+
+fn append(message: &Message<'_>, sub: &Sub, encoded: &Encoded) -> bool {
+    let target = &encoded.connection;
+    let mut out = target.out.lock();
+    // Under the lock, so that nothing follows the acknowledgement of an unsubscription.
+    if sub.is_closed() || target.is_closed() {
+        return false;
+    }
+    let size = LINE_OVERHEAD_BYTES + message.subject.len() + message.body.len();
+    let mut is_written = false;
+    out.append(size, |buf| {
+        is_written = encoded.encoder.encode(message, buf)
+    });
+    if !is_written {
+        return false;
+    }
+    sub.count_delivery();
+    if let Some(reply) = message.reply {
+        target.allow_reply(&reply);
+    }
+    out.messages += 1;
+    out.bytes += (message.body.len() - message.header_len) as u64;
+    let promised = settle(&mut out, target);
+    drop(out);
+    if promised {
+        batch::promise(target);
+    }
+    true
+}
