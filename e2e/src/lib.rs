@@ -12,6 +12,7 @@ mod disk;
 mod isolation;
 mod ledger;
 pub mod linearizability;
+pub mod mqtt;
 mod network;
 mod ports;
 mod program;
