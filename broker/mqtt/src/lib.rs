@@ -1,8 +1,12 @@
 //! MQTT 3.1.1 and 5.0, free of I/O: no sockets, clocks or files. `docs/internals/mqtt.md` has the design.
 
+mod binary;
+pub mod frame;
 pub mod limits;
+pub mod link;
 pub mod packet;
 pub mod properties;
 pub mod session;
 pub mod sparkplug;
+pub mod store;
 pub mod topic;

@@ -1,0 +1,124 @@
+//! What a broker with devices (an *edge*) and a session store send each other, as NATS messages that may be lost.
+//!
+//! An edge numbers its requests. The store journals how far it has applied them, with their outcomes, so it applies each once
+//! and can repeat any answer. Pushes are not journaled: they travel on a *channel*, which the edge opens anew after a loss or
+//! a failover, whereupon the store pushes again what is unsettled.
+
+mod pieces;
+
+use std::fmt::Write;
+
+use wire::mqtt::{EDGE, STORE};
+
+pub use self::pieces::{Assembler, split};
+use crate::binary::binary;
+use crate::session::{Closure, Filter, Outcome, QoS, Request, SubscriptionOptions};
+
+/// The first field of every frame. Frames of another version are ignored.
+pub(crate) const VERSION: u16 = 1;
+
+/// Where a store listens in its own account, for leafnodes without JetStream.
+pub fn account_subject(domain: &str) -> String {
+    format!("{STORE}{}", if domain.is_empty() { "_" } else { domain })
+}
+
+/// Where an account's store listens in the system account.
+pub fn system_subject(domain: &str, account: &str) -> String {
+    let mut subject = account_subject(domain) + ".";
+    for byte in account.bytes() {
+        write!(subject, "{byte:02x}").ok();
+    }
+    subject
+}
+
+pub fn edge_subject(edge: u64) -> String {
+    format!("{EDGE}{edge:x}")
+}
+
+/// Begins a frame from an edge. [`Op`]s follow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestHead {
+    pub version: u16,
+    pub edge: u64,
+    /// The edge has the outcomes of all ops below this number.
+    pub confirmed: u64,
+    /// The number of the first op that follows, or would.
+    pub first: u64,
+    /// Asks for a reply with all unconfirmed outcomes.
+    pub is_probe: bool,
+}
+binary!(struct RequestHead { version, edge, confirmed, first, is_probe });
+
+#[derive(Debug)]
+pub(crate) enum Op<'a> {
+    /// Opens the channel that is named by this op's number plus one. Lists the edge's connections, and whether each has been
+    /// told of its session.
+    Open(Vec<(u64, bool)>),
+    /// The connection and its request.
+    Request(u64, Request<'a>),
+}
+binary!(enum Op<'a> { 0 => Open(connections), 1 => Request(connection, request), });
+
+/// Appends what [`Op::Request`] would, without owning the request.
+pub(crate) fn put_request(connection: u64, request: &Request<'_>, out: &mut Vec<u8>) {
+    use crate::binary::Binary;
+    out.push(1);
+    connection.put(out);
+    request.put(out);
+}
+
+/// Begins a frame from a store. [`Push`]es follow.
+#[derive(Debug, Default)]
+pub(crate) struct EventHead {
+    pub version: u16,
+    pub store_id: u64,
+    /// The store has given the edge up, and detached its sessions.
+    pub is_unknown: bool,
+    /// Some ops did not arrive.
+    pub has_gap: bool,
+    /// 0 while none is open.
+    pub channel: u64,
+    /// How many frames with pushes the channel has carried before.
+    pub serial: u64,
+    /// The number of the op with the first outcome.
+    pub first: u64,
+    pub outcomes: Vec<Outcome>,
+}
+binary!(struct EventHead { version, store_id, is_unknown, has_gap, channel, serial, first, outcomes });
+
+/// `number` orders a session's QoS 1 and 2 deliveries, so that the edge can drop those it has passed on before. With 0 it must
+/// not.
+#[derive(Debug)]
+pub(crate) enum Push<'a> {
+    /// A packed message for the deliveries that follow in this frame, with what is left of its expiry interval.
+    Body(&'a [u8], Option<u32>),
+    Deliver {
+        connection: u64,
+        /// Which [`Push::Body`] of this frame.
+        body: usize,
+        number: u64,
+        packet_id: u16,
+        qos: QoS,
+        retain: bool,
+        duplicate: bool,
+        identifiers: Vec<u32>,
+    },
+    Release {
+        connection: u64,
+        number: u64,
+        packet_id: u16,
+    },
+    Attached {
+        connection: u64,
+        is_present: bool,
+        subscriptions: Vec<(Filter, SubscriptionOptions)>,
+    },
+    Closed(u64, Closure),
+}
+binary!(enum Push<'a> {
+    0 => Body(packed, expiry_seconds),
+    1 => Deliver { connection, body, number, packet_id, qos, retain, duplicate, identifiers },
+    2 => Release { connection, number, packet_id },
+    3 => Attached { connection, is_present, subscriptions },
+    4 => Closed(connection, closure),
+});

@@ -1,0 +1,385 @@
+//! An edge's side of its conversation with one session store: requests out, events in, each once and in order. See
+//! [`crate::frame`].
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use crate::binary::{Binary, unpack};
+use crate::frame::{self, EventHead, Op, Push, RequestHead, VERSION};
+use crate::session::{Closure, Delivery, Event, Message, Outcome, Request};
+
+/// Ops of so many bytes make a frame.
+const FRAME_BYTES: usize = 256 << 10;
+/// Bytes of unanswered ops from which connections should stop reading.
+const MAX_UNANSWERED_BYTES: usize = 16 << 20;
+/// Time between probes, which also tell the store that this edge lives.
+const PROBE_MS: u64 = 1000;
+/// The same, while ops wait for an answer. Also the least time between two retransmissions.
+pub const RETRY_MS: u64 = 200;
+/// A link without connections ends after hearing no outcome for so long.
+const LINGER_MS: u64 = 20_000;
+/// Stands for the connection of an op whose outcome nobody is told.
+const NOBODY: u64 = 0;
+
+pub struct Link {
+    edge: u64,
+    /// How long the store may be silent before connections that wait for their sessions are closed.
+    timeout_ms: u64,
+    connections: BTreeMap<u64, Connection>,
+    /// Connections that have disconnected and still get their answers, each with the number of its last op.
+    closing: VecDeque<(u64, u64)>,
+    last_connection: u64,
+    /// The number of the first op without an outcome.
+    confirmed: u64,
+    /// Whom to tell the outcome of that op and of each later one.
+    askers: VecDeque<u64>,
+    /// Those ops, encoded. The last `unsent` batches are still to be sent.
+    batches: VecDeque<Batch>,
+    unsent: usize,
+    unanswered_bytes: usize,
+    channel: u64,
+    serial: u64,
+    must_probe: bool,
+    must_resend: bool,
+    probed_ms: u64,
+    resent_ms: Option<u64>,
+    heard_ms: u64,
+    answered_ms: u64,
+    is_silent: bool,
+    is_lost: bool,
+}
+
+#[derive(Default)]
+struct Connection {
+    is_attached: bool,
+    is_closing: bool,
+    /// Outcomes that came before [`Event::Attached`].
+    early: Vec<Outcome>,
+    /// The number of the last delivery that was passed on.
+    delivered: u64,
+}
+
+struct Batch {
+    first: u64,
+    count: u64,
+    ops: Vec<u8>,
+}
+
+impl Link {
+    /// `edge` must be random.
+    pub fn new(edge: u64, timeout_ms: u64, now_ms: u64) -> Link {
+        let mut link = Link {
+            edge,
+            timeout_ms,
+            connections: BTreeMap::new(),
+            closing: VecDeque::new(),
+            last_connection: NOBODY,
+            confirmed: 0,
+            askers: VecDeque::new(),
+            batches: VecDeque::new(),
+            unsent: 0,
+            unanswered_bytes: 0,
+            channel: 0,
+            serial: 0,
+            must_probe: false,
+            must_resend: false,
+            probed_ms: now_ms,
+            resent_ms: None,
+            heard_ms: now_ms,
+            answered_ms: now_ms,
+            is_silent: false,
+            is_lost: false,
+        };
+        link.open_channel();
+        link
+    }
+
+    pub fn new_connection(&mut self) -> u64 {
+        self.last_connection += 1;
+        self.last_connection
+    }
+
+    /// Queues a request, unless its connection is closed. Returns the event with which a connect is refused at once.
+    pub fn send(&mut self, connection: u64, request: &Request<'_>) -> Option<Event> {
+        match request {
+            Request::Connect(_) if self.is_lost || self.is_silent => {
+                return Some(Event::Closed(Closure::Unavailable));
+            }
+            Request::Connect(_) => drop(self.connections.insert(connection, Connection::default())),
+            _ => {
+                let number = self.next_number();
+                let open = (self.connections.get_mut(&connection)).filter(|it| !it.is_closing)?;
+                if let Request::Disconnect { .. } = request {
+                    open.is_closing = true;
+                    self.closing.push_back((number, connection));
+                }
+            }
+        }
+        let asker = match request.is_answered() {
+            true => connection,
+            false => NOBODY,
+        };
+        self.append(asker, |out| frame::put_request(connection, request, out));
+        None
+    }
+
+    pub fn is_congested(&self) -> bool {
+        self.unanswered_bytes >= MAX_UNANSWERED_BYTES
+    }
+
+    pub fn has_unsent(&self) -> bool {
+        self.unsent > 0 || self.must_probe
+    }
+
+    /// Whether the store has not been heard from for a while, or ever. Its stream may not exist.
+    pub fn misses_store(&self, now_ms: u64) -> bool {
+        self.confirmed == 0 || now_ms.saturating_sub(self.heard_ms) > 2 * PROBE_MS
+    }
+
+    /// Whether the link is of no further use. New connections need another.
+    pub fn has_ended(&self, now_ms: u64) -> bool {
+        let is_idle = now_ms.saturating_sub(self.answered_ms) > LINGER_MS;
+        self.is_lost || is_idle && self.connections.len() <= self.closing.len()
+    }
+
+    /// The frames to send now.
+    pub fn take_frames(&mut self, now_ms: u64) -> Vec<Bytes> {
+        if self.must_resend && self.resent_ms.is_none_or(|at| now_ms >= at + RETRY_MS) {
+            (self.must_resend, self.resent_ms) = (false, Some(now_ms));
+            self.unsent = self.batches.len();
+        }
+        let frame = |first: u64, is_probe: bool, ops: &[u8]| {
+            let head = RequestHead {
+                version: VERSION,
+                edge: self.edge,
+                confirmed: self.confirmed,
+                first,
+                is_probe,
+            };
+            let mut out = Vec::with_capacity(size_of::<RequestHead>() + ops.len());
+            head.put(&mut out);
+            out.extend_from_slice(ops);
+            Bytes::from(out)
+        };
+        let unsent = self.batches.range(self.batches.len() - self.unsent..);
+        let mut frames: Vec<_> = unsent.map(|it| frame(it.first, false, &it.ops)).collect();
+        if self.must_probe {
+            frames.push(frame(self.next_number(), true, &[]));
+            self.probed_ms = now_ms;
+        }
+        (self.unsent, self.must_probe) = (0, false);
+        frames
+    }
+
+    /// Has the next frames ask the store where it stands.
+    pub fn probe(&mut self) {
+        self.must_probe = true;
+    }
+
+    /// To be called every [`RETRY_MS`].
+    pub fn tick(&mut self, now_ms: u64, tell: &mut impl FnMut(u64, Event)) {
+        let is_stalled = !self.askers.is_empty() && now_ms >= self.answered_ms + RETRY_MS;
+        self.must_probe |= is_stalled || now_ms >= self.probed_ms + PROBE_MS;
+        if !self.is_silent && now_ms >= self.heard_ms + PROBE_MS + self.timeout_ms {
+            self.is_silent = true;
+            self.refuse_waiting(tell);
+        }
+    }
+
+    /// Closes every connection, and takes no more.
+    pub fn end(&mut self, tell: &mut impl FnMut(u64, Event)) {
+        self.is_lost = true;
+        for connection in std::mem::take(&mut self.connections).into_keys() {
+            tell(connection, Event::Closed(Closure::Unavailable));
+        }
+    }
+
+    /// Closes the connections that wait for their sessions.
+    pub fn refuse_waiting(&mut self, tell: &mut impl FnMut(u64, Event)) {
+        let waiting = self
+            .connections
+            .iter()
+            .filter(|(_, it)| !it.is_attached && !it.is_closing);
+        for connection in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let disconnect = Request::Disconnect {
+                publish_will: false,
+                expiry_seconds: None,
+            };
+            self.send(connection, &disconnect);
+            tell(connection, Event::Closed(Closure::Unavailable));
+        }
+    }
+
+    /// Takes a frame from the store, and tells connections their events.
+    pub fn receive(&mut self, frame: &Bytes, now_ms: u64, tell: &mut impl FnMut(u64, Event)) {
+        let mut pushes = &frame[..];
+        let Some(head) = EventHead::take(&mut pushes).filter(|it| it.version == VERSION) else {
+            return;
+        };
+        (self.heard_ms, self.is_silent) = (now_ms, false);
+        if head.is_unknown {
+            return self.end(tell);
+        }
+        self.must_resend |= head.has_gap;
+        self.take_outcomes(&head, now_ms, tell);
+        let is_open = self.confirmed >= self.channel;
+        if head.channel == self.channel && head.serial == self.serial {
+            self.serial += u64::from(!pushes.is_empty());
+            self.take_pushes(frame, pushes, head.store_id, tell);
+        } else if head.channel == self.channel && head.serial > self.serial
+            || head.channel == 0 && is_open
+        {
+            self.open_channel();
+            // A new store may not have been sent what is unanswered.
+            self.must_resend |= head.channel == 0;
+        }
+    }
+
+    fn take_outcomes(&mut self, head: &EventHead, now_ms: u64, tell: &mut impl FnMut(u64, Event)) {
+        let Some(known) = self.confirmed.checked_sub(head.first) else {
+            self.must_probe = true;
+            return;
+        };
+        for outcome in head.outcomes.iter().skip(known as usize) {
+            let Some(asker) = self.askers.pop_front() else {
+                break;
+            };
+            self.confirmed += 1;
+            self.answered_ms = now_ms;
+            match self.connections.get_mut(&asker) {
+                Some(it) if it.is_attached => tell(asker, Event::Answer(*outcome)),
+                Some(it) => it.early.push(*outcome),
+                None => {}
+            }
+        }
+        while let Some((_, connection)) = self.closing.pop_front_if(|it| it.0 < self.confirmed) {
+            self.connections.remove(&connection);
+        }
+        let is_answered = |batch: &mut Batch| batch.first + batch.count <= self.confirmed;
+        while let Some(batch) = self.batches.pop_front_if(is_answered) {
+            self.unanswered_bytes -= batch.ops.len();
+        }
+        self.unsent = self.unsent.min(self.batches.len());
+    }
+
+    fn take_pushes(
+        &mut self,
+        frame: &Bytes,
+        mut pushes: &[u8],
+        store_id: u64,
+        tell: &mut impl FnMut(u64, Event),
+    ) {
+        let mut bodies = Vec::new();
+        while let Some(push) = Push::take(&mut pushes) {
+            match push {
+                Push::Body(packed, expiry_seconds) => {
+                    bodies.push(unpack(packed).map(|message| Message {
+                        expiry_seconds,
+                        ..message
+                    }));
+                }
+                Push::Deliver {
+                    connection,
+                    body,
+                    number,
+                    packet_id,
+                    qos,
+                    retain,
+                    duplicate,
+                    identifiers,
+                } => {
+                    if let Some(Some(body)) = bodies.get(body)
+                        && self.is_new(connection, number)
+                    {
+                        let message = Message {
+                            qos,
+                            retain,
+                            ..body.map(|part| frame.slice_ref(part))
+                        };
+                        let delivery = Delivery {
+                            message,
+                            packet_id,
+                            duplicate,
+                            identifiers,
+                        };
+                        tell(connection, Event::Deliver(delivery));
+                    }
+                }
+                Push::Release {
+                    connection,
+                    number,
+                    packet_id,
+                } => {
+                    if self.is_new(connection, number) {
+                        tell(connection, Event::Release(packet_id));
+                    }
+                }
+                Push::Attached {
+                    connection,
+                    is_present,
+                    subscriptions,
+                } => {
+                    if let Some(it) = self.connections.get_mut(&connection)
+                        && !std::mem::replace(&mut it.is_attached, true)
+                    {
+                        let attached = Event::Attached {
+                            is_present,
+                            subscriptions,
+                            store_id,
+                        };
+                        tell(connection, attached);
+                        for outcome in std::mem::take(&mut it.early) {
+                            tell(connection, Event::Answer(outcome));
+                        }
+                    }
+                }
+                Push::Closed(connection, closure) => {
+                    if (self.connections.get(&connection)).is_some_and(|it| !it.is_closing) {
+                        self.connections.remove(&connection);
+                        tell(connection, Event::Closed(closure));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Notes a delivery; false if the connection has had it, or is gone.
+    fn is_new(&mut self, connection: u64, number: u64) -> bool {
+        self.connections.get_mut(&connection).is_some_and(|it| {
+            let is_new = number == 0 || number > it.delivered;
+            it.delivered = it.delivered.max(number);
+            is_new && !it.is_closing
+        })
+    }
+
+    fn open_channel(&mut self) {
+        let connections = self.connections.iter().filter(|(_, it)| !it.is_closing);
+        let open = Op::Open(connections.map(|(id, it)| (*id, it.is_attached)).collect());
+        self.append(NOBODY, |out| open.put(out));
+        (self.channel, self.serial) = (self.next_number(), 0);
+    }
+
+    fn next_number(&self) -> u64 {
+        self.confirmed + self.askers.len() as u64
+    }
+
+    fn append(&mut self, asker: u64, put: impl FnOnce(&mut Vec<u8>)) {
+        let is_full = |batch: &Batch| batch.ops.len() >= FRAME_BYTES;
+        if self.unsent == 0 || self.batches.back().is_none_or(is_full) {
+            self.batches.push_back(Batch {
+                first: self.next_number(),
+                count: 0,
+                ops: Vec::new(),
+            });
+            self.unsent += 1;
+        }
+        if let Some(batch) = self.batches.back_mut() {
+            let before = batch.ops.len();
+            put(&mut batch.ops);
+            batch.count += 1;
+            self.unanswered_bytes += batch.ops.len() - before;
+        }
+        self.askers.push_back(asker);
+    }
+}

@@ -1,0 +1,260 @@
+//! An account's MQTT sessions, queues and retained messages, as a state machine without I/O.
+//!
+//! Its driver offers it input and asks for [`Round`]s. It makes each round's record durable before it sends anything of that
+//! round, and starts over from the journal if that fails.
+//!
+//! - `state`: what is durable; `checkpoint`: keeps the journal short.
+//! - `edges`: ops in, outcomes and pushes out.
+//! - `sessions`: connecting, disconnecting, wills and expiry.
+//! - `subscriptions`, `retained`: the two indexes.
+//! - `publish`: from a message to queues; `delivery`: from queues to devices.
+
+mod checkpoint;
+mod delivery;
+mod edges;
+mod publish;
+mod retained;
+mod sessions;
+mod state;
+mod subscriptions;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use ahash::AHashMap;
+use bytes::Bytes;
+
+use self::checkpoint::Checkpoint;
+use self::delivery::Pace;
+use self::edges::Edge;
+use self::state::{Alteration, MessageId, Record, SessionKey};
+pub use self::state::{ReplayError, State};
+use self::subscriptions::Subscriptions;
+use crate::limits::{Limits, Stats};
+use crate::session::{Filter, Message};
+
+/// How often [`Store::tick`] is to be called.
+pub const TICK_MS: u64 = 250;
+/// The largest message. With the rest of its round it has to fit one entry of the replicated log.
+pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
+/// A round takes no more input once its record and frames have so many bytes.
+const ROUND_BYTES: usize = 1 << 20;
+
+/// Memory that is counted for each of these, besides its text.
+const SESSION_BYTES: usize = 512;
+const SUBSCRIPTION_BYTES: usize = 512;
+const MESSAGE_BYTES: usize = 128;
+const ENTRY_BYTES: usize = 64;
+
+pub enum Input {
+    /// From an edge. `is_remote` if it came through the tenant's account.
+    Frame { frame: Bytes, is_remote: bool },
+    /// From a NATS publisher, an import or another store.
+    Message {
+        message: Message<Bytes>,
+        /// Where to confirm it.
+        confirm: Option<Bytes>,
+    },
+}
+
+impl Input {
+    pub fn size(&self) -> usize {
+        size_of::<Input>()
+            + match self {
+                Input::Frame { frame, .. } => frame.len(),
+                Input::Message { message, .. } => message.size(),
+            }
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Round {
+    /// Empty if nothing has changed.
+    pub record: Vec<u8>,
+    /// This record begins a checkpoint.
+    pub begins_checkpoint: bool,
+    /// With this record, those before the last one that began a checkpoint are obsolete.
+    pub ends_checkpoint: bool,
+    /// Filters that got their first subscriber (`true`) or lost their last.
+    pub interest: Vec<(Arc<Filter>, bool)>,
+    pub frames: Vec<EventFrame>,
+    /// Wills, for NATS subscribers.
+    pub wills: Vec<Message<Bytes>>,
+    /// Reply subjects, and the number of sessions that got the message; `None` if it was refused.
+    pub confirmations: Vec<(Bytes, Option<usize>)>,
+}
+
+#[derive(Debug)]
+pub struct EventFrame {
+    pub edge: u64,
+    pub is_remote: bool,
+    pub frame: Bytes,
+}
+
+pub struct Store {
+    id: u64,
+    limits: Limits,
+    /// The server or the account has no storage or memory left.
+    is_starved: bool,
+    now_ms: u64,
+    state: State,
+    stats: Stats,
+    last_session: SessionKey,
+    last_message: MessageId,
+
+    by_client_id: AHashMap<Box<[u8]>, SessionKey>,
+    subscriptions: Subscriptions,
+    edges: BTreeMap<u64, Edge>,
+    /// Of sessions that have a connection and flights.
+    paces: BTreeMap<SessionKey, Pace>,
+    /// Sessions that may have something to send.
+    ready: BTreeSet<SessionKey>,
+    last_served: SessionKey,
+    session_deadlines: BTreeSet<(u64, SessionKey)>,
+    retained_deadlines: BTreeSet<(u64, MessageId)>,
+    checkpoint: Option<Checkpoint>,
+
+    record: Record,
+    /// Bytes of this round's pushes and wills.
+    output_bytes: usize,
+    round: Round,
+    /// A tick is due at the end of this round.
+    is_tick_due: bool,
+}
+
+impl Store {
+    /// `id` tells it from every other store, and stays the same across failovers.
+    pub fn new(id: u64, mut state: State, limits: Limits, now_ms: u64) -> Store {
+        let last_message = state.count_references();
+        let mut store = Store {
+            id,
+            limits,
+            is_starved: false,
+            now_ms,
+            stats: Stats::default(),
+            last_session: state.sessions.keys().next_back().map_or(0, |key| *key),
+            last_message,
+            state,
+            by_client_id: AHashMap::new(),
+            subscriptions: Subscriptions::default(),
+            edges: BTreeMap::new(),
+            paces: BTreeMap::new(),
+            ready: BTreeSet::new(),
+            last_served: 0,
+            session_deadlines: BTreeSet::new(),
+            retained_deadlines: BTreeSet::new(),
+            checkpoint: None,
+            record: Record::default(),
+            output_bytes: 0,
+            round: Round::default(),
+            is_tick_due: false,
+        };
+        store.index_edges();
+        store.index_sessions();
+        store.index_messages();
+        store
+    }
+
+    pub fn set_limits(&mut self, limits: Limits, is_starved: bool) {
+        (self.limits, self.is_starved) = (limits, is_starved);
+    }
+
+    pub fn stats(&self) -> Stats {
+        let connections = self.edges.values().map(|edge| edge.sessions.len());
+        Stats {
+            sessions: self.state.sessions.len() as u64,
+            connected_sessions: connections.sum::<usize>() as u64,
+            retained_messages: self.state.retained.len() as u64,
+            ..self.stats
+        }
+    }
+
+    /// Counts messages that the driver had no space for.
+    pub fn count_refused(&mut self, publishes: u64) {
+        self.stats.refused_publishes += publishes;
+    }
+
+    /// Has the next round look at timeouts. They count ticks, so a store that was held up gives nobody up for that.
+    pub fn tick(&mut self) {
+        self.is_tick_due = true;
+    }
+
+    /// Whether a round without input would do something.
+    pub fn has_work(&self) -> bool {
+        self.is_tick_due || !self.ready.is_empty() || self.checkpoint.is_some()
+    }
+
+    /// Whether ticks can be left out.
+    pub fn is_dormant(&self) -> bool {
+        self.edges.is_empty()
+            && self.session_deadlines.is_empty()
+            && self.retained_deadlines.is_empty()
+    }
+
+    /// Takes as much of the input as makes a round.
+    pub fn run(&mut self, inputs: &mut VecDeque<Input>, now_ms: u64) -> Round {
+        self.now_ms = now_ms;
+        self.begin_checkpoint();
+        self.expire();
+        while !self.is_round_full()
+            && let Some(input) = inputs.pop_front()
+        {
+            match input {
+                Input::Frame { frame, is_remote } => {
+                    if !self.receive(&frame, is_remote) {
+                        inputs.push_front(Input::Frame { frame, is_remote });
+                    }
+                }
+                Input::Message { message, confirm } => {
+                    let sessions = self.publish(&message.borrowed(), None).ok();
+                    let confirmation = confirm.map(|reply| (reply, sessions));
+                    self.round.confirmations.extend(confirmation);
+                }
+            }
+        }
+        if std::mem::take(&mut self.is_tick_due) {
+            self.watch_edges();
+            self.resend_overdue();
+        }
+        self.deliver();
+        self.finish_frames();
+        self.continue_checkpoint();
+        self.output_bytes = 0;
+        self.state.journal_bytes += self.record.0.len();
+        Round {
+            record: std::mem::take(&mut self.record.0),
+            interest: self.subscriptions.take_interest(),
+            ..std::mem::take(&mut self.round)
+        }
+    }
+
+    fn is_round_full(&self) -> bool {
+        self.record.0.len() + self.output_bytes >= ROUND_BYTES
+    }
+
+    /// Whether new sessions, subscriptions and messages are refused.
+    fn is_full(&self) -> bool {
+        self.is_starved || self.stats.state_bytes >= self.limits.max_state_bytes as u64
+    }
+
+    fn charge(&mut self, bytes: usize) {
+        self.stats.state_bytes += bytes as u64;
+    }
+
+    fn refund(&mut self, bytes: usize) {
+        self.stats.state_bytes -= bytes as u64;
+    }
+
+    /// Journals and applies a change to a session.
+    fn alter(&mut self, key: SessionKey, alteration: Alteration) {
+        let Some(session) = self.state.sessions.get_mut(&key) else {
+            return;
+        };
+        self.record.put_alteration(key, &alteration);
+        if let Some(entry) = session.alter(alteration) {
+            self.discard(&entry);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Keeps the journal short without stopping the store.
+//!
+//! A checkpoint journals every entity anew, a few in each round, between the ordinary changes. When it ends, the records before
+//! its beginning are obsolete. One that a failover interrupts does no harm.
+
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+
+use super::Store;
+use super::state::{Change, MessageId, SessionKey};
+
+/// A checkpoint begins when the journal is longer than twice the state plus this.
+const SLACK_BYTES: usize = 8 << 20;
+/// The same while storage is short.
+const STARVED_SLACK_BYTES: usize = 64 << 10;
+/// What a checkpoint adds to one record, give or take an entity.
+const STEP_BYTES: usize = 256 << 10;
+
+pub(super) struct Checkpoint {
+    /// The length of the journal before it.
+    obsolete_bytes: usize,
+    /// Later messages and sessions are journaled after its beginning anyway.
+    last_message: MessageId,
+    last_session: SessionKey,
+    next: Cursor,
+}
+
+/// Behind which entity it goes on. Sessions come first, because they drop their expired messages.
+enum Cursor {
+    Session(SessionKey),
+    Message(MessageId),
+    Retained(Bound<Box<[u8]>>),
+}
+
+impl Store {
+    pub(super) fn begin_checkpoint(&mut self) {
+        let slack = match self.is_starved {
+            true => STARVED_SLACK_BYTES,
+            false => SLACK_BYTES,
+        };
+        if self.state.journal_bytes > 2 * self.stats.state_bytes as usize + slack {
+            self.force_checkpoint();
+        }
+    }
+
+    /// Begins a checkpoint with the next record, unless one is under way.
+    pub(super) fn force_checkpoint(&mut self) {
+        if self.checkpoint.is_some() {
+            return;
+        }
+        self.record.begin();
+        self.round.begins_checkpoint = true;
+        self.checkpoint = Some(Checkpoint {
+            obsolete_bytes: self.state.journal_bytes,
+            last_message: self.last_message,
+            last_session: self.last_session,
+            next: Cursor::Session(0),
+        });
+    }
+
+    pub(super) fn continue_checkpoint(&mut self) {
+        let Some(mut checkpoint) = self.checkpoint.take() else {
+            return;
+        };
+        let end = self.record.begin().len() + STEP_BYTES;
+        while self.record.0.len() < end {
+            match self.journal_next(&checkpoint) {
+                Some(next) => checkpoint.next = next,
+                None => {
+                    for (edge, progress) in &self.state.edges {
+                        (self.record).put(&Change::Edge(*edge, Some(progress.clone())));
+                    }
+                    self.state.journal_bytes -= checkpoint.obsolete_bytes;
+                    self.round.ends_checkpoint = true;
+                    return;
+                }
+            }
+        }
+        self.checkpoint = Some(checkpoint);
+    }
+
+    /// `None` at the end.
+    fn journal_next(&mut self, checkpoint: &Checkpoint) -> Option<Cursor> {
+        Some(match &checkpoint.next {
+            Cursor::Session(after) => {
+                let rest = (Excluded(*after), Included(checkpoint.last_session));
+                let Some((&key, session)) = self.state.sessions.range(rest).next() else {
+                    return Some(Cursor::Message(0));
+                };
+                if !session.queue.iter().any(|entry| self.is_expired(entry)) {
+                    self.record.put_session(key, session);
+                    return Some(Cursor::Session(key));
+                }
+                for entry in self.withdraw(key, Store::is_expired) {
+                    self.stats.expired_messages += 1;
+                    self.discard(&entry);
+                }
+                Cursor::Session(key)
+            }
+            Cursor::Message(after) => {
+                let rest = (Excluded(*after), Included(checkpoint.last_message));
+                let Some((id, stored)) = self.state.messages.range(rest).next() else {
+                    return Some(Cursor::Retained(Unbounded));
+                };
+                self.record.put_message(*id, stored);
+                Cursor::Message(*id)
+            }
+            Cursor::Retained(after) => {
+                let rest = (after.as_ref().map(|it| &**it), Unbounded);
+                let (subject, id) = self.state.retained.range::<[u8], _>(rest).next()?;
+                (self.record).put(&Change::Retained(subject.clone(), Some(*id)));
+                Cursor::Retained(Excluded(subject.clone()))
+            }
+        })
+    }
+}

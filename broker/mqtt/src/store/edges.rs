@@ -1,0 +1,272 @@
+//! The store's side of its conversations with edges. See [`crate::frame`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ahash::AHashMap;
+
+use super::state::{Change, MessageId, Progress, SessionKey};
+use super::{EventFrame, Store, TICK_MS};
+use crate::binary::Binary;
+use crate::frame::{EventHead, Op, Push, RequestHead, VERSION};
+use crate::session::{Closure, Outcome, Request};
+
+/// An edge that is silent for so long has died: its sessions are detached and their wills published.
+const EDGE_TIMEOUT_MS: u64 = 15_000;
+const MAX_EDGES: usize = 10_000;
+/// No more of an edge's ops are applied while it has not confirmed so many outcomes.
+const MAX_UNCONFIRMED: usize = 4 << 20;
+
+#[derive(Default)]
+pub(super) struct Edge {
+    /// By connection.
+    pub sessions: BTreeMap<u64, SessionKey>,
+    /// 0 until the edge has opened one with this instance of the store.
+    pub channel: u64,
+    serial: u64,
+    silent_ms: u64,
+    /// Present while the way to the edge is congested: the sessions that wait for it.
+    pub held: Option<BTreeSet<SessionKey>>,
+
+    /// If this round has a frame for it: the number of the first op whose outcome to send.
+    answer_from: Option<u64>,
+    has_progressed: bool,
+    has_gap: bool,
+    pushes: Vec<u8>,
+    /// The messages among the pushes, and their positions.
+    pub bodies: AHashMap<MessageId, usize>,
+}
+
+impl Edge {
+    /// Returns the bytes that it added to the round.
+    pub fn push(&mut self, push: &Push<'_>) -> usize {
+        let before = self.pushes.len();
+        if self.channel != 0 {
+            push.put(&mut self.pushes);
+        }
+        self.pushes.len() - before
+    }
+
+    fn answer_from(&mut self, number: u64) {
+        self.answer_from = Some(self.answer_from.map_or(number, |from| from.min(number)));
+    }
+}
+
+impl Store {
+    /// The first round tells every known edge that it has no channel.
+    pub(super) fn index_edges(&mut self) {
+        for id in self.state.edges.keys() {
+            self.edges.entry(*id).or_default().answer_from(0);
+        }
+    }
+
+    /// Stops deliveries to an edge until the next tick.
+    pub fn hold(&mut self, edge: u64) {
+        if let Some(edge) = self.edges.get_mut(&edge) {
+            edge.held.get_or_insert_default();
+        }
+    }
+
+    pub(super) fn push(&mut self, edge: u64, push: &Push<'_>) {
+        if let Some(edge) = self.edges.get_mut(&edge) {
+            self.output_bytes += edge.push(push);
+        }
+    }
+
+    /// Applies a frame's new ops. False if the round filled up before the last.
+    pub(super) fn receive(&mut self, mut frame: &[u8], is_remote: bool) -> bool {
+        let Some(head) = RequestHead::take(&mut frame).filter(|it| it.version == VERSION) else {
+            return true;
+        };
+        let Some(mut progress) = self.admit(&head, is_remote) else {
+            return true;
+        };
+        let before = progress.applied;
+        let mut number = head.first;
+        let mut is_finished = true;
+        while number <= progress.applied
+            && progress.outcomes.len() < MAX_UNCONFIRMED
+            && let Some(op) = Op::take(&mut frame)
+        {
+            if number == progress.applied {
+                if self.is_round_full() {
+                    is_finished = false;
+                    break;
+                }
+                progress.applied += 1;
+                let outcome = self.apply(head.edge, progress.applied, op);
+                progress.outcomes.push_back(outcome);
+            }
+            number += 1;
+        }
+        if let Some(edge) = self.edges.get_mut(&head.edge) {
+            edge.silent_ms = 0;
+            edge.has_gap |= head.first > before;
+            edge.has_progressed |= progress.applied > before;
+            edge.answer_from(if head.is_probe { 0 } else { before });
+        }
+        self.state.edges.insert(head.edge, progress);
+        is_finished
+    }
+
+    /// Takes the edge's progress out of the state, without what it has confirmed. `None` if its frame is refused.
+    fn admit(&mut self, head: &RequestHead, is_remote: bool) -> Option<Progress> {
+        let known = self.state.edges.get(&head.edge);
+        if known.is_some_and(|it| it.is_remote != is_remote)
+            || known.is_none() && self.edges.len() >= MAX_EDGES
+        {
+            return None;
+        }
+        if head.confirmed > known.map_or(0, |it| it.applied) {
+            // That is journaled, so a deposed leader, which may not know the edge, cannot say it.
+            self.give_up(head.edge);
+            let head_out = EventHead {
+                is_unknown: true,
+                ..EventHead::default()
+            };
+            self.send(head.edge, is_remote, head_out, &[]);
+            return None;
+        }
+        self.edges.entry(head.edge).or_default();
+        let mut progress = self.state.edges.remove(&head.edge).unwrap_or_default();
+        progress.is_remote = is_remote;
+        let unconfirmed = (progress.applied - head.confirmed) as usize;
+        (progress.outcomes).drain(..progress.outcomes.len().saturating_sub(unconfirmed));
+        Some(progress)
+    }
+
+    fn apply(&mut self, edge: u64, next_number: u64, op: Op<'_>) -> Outcome {
+        match op {
+            Op::Open(connections) => self.open_channel(edge, next_number, &connections),
+            Op::Request(connection, Request::Connect(connect)) => {
+                self.connect(edge, connection, &connect);
+            }
+            Op::Request(connection, request) => {
+                let edge = self.edges.get(&edge);
+                return match edge.and_then(|it| it.sessions.get(&connection)) {
+                    Some(key) => self.serve(*key, request),
+                    None => Outcome::Detached,
+                };
+            }
+        }
+        Outcome::Done
+    }
+
+    fn serve(&mut self, key: SessionKey, request: Request<'_>) -> Outcome {
+        match request {
+            Request::Connect(_) => {}
+            Request::Disconnect {
+                publish_will,
+                expiry_seconds,
+            } => self.detach(key, publish_will, expiry_seconds),
+            Request::DropWill => self.update_status(key, |status| status.will = None),
+            Request::Subscribe {
+                filter,
+                options,
+                retained,
+            } => return self.subscribe(key, filter, options, retained),
+            Request::Unsubscribe(filter) => return self.unsubscribe(key, filter),
+            Request::Publish { message, packet_id } => {
+                return self.publish_from(key, &message, packet_id);
+            }
+            Request::Release(packet_id) => return self.release(key, packet_id),
+            Request::Received(packet_id) => return self.note_received(key, packet_id),
+            Request::Settle(packet_id) => self.settle(key, packet_id),
+        }
+        Outcome::Done
+    }
+
+    /// Repeats every push that the edge may have missed and still needs.
+    fn open_channel(&mut self, id: u64, channel: u64, connections: &[(u64, bool)]) {
+        let Some(edge) = self.edges.get_mut(&id) else {
+            return;
+        };
+        (edge.channel, edge.serial) = (channel, 0);
+        edge.pushes.clear();
+        edge.bodies.clear();
+        for (connection, is_attached) in connections {
+            let edge = self.edges.get(&id);
+            let Some(&key) = edge.and_then(|it| it.sessions.get(connection)) else {
+                let closure = match is_attached {
+                    true => Closure::TakenOver,
+                    false => Closure::Unavailable,
+                };
+                self.push(id, &Push::Closed(*connection, closure));
+                continue;
+            };
+            if !is_attached {
+                self.announce(key);
+            }
+            self.restart_delivery(key);
+        }
+    }
+
+    pub(super) fn watch_edges(&mut self) {
+        let mut dead = Vec::new();
+        for (id, edge) in &mut self.edges {
+            self.ready.extend(edge.held.take().into_iter().flatten());
+            edge.silent_ms += TICK_MS;
+            if edge.silent_ms > EDGE_TIMEOUT_MS {
+                dead.push(*id);
+            }
+        }
+        dead.into_iter().for_each(|edge| self.give_up(edge));
+    }
+
+    /// Forgets an edge. Its sessions are detached over the next rounds, by [`Store::expire`].
+    fn give_up(&mut self, id: u64) {
+        self.record.put(&Change::Edge(id, None));
+        self.state.edges.remove(&id);
+        if let Some(edge) = self.edges.remove(&id) {
+            let due = edge.sessions.into_values().map(|key| (0, key));
+            self.session_deadlines.extend(due);
+        }
+    }
+
+    /// Journals how far each edge has come, and makes the round's frames.
+    pub(super) fn finish_frames(&mut self) {
+        let is_due = |edge: &Edge| edge.answer_from.is_some() || !edge.pushes.is_empty();
+        let due = self.edges.iter().filter(|(_, edge)| is_due(edge));
+        for id in due.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let (Some(edge), Some(progress)) = (self.edges.get_mut(&id), self.state.edges.get(&id))
+            else {
+                continue;
+            };
+            if std::mem::take(&mut edge.has_progressed) {
+                (self.record).put(&Change::Edge(id, Some(progress.clone())));
+            }
+            let oldest = (progress.applied).saturating_sub(progress.outcomes.len() as u64);
+            let from = edge.answer_from.take().unwrap_or(progress.applied);
+            let first = from.max(oldest);
+            let outcomes = progress.outcomes.iter().skip((first - oldest) as usize);
+            let head = EventHead {
+                has_gap: std::mem::take(&mut edge.has_gap),
+                channel: edge.channel,
+                serial: edge.serial,
+                first,
+                outcomes: outcomes.copied().collect(),
+                ..EventHead::default()
+            };
+            let pushes = std::mem::take(&mut edge.pushes);
+            edge.serial += u64::from(!pushes.is_empty());
+            edge.bodies.clear();
+            self.send(id, progress.is_remote, head, &pushes);
+        }
+    }
+
+    fn send(&mut self, edge: u64, is_remote: bool, head: EventHead, pushes: &[u8]) {
+        let head = EventHead {
+            version: VERSION,
+            store_id: self.id,
+            ..head
+        };
+        let size = size_of::<EventHead>() + head.outcomes.len() + pushes.len();
+        let mut frame = Vec::with_capacity(size);
+        head.put(&mut frame);
+        frame.extend_from_slice(pushes);
+        self.round.frames.push(EventFrame {
+            edge,
+            is_remote,
+            frame: frame.into(),
+        });
+    }
+}

@@ -1,0 +1,399 @@
+//! From a published message to the queues of its subscribers. A message is kept once, however many wait for it.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use super::edges::Edge;
+use super::retained::retained_bytes;
+use super::state::{Alteration, Entry, MessageId, Session, SessionKey, State, Stored};
+use super::subscriptions::Group;
+use super::{ENTRY_BYTES, MAX_MESSAGE_BYTES, MESSAGE_BYTES, Store};
+use crate::binary::pack;
+use crate::session::{Filter, Message, Outcome, QoS, SubscriptionOptions};
+
+/// Connected members of a shared subscription that are compared for one message.
+const MAX_CANDIDATES: usize = 16;
+
+/// The store is full; nothing was changed.
+pub(super) struct Refused;
+
+pub(super) struct Recipient {
+    pub session: SessionKey,
+    pub qos: QoS,
+    pub retain: bool,
+    pub identifiers: Vec<u32>,
+    pub share: Option<Arc<Filter>>,
+}
+
+impl Recipient {
+    pub fn new(session: SessionKey, options: &SubscriptionOptions, qos: QoS, retain: bool) -> Self {
+        Recipient {
+            session,
+            qos: qos.min(options.qos),
+            retain: retain && options.retain_as_published,
+            identifiers: Vec::from_iter(Some(options.identifier).filter(|it| *it != 0)),
+            share: None,
+        }
+    }
+}
+
+fn entry_bytes(entry: &Entry) -> usize {
+    ENTRY_BYTES + size_of_val(&*entry.identifiers)
+}
+
+impl Store {
+    pub(super) fn index_messages(&mut self) {
+        let State {
+            sessions,
+            messages,
+            retained,
+            ..
+        } = &self.state;
+        let mut bytes: usize = (messages.values().map(|it| MESSAGE_BYTES + it.packed.len())).sum();
+        for entry in sessions.values().flat_map(|session| session.entries()) {
+            self.stats.queued_messages += 1;
+            bytes += entry_bytes(entry);
+        }
+        for (subject, id) in retained {
+            bytes += retained_bytes(subject);
+            self.retained_deadlines.extend(self.deadline_of(*id));
+        }
+        self.charge(bytes);
+    }
+
+    pub(super) fn publish_from(
+        &mut self,
+        key: SessionKey,
+        message: &Message<&[u8]>,
+        packet_id: u16,
+    ) -> Outcome {
+        let is_exactly_once = message.qos == QoS::ExactlyOnce;
+        if is_exactly_once && self.holds(key, packet_id) {
+            return Outcome::Duplicate;
+        }
+        let Ok(sessions) = self.publish(message, Some(key)) else {
+            return Outcome::QuotaExceeded;
+        };
+        if is_exactly_once {
+            self.alter(key, Alteration::Hold(packet_id));
+        }
+        match sessions {
+            0 => Outcome::NoSubscribers,
+            _ => Outcome::Done,
+        }
+    }
+
+    pub(super) fn release(&mut self, key: SessionKey, packet_id: u16) -> Outcome {
+        if !self.holds(key, packet_id) {
+            return Outcome::NotFound;
+        }
+        self.alter(key, Alteration::Release(packet_id));
+        Outcome::Done
+    }
+
+    fn holds(&self, key: SessionKey, packet_id: u16) -> bool {
+        let session = self.state.sessions.get(&key);
+        session.is_some_and(|it| it.unreleased.contains(&packet_id))
+    }
+
+    /// Returns how many sessions got the message. One that must be acknowledged is taken whole or not at all.
+    pub(super) fn publish(
+        &mut self,
+        message: &Message<&[u8]>,
+        from: Option<SessionKey>,
+    ) -> Result<usize, Refused> {
+        let recipients = self.recipients(message, from);
+        let wants_retaining = is_retained(message, from) && !message.payload.is_empty();
+        let needs_space = wants_retaining || recipients.iter().any(|it| it.qos > QoS::AtMostOnce);
+        let is_acknowledged = message.qos > QoS::AtMostOnce;
+        if message.size() > MAX_MESSAGE_BYTES || is_acknowledged && needs_space && self.is_full() {
+            self.stats.refused_publishes += 1;
+            return Err(Refused);
+        }
+        if is_acknowledged && wants_retaining && !self.may_retain(message.subject) {
+            self.stats.refused_retained += 1;
+            return Err(Refused);
+        }
+        Ok(self.distribute(message, from, recipients))
+    }
+
+    /// For wills, whose publisher cannot try again.
+    pub(super) fn publish_always(&mut self, message: &Message<&[u8]>, from: Option<SessionKey>) {
+        let recipients = self.recipients(message, from);
+        self.distribute(message, from, recipients);
+    }
+
+    fn distribute(
+        &mut self,
+        message: &Message<&[u8]>,
+        from: Option<SessionKey>,
+        recipients: Vec<Recipient>,
+    ) -> usize {
+        let mut is_kept = false;
+        if is_retained(message, from) {
+            is_kept = !message.payload.is_empty();
+            if is_kept && (self.is_full() || !self.may_retain(message.subject)) {
+                self.stats.refused_retained += 1;
+                is_kept = false;
+            }
+            if !is_kept {
+                // No value is better than an outdated one.
+                self.set_retained(message.subject, None);
+            }
+        }
+        if !is_kept && recipients.is_empty() {
+            return 0;
+        }
+        let lifetime_ms = message.expiry_seconds.map(|it| u64::from(it) * 1000);
+        let stored = Stored {
+            packed: pack(message),
+            // Even with an interval of 0 it reaches who is connected.
+            expires_ms: lifetime_ms.map(|ms| self.now_ms + ms.max(1)),
+            // Until this function ends.
+            references: 1,
+        };
+        self.last_message += 1;
+        let id = self.last_message;
+        if is_kept || recipients.iter().any(|it| !self.bypasses_queue(it)) {
+            self.record.put_message(id, &stored);
+        }
+        self.charge(MESSAGE_BYTES + stored.packed.len());
+        self.state.messages.insert(id, stored);
+        if is_kept {
+            self.set_retained(message.subject, Some(id));
+        }
+        // Before any queue grows, so that only a journaled message is queued.
+        let (direct, queued): (Vec<_>, Vec<_>) =
+            (recipients.into_iter()).partition(|it| self.bypasses_queue(it));
+        let mut sessions = direct.len();
+        for recipient in direct {
+            let key = recipient.session;
+            if let Some(entry) = self.entry(id, recipient) {
+                self.send_unqueued(key, &entry);
+            }
+        }
+        for recipient in queued {
+            sessions += usize::from(self.enqueue(id, recipient));
+        }
+        self.dereference(id);
+        sessions
+    }
+
+    /// QoS 0 is queued only to keep its place behind others.
+    fn bypasses_queue(&self, recipient: &Recipient) -> bool {
+        let session = || self.state.sessions.get(&recipient.session);
+        recipient.qos == QoS::AtMostOnce && session().is_none_or(|it| it.queue.is_empty())
+    }
+
+    /// Each subscribing session once, and one member of each shared subscription.
+    fn recipients(&mut self, message: &Message<&[u8]>, from: Option<SessionKey>) -> Vec<Recipient> {
+        let (state, edges) = (&self.state, &self.edges);
+        let (mut recipients, mut groups) = (Vec::new(), 0);
+        self.subscriptions.for_each_match(message.subject, |group| {
+            groups += 1;
+            if !group.filter.share.is_empty() {
+                return recipients.extend(choose(group, message.qos, message.retain, state, edges));
+            }
+            let members = group.members.iter();
+            let members = members.filter(|(key, it)| !(it.no_local && from == Some(**key)));
+            let members =
+                members.map(|(key, it)| Recipient::new(*key, it, message.qos, message.retain));
+            recipients.extend(members);
+        });
+        if groups > 1 {
+            recipients.sort_by_key(|it| (it.session, it.share.is_some()));
+            recipients.dedup_by(|next, kept| {
+                let is_same = next.session == kept.session && next.share.is_none();
+                if is_same {
+                    kept.qos = kept.qos.max(next.qos);
+                    kept.retain |= next.retain;
+                    kept.identifiers.append(&mut next.identifiers);
+                }
+                is_same
+            });
+        }
+        recipients.retain(|it| it.qos > QoS::AtMostOnce || self.owner(it.session).is_some());
+        recipients
+    }
+
+    fn entry(&self, id: MessageId, recipient: Recipient) -> Option<Entry> {
+        Some(Entry {
+            message: id,
+            size: self.state.messages.get(&id)?.packed.len() as u32,
+            qos: recipient.qos,
+            retain: recipient.retain,
+            identifiers: recipient.identifiers,
+            share: recipient.share,
+        })
+    }
+
+    /// False if the session's queue is full.
+    pub(super) fn enqueue(&mut self, id: MessageId, recipient: Recipient) -> bool {
+        let key = recipient.session;
+        let Some(entry) = self.entry(id, recipient) else {
+            return false;
+        };
+        let limits = self.limits;
+        // One message's fan-out may pass the store's limit, but not by much.
+        let is_overdrawn = self.stats.state_bytes / 9 >= limits.max_state_bytes as u64 / 8;
+        let is_full = |session: &Session| {
+            session.queue.len() + session.flights.len() >= limits.max_queued_messages
+                || session.queued_bytes >= limits.max_queued_bytes
+                || is_overdrawn && entry.retain
+        };
+        while self.state.sessions.get(&key).is_none_or(|it| is_full(it)) {
+            if !self.drop_expired_head(key) {
+                self.stats.dropped_messages += 1;
+                return false;
+            }
+        }
+        self.stats.queued_messages += 1;
+        self.charge(entry_bytes(&entry));
+        self.reference(id);
+        self.alter(key, Alteration::Enqueue(entry));
+        if self.owner(key).is_some() {
+            self.ready.insert(key);
+        }
+        true
+    }
+
+    pub(super) fn is_expired(&self, entry: &Entry) -> bool {
+        let stored = self.state.messages.get(&entry.message);
+        stored.is_none_or(|it| it.is_expired(self.now_ms))
+    }
+
+    pub(super) fn drop_expired_head(&mut self, key: SessionKey) -> bool {
+        let head = self
+            .state
+            .sessions
+            .get(&key)
+            .and_then(|it| it.queue.front());
+        let is_expired = head.is_some_and(|entry| self.is_expired(entry));
+        if is_expired {
+            self.stats.expired_messages += 1;
+            self.alter(key, Alteration::Dequeue);
+        }
+        is_expired
+    }
+
+    /// Takes entries out of a session's queue, and journals the whole session. The caller discards them.
+    pub(super) fn withdraw(
+        &mut self,
+        key: SessionKey,
+        is_withdrawn: impl Fn(&Store, &Entry) -> bool,
+    ) -> Vec<Entry> {
+        let Some(mut session) = self.state.sessions.remove(&key) else {
+            return Vec::new();
+        };
+        let queue = std::mem::take(&mut session.queue).into_iter();
+        let (withdrawn, kept): (Vec<_>, Vec<_>) = queue.partition(|it| is_withdrawn(self, it));
+        session.queue = kept.into();
+        session.recount();
+        self.record.put_session(key, &session);
+        self.state.sessions.insert(key, session);
+        withdrawn
+    }
+
+    /// Passes what shared subscriptions have queued for a disconnected session to their other members.
+    pub(super) fn reassign_shared(&mut self, key: SessionKey) {
+        let session = self.state.sessions.get(&key);
+        if session.is_some_and(|it| it.queue.iter().any(|entry| entry.share.is_some())) {
+            for entry in self.withdraw(key, |_, entry| entry.share.is_some()) {
+                if !self.reassign(&entry) && entry.qos > QoS::AtMostOnce {
+                    // The session has left the group since, and was its last member.
+                    self.stats.dropped_messages += 1;
+                }
+                self.discard(&entry);
+            }
+        }
+    }
+
+    /// Discards the entries of a session that has ended. Other members get the shared ones, unless that could deliver a QoS 2
+    /// message twice.
+    pub(super) fn abandon_entries(&mut self, session: &Session) {
+        for (position, entry) in session.entries().enumerate() {
+            if position >= session.flights.len() || entry.qos != QoS::ExactlyOnce {
+                self.reassign(entry);
+            }
+            self.discard(entry);
+        }
+    }
+
+    /// False if the entry belongs to no shared subscription that has members.
+    fn reassign(&mut self, entry: &Entry) -> bool {
+        let share = entry.share.as_ref();
+        let group = share.and_then(|filter| self.subscriptions.group_mut(filter));
+        let (state, edges) = (&self.state, &self.edges);
+        let chosen = group.and_then(|it| choose(it, entry.qos, entry.retain, state, edges));
+        chosen.map(|it| self.enqueue(entry.message, it)).is_some()
+    }
+
+    /// Accounts for an entry that has left its session.
+    pub(super) fn discard(&mut self, entry: &Entry) {
+        self.stats.queued_messages -= 1;
+        self.refund(entry_bytes(entry));
+        self.dereference(entry.message);
+    }
+
+    pub(super) fn reference(&mut self, id: MessageId) {
+        if let Some(stored) = self.state.messages.get_mut(&id) {
+            stored.references += 1;
+        }
+    }
+
+    pub(super) fn dereference(&mut self, id: MessageId) {
+        if let std::collections::btree_map::Entry::Occupied(mut stored) =
+            self.state.messages.entry(id)
+        {
+            stored.get_mut().references -= 1;
+            if stored.get().references == 0 {
+                let bytes = MESSAGE_BYTES + stored.remove().packed.len();
+                self.refund(bytes);
+            }
+        }
+    }
+}
+
+/// Only the store's own devices set retained messages: others reach it only while somebody subscribes.
+fn is_retained(message: &Message<&[u8]>, from: Option<SessionKey>) -> bool {
+    message.retain && from.is_some()
+}
+
+/// The next member in rotation that is connected and has no backlog. Failing that, the connected one with the least backlog;
+/// failing that, the next one that is offline.
+fn choose(
+    group: &mut Group,
+    qos: QoS,
+    retain: bool,
+    state: &State,
+    edges: &BTreeMap<u64, Edge>,
+) -> Option<Recipient> {
+    let later = (group.members).range((Excluded(group.last_chosen), Unbounded));
+    let mut rotation = later.chain(group.members.range(..=group.last_chosen));
+    let backlog = |key: &SessionKey| {
+        let session = state.sessions.get(key)?;
+        let owner = session.status.owner?;
+        let waiting = session.queue.len() + session.flights.len() + 1;
+        let is_reachable = edges.get(&owner.edge)?.channel != 0;
+        is_reachable.then(|| waiting.saturating_sub(owner.window.into()))
+    };
+    let connected = (rotation.clone()).filter_map(|member| Some((backlog(member.0)?, member)));
+    let mut best: Option<(usize, _)> = None;
+    for candidate in connected.take(MAX_CANDIDATES) {
+        if best.is_none_or(|(least, _)| candidate.0 < least) {
+            best = Some(candidate);
+        }
+        if candidate.0 == 0 {
+            break;
+        }
+    }
+    let offline = || rotation.find(|(_, options)| options.qos > QoS::AtMostOnce);
+    let (key, options) = best.map(|(_, member)| member).or_else(offline)?;
+    let recipient = Recipient {
+        share: Some(group.filter.clone()),
+        ..Recipient::new(*key, options, qos, retain)
+    };
+    group.last_chosen = recipient.session;
+    Some(recipient)
+}

@@ -1,0 +1,149 @@
+//! Which sessions subscribe to a subject.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ahash::AHashMap;
+use subject::{Matches, Sublist};
+
+use super::state::{Alteration, SessionKey};
+use super::{SUBSCRIPTION_BYTES, Store};
+use crate::session::{Filter, Outcome, RetainHandling, SubscriptionOptions};
+
+/// Of a filter's subject and share name together.
+const MAX_FILTER_BYTES: usize = 4096;
+
+pub(super) fn subscription_bytes(filter: &Filter) -> usize {
+    SUBSCRIPTION_BYTES + 4 * (filter.subject.len() + filter.share.len())
+}
+
+/// The subscribers of one filter.
+pub(super) struct Group {
+    pub filter: Arc<Filter>,
+    pub members: BTreeMap<SessionKey, SubscriptionOptions>,
+    /// The member that a shared subscription chose last.
+    pub last_chosen: SessionKey,
+}
+
+#[derive(Default)]
+pub(super) struct Subscriptions {
+    ids: AHashMap<Arc<Filter>, u64>,
+    groups: AHashMap<u64, Group>,
+    last_id: u64,
+    index: Sublist<u64>,
+    matches: Matches<u64>,
+    interest: Vec<(Arc<Filter>, bool)>,
+}
+
+impl Subscriptions {
+    pub fn insert(&mut self, filter: &Arc<Filter>, key: SessionKey, options: SubscriptionOptions) {
+        let id = *self.ids.entry(filter.clone()).or_insert_with(|| {
+            self.last_id += 1;
+            for subject in filter.subjects() {
+                self.index.insert(subject, None, self.last_id);
+            }
+            self.interest.push((filter.clone(), true));
+            self.last_id
+        });
+        let group = self.groups.entry(id).or_insert_with(|| Group {
+            filter: filter.clone(),
+            members: BTreeMap::new(),
+            last_chosen: 0,
+        });
+        group.members.insert(key, options);
+    }
+
+    fn remove(&mut self, filter: &Arc<Filter>, key: SessionKey) {
+        let Some(group) = self.group_mut(filter) else {
+            return;
+        };
+        group.members.remove(&key);
+        if group.members.is_empty()
+            && let Some(id) = self.ids.remove(filter)
+        {
+            self.groups.remove(&id);
+            for subject in filter.subjects() {
+                self.index.remove(subject, None, &id);
+            }
+            self.interest.push((filter.clone(), false));
+        }
+    }
+
+    pub fn group_mut(&mut self, filter: &Filter) -> Option<&mut Group> {
+        self.groups.get_mut(self.ids.get(filter)?)
+    }
+
+    pub fn for_each_match(&mut self, subject: &[u8], mut visit: impl FnMut(&mut Group)) {
+        self.matches.clear();
+        self.index.match_into(subject, &mut self.matches);
+        for id in self.matches.plain() {
+            if let Some(group) = self.groups.get_mut(id)
+                && !group.filter.hides(subject)
+            {
+                visit(group);
+            }
+        }
+    }
+
+    pub fn take_interest(&mut self) -> Vec<(Arc<Filter>, bool)> {
+        std::mem::take(&mut self.interest)
+    }
+}
+
+impl Store {
+    pub(super) fn subscribe(
+        &mut self,
+        key: SessionKey,
+        filter: Filter,
+        options: SubscriptionOptions,
+        retained: RetainHandling,
+    ) -> Outcome {
+        let Some(session) = self.state.sessions.get(&key) else {
+            return Outcome::Detached;
+        };
+        let is_new = session.find(&filter).is_err();
+        let is_allowed = !self.is_full()
+            && session.subscriptions.len() < self.limits.max_session_subscriptions
+            && filter.subject.len() + filter.share.len() <= MAX_FILTER_BYTES
+            && subject::is_valid_subscribe(&filter.subject);
+        if is_new && !is_allowed {
+            self.stats.refused_subscriptions += 1;
+            return Outcome::QuotaExceeded;
+        }
+        if is_new {
+            self.stats.subscriptions += 1;
+            self.charge(subscription_bytes(&filter));
+        }
+        let known = self.subscriptions.group_mut(&filter);
+        let filter = known.map_or_else(|| Arc::new(filter), |group| group.filter.clone());
+        self.subscriptions.insert(&filter, key, options);
+        self.alter(key, Alteration::Subscribe(filter.clone(), options));
+        let wants_retained = match retained {
+            RetainHandling::Always => true,
+            RetainHandling::IfNew => is_new,
+            RetainHandling::Never => false,
+        };
+        if wants_retained && filter.share.is_empty() {
+            self.send_retained(key, &filter, options);
+        }
+        Outcome::Done
+    }
+
+    /// What is queued for the subscription is still delivered.
+    pub(super) fn unsubscribe(&mut self, key: SessionKey, filter: Filter) -> Outcome {
+        let session = self.state.sessions.get(&key);
+        if session.is_none_or(|it| it.find(&filter).is_err()) {
+            return Outcome::NotFound;
+        }
+        let filter = Arc::new(filter);
+        self.unindex_subscription(key, &filter);
+        self.alter(key, Alteration::Unsubscribe(filter));
+        Outcome::Done
+    }
+
+    pub(super) fn unindex_subscription(&mut self, key: SessionKey, filter: &Arc<Filter>) {
+        self.subscriptions.remove(filter, key);
+        self.stats.subscriptions -= 1;
+        self.refund(subscription_bytes(filter));
+    }
+}

@@ -1,0 +1,245 @@
+use super::*;
+use crate::session::QoS::{AtLeastOnce, AtMostOnce};
+use crate::session::{Closure, Will};
+use crate::store::ReplayError;
+
+fn with_will(id: &str, delay_seconds: u32) -> Connect<'_> {
+    let message = message("will", id);
+    Connect {
+        will: Some(Will {
+            message,
+            delay_seconds,
+        }),
+        ..persistent(id)
+    }
+}
+
+#[test]
+fn a_session_resumes_elsewhere_within_its_new_window() {
+    let mut world = World::new(Limits::default());
+    let (reader, writer) = (world.device("reader"), world.device("writer"));
+    world.subscribe(reader, "a.>", AtLeastOnce);
+    for payload in ["1", "2", "3", "4", "5"] {
+        assert_eq!(world.publish(writer, message("a", payload)), Outcome::Done);
+    }
+    let first = world.deliveries(reader);
+    assert_eq!(first.len(), 4);
+    world.fail_over();
+    assert_eq!(world.take(reader), [], "a failover repeats nothing");
+
+    let narrow = Connect {
+        window: 1,
+        ..persistent("reader")
+    };
+    let (again, is_present) = world.connect(1, narrow);
+    assert!(is_present);
+    assert_eq!(world.take(reader), [Event::Closed(Closure::TakenOver)]);
+    let repeated = Delivery {
+        duplicate: true,
+        ..first[0].clone()
+    };
+    assert_eq!(world.deliveries(again), [repeated]);
+    world.send(again, Request::Settle(first[0].packet_id));
+    assert_eq!(world.drain(again), ["2", "3", "4", "5"]);
+    world.check_replay();
+}
+
+#[test]
+fn wills_are_published_once_when_due() {
+    let mut world = World::new(Limits::default());
+    let watcher = world.device("watcher");
+    world.subscribe(watcher, "will", AtLeastOnce);
+    let [polite, abrupt, late, back] = [("polite", 0), ("abrupt", 0), ("late", 3), ("back", 3)]
+        .map(|(id, delay)| world.connect(0, with_will(id, delay)).0);
+    let stranded = world.connect(1, with_will("stranded", 0)).0;
+    world.disconnect(polite, false);
+    for device in [abrupt, late, back] {
+        world.disconnect(device, true);
+    }
+    assert_eq!(world.drain(watcher), ["abrupt"]);
+    world.device("back");
+    world.fail_over();
+    world.cut = vec![1];
+    world.wait(4);
+    assert_eq!(world.drain(watcher), ["late"]);
+    world.wait(15);
+    assert_eq!(world.drain(watcher), ["stranded"]);
+    world.cut.clear();
+    world.wait(2);
+    assert_eq!(world.take(stranded), [Event::Closed(Closure::Unavailable)]);
+    assert_eq!(world.wills.len(), 3);
+    world.check_replay();
+}
+
+#[test]
+fn sessions_and_messages_expire() {
+    let mut world = World::new(Limits::default());
+    let brief = |id| Connect {
+        expiry_seconds: 5,
+        ..persistent(id)
+    };
+    let writer = world.device("writer");
+    for id in ["early", "late"] {
+        let device = world.connect(0, brief(id)).0;
+        world.subscribe(device, "a", AtLeastOnce);
+        world.disconnect(device, false);
+    }
+    for seconds in [2, 10] {
+        let message = Message {
+            expiry_seconds: Some(seconds),
+            ..retained("a", "x")
+        };
+        world.publish(writer, message);
+    }
+    world.wait(3);
+    let early = world.connect(0, brief("early")).0;
+    let left = world
+        .deliveries(early)
+        .into_iter()
+        .map(|it| it.message.expiry_seconds);
+    assert_eq!(left.collect::<Vec<_>>(), [Some(7)]);
+    world.wait(8);
+    assert!(!world.connect(0, brief("late")).1);
+    let stats = world.store.stats();
+    assert_eq!((stats.retained_messages, stats.expired_sessions), (0, 1));
+    world.check_replay();
+}
+
+#[test]
+fn a_shared_subscription_delivers_each_message_to_one_member() {
+    let mut world = World::new(Limits::default());
+    let writer = world.device("writer");
+    let members = ["a", "b", "gone"].map(|id| world.device(id));
+    for member in members {
+        world.subscribe(member, "group:s", AtLeastOnce);
+    }
+    let payloads: Vec<_> = (10..40).map(|it| it.to_string()).collect();
+    for payload in &payloads {
+        world.publish(writer, message("s", payload));
+    }
+    let fresh = Connect {
+        clean_start: true,
+        ..persistent("gone")
+    };
+    world.connect(1, fresh);
+    let (a, b) = (world.drain(members[0]), world.drain(members[1]));
+    assert_eq!((a.len(), b.len()), (15, 15));
+    let mut all = [a, b].concat();
+    all.sort();
+    assert_eq!(all, payloads);
+    world.check_replay();
+}
+
+#[test]
+fn limits_refuse_and_count() {
+    let mut world = World::new(Limits {
+        max_sessions: 2,
+        max_session_subscriptions: 1,
+        max_queued_messages: 2,
+        max_retained_messages: 1,
+        max_state_bytes: 10_000,
+        ..Limits::default()
+    });
+    let (reader, writer) = (world.device("reader"), world.device("writer"));
+    let third = world.open(0, persistent("third"));
+    assert_eq!(world.take(third), [Event::Closed(Closure::QuotaExceeded)]);
+    world.subscribe(reader, "a", AtLeastOnce);
+    let full = Outcome::QuotaExceeded;
+    assert_eq!(world.ask(reader, subscription("b", AtMostOnce)), full);
+    assert_eq!(
+        world.publish(writer, retained("r", "1")),
+        Outcome::NoSubscribers
+    );
+    assert_eq!(world.publish(writer, retained("s", "1")), full);
+    for payload in ["1", "2", "3"] {
+        world.publish(writer, message("a", payload));
+    }
+    assert_eq!(world.drain(reader), ["1", "2"]);
+    assert_eq!(
+        world.publish(writer, message("a", &"x".repeat(10_000))),
+        Outcome::Done
+    );
+    assert_eq!(world.publish(writer, message("a", "no space")), full);
+    assert_eq!(world.drain(reader).len(), 1);
+    assert_eq!(world.publish(writer, message("a", "space")), Outcome::Done);
+    let it = world.store.stats();
+    let refused = [
+        it.refused_sessions,
+        it.refused_subscriptions,
+        it.refused_retained,
+    ];
+    assert_eq!(
+        (refused, it.refused_publishes, it.dropped_messages),
+        ([1; 3], 1, 1)
+    );
+}
+
+#[test]
+fn only_the_unacknowledged_is_resent_and_packet_ids_wrap() {
+    let mut world = World::new(Limits::default());
+    let impatient = Connect {
+        resend_ms: 1000,
+        ..persistent("reader")
+    };
+    let reader = world.connect(0, impatient).0;
+    world.subscribe(reader, "a", AtLeastOnce);
+    world.store.state.sessions.get_mut(&1).unwrap().sent = 65_533;
+    for payload in ["1", "2", "3"] {
+        world.publish(reader, message("a", payload));
+    }
+    let ids = |world: &mut World| -> Vec<_> {
+        let deliveries = world.deliveries(reader).into_iter();
+        deliveries.map(|it| (it.packet_id, it.duplicate)).collect()
+    };
+    assert_eq!(
+        ids(&mut world),
+        [(65_534, false), (65_535, false), (1, false)]
+    );
+    world.send(reader, Request::Settle(1));
+    world.send(reader, Request::Settle(0));
+    world.wait(2);
+    assert_eq!(ids(&mut world), [(65_534, true), (65_535, true)]);
+}
+
+#[test]
+fn the_journal_stays_short_while_old_state_survives() {
+    let mut world = World::new(Limits::default());
+    let (away, busy) = (world.device("away"), world.device("busy"));
+    world.subscribe(away, "old.*", AtLeastOnce);
+    world.subscribe(busy, "new", AtLeastOnce);
+    world.disconnect(away, false);
+    let payload = "x".repeat(100_000);
+    for number in 0..10 {
+        world.publish(busy, retained(&format!("old.{number}"), &payload));
+    }
+    for _ in 0..400 {
+        world.publish(busy, message("new", &payload));
+        assert_eq!(world.drain(busy).len(), 1);
+    }
+    assert!(world.journal.iter().map(Vec::len).sum::<usize>() < 12 << 20);
+    world.check_replay();
+    world.fail_over();
+    let back = world.device("away");
+    assert_eq!(world.drain(back).len(), 10);
+}
+
+/// `format-1.bin` must never change. It has a connected session with a will, two subscriptions, QoS 2 exchanges in every state,
+/// and a retained message.
+#[test]
+fn a_journal_of_format_1_is_read() {
+    let mut world = World::new(Limits::default());
+    world.journal.push(include_bytes!("format-1.bin").to_vec());
+    world.fail_over();
+    world.cut = vec![0];
+    let reader = world.connect(1, persistent("reader")).0;
+    assert_eq!(
+        world.events.get_mut(&reader).unwrap().remove(0),
+        Event::Release(2)
+    );
+    assert_eq!(world.drain(reader), ["2", "3", "4", "5"]);
+    assert_eq!(world.ask(reader, Request::Release(1)), Outcome::NotFound);
+    assert_eq!(world.ask(reader, Request::Release(2)), Outcome::Done);
+    let stats = world.store.stats();
+    assert_eq!((stats.subscriptions, stats.retained_messages), (2, 1));
+    assert_eq!(State::default().replay(&[2, 0]), Err(ReplayError::Newer(2)));
+}
