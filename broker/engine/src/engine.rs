@@ -18,6 +18,7 @@ mod inspect;
 mod leaving;
 mod leftovers;
 mod mending;
+mod mqtt_store;
 mod relocation;
 mod repacking;
 mod running;

@@ -75,6 +75,8 @@ pub struct Ceilings {
     pub max_buffered_bytes: usize,
     /// The feature level is not raised above this.
     pub max_feature_level: Level,
+    /// Of each account's MQTT session store.
+    pub mqtt: mqtt::limits::Limits,
 }
 
 impl Default for Ceilings {
@@ -90,6 +92,7 @@ impl Default for Ceilings {
             max_buffered_messages: 100_000,
             max_buffered_bytes: 128 * 1024 * 1024,
             max_feature_level: Level::NEWEST,
+            mqtt: mqtt::limits::Limits::default(),
         }
     }
 }

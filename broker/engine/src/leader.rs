@@ -71,6 +71,8 @@ pub struct Leadership {
     is_renewing: AtomicBool,
 
     pub(crate) order: order::Order,
+    /// Present if the stream holds an account's MQTT sessions.
+    pub(crate) mqtt_stats: Mutex<Option<mqtt::limits::Stats>>,
     /// How many changes of the configuration this leader works by.
     configs_followed: watch::Sender<u64>,
     /// Whether it hears nothing more from clients.
@@ -233,6 +235,7 @@ fn begin(replica: &LocalStream) -> Arc<Leadership> {
         is_renewing: AtomicBool::new(false),
 
         order: order::Order::new(replica.env.is_clustered()),
+        mqtt_stats: Mutex::default(),
         configs_followed: watch::Sender::default(),
         is_over: watch::Sender::default(),
     });

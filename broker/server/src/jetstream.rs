@@ -304,6 +304,7 @@ fn ceilings(options: &settings::options::JetStream) -> Ceilings {
         max_buffered_messages: count(options.max_buffered_messages),
         max_buffered_bytes: count(options.max_buffered_bytes),
         max_feature_level: options.max_feature_level.map_or(Level::NEWEST, Level),
+        mqtt: mqtt::limits::Limits::default(),
     }
 }
 

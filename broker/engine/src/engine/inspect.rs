@@ -86,6 +86,15 @@ impl Engine {
         reserved
     }
 
+    /// The MQTT session stores that run on this server, by account.
+    pub fn mqtt_stats(&self) -> Vec<(String, mqtt::limits::Stats)> {
+        let replicas = self.replicas().into_iter();
+        let stats = |replica: &LocalStream| *replica.leadership()?.mqtt_stats.lock();
+        replicas
+            .filter_map(|replica| stats(&replica).map(|stats| (replica.account(), stats)))
+            .collect()
+    }
+
     /// `None` on a standalone server.
     pub fn meta_cluster(&self) -> Option<MetaCluster> {
         self.meta_info(self.waiting_requests())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use consensus::Role;
 use jetstream::consumer::End;
 
-use super::{changes, transfer};
+use super::{changes, mqtt_store, transfer};
 use crate::api::backup::restore;
 use crate::api::{self, Api};
 use crate::cluster::Cluster;
@@ -38,9 +38,11 @@ pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
                 api.spawn(async move { changes::conform(&leading, &replica).await });
             }
             api::announce(&api, &replica);
+            let leadership = leader.leadership().clone();
             tokio::select! {
                 biased;
                 () = leader.run() => {}
+                () = mqtt_store::run(&replica, &leadership, role_count) => {}
                 is_due = transfer::until_suspended(&api, &replica) => is_cut_over_due = is_due,
             }
         };

@@ -339,6 +339,11 @@ impl Outcome {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Published { position, outcome } => {
+                    if let Some(requester) = request.take() {
+                        let answer = outcome.map(|ack| Answer::Published { seq: ack.seq });
+                        self.answers.push((requester, answer));
+                        continue;
+                    }
                     // An atomic batch has one publisher, whichever message decided.
                     let reply = match &publishers[..] {
                         [only] => Some(only),

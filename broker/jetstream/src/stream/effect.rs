@@ -62,6 +62,8 @@ pub enum Effect {
 /// The answer to a command that is not a publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
+    /// The message is stored.
+    Published { seq: u64 },
     /// The message is gone.
     MsgDeleted,
     /// So many messages are gone.

@@ -1,0 +1,203 @@
+//! Runs an account's MQTT session store on the leader of the stream that holds its journal.
+
+mod inbox;
+mod journal;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use mqtt::frame;
+use mqtt::limits::STREAM;
+use mqtt::session::Filter;
+use mqtt::store::{Round, Store, TICK_MS};
+use tokio::time::{Instant, sleep, sleep_until};
+use wire::mqtt::StoreQueue;
+
+use self::inbox::{Frames, Inbox, Messages};
+use self::journal::{Failure, Journal};
+use crate::budget::Holding;
+use crate::bus::{Handler, Outgoing, SubscriptionId};
+use crate::leader::Leadership;
+use crate::replica::Replica;
+
+/// Pause before a store whose journal failed starts over.
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
+const MAX_RESTART_PAUSE: Duration = Duration::from_secs(30);
+const TICK: Duration = Duration::from_millis(TICK_MS);
+
+/// Never ends. Does nothing for other streams.
+pub(super) async fn run(replica: &Arc<Replica>, leadership: &Leadership, role_count: u64) {
+    let (account, stream) = replica.key();
+    if stream != STREAM || replica.config().mirror.is_some() {
+        return std::future::pending().await;
+    }
+    let mut pause = RESTART_PAUSE;
+    loop {
+        // Boxed, so that the supervisors of other streams need no space for it.
+        let Err(error) = Box::pin(serve(replica, leadership, role_count)).await;
+        *leadership.mqtt_stats.lock() = None;
+        sleep(pause).await;
+        // Only now: if the cause was that the leadership ended, so has this task.
+        tracing::error!(account, %error, "MQTT session store failed; restarting it");
+        pause = MAX_RESTART_PAUSE.min(pause * 2);
+    }
+}
+
+async fn serve(
+    replica: &Arc<Replica>,
+    leadership: &Leadership,
+    role_count: u64,
+) -> Result<std::convert::Infallible, Failure> {
+    let env = &replica.env;
+    let now_ms = || (replica.now_ns() / 1_000_000) as u64;
+    let (mut journal, state) = Journal::open(replica, role_count).await?;
+    let id = replica.assignment.read().created_ns as u64;
+    let limits = env.offer().ceilings.mqtt;
+    let mut store = crate::blocking::run(true, || Store::new(id, state, limits, now_ms()));
+    let mut port = Port::open(replica, id);
+    let memory = Holding::new(&env.memory.state);
+    let mut inputs = VecDeque::new();
+    let mut next_tick = Instant::now() + TICK;
+    loop {
+        if inputs.is_empty() {
+            store.count_refused(port.inbox.take(&mut inputs));
+        }
+        if Instant::now() >= next_tick {
+            next_tick = Instant::now() + TICK;
+            store.tick();
+        }
+        let is_starved =
+            !replica.share().fits(1) || env.memory.state.is_exhausted() || replica.is_full();
+        store.set_limits(env.offer().ceilings.mqtt, is_starved);
+        let mut round = store.run(&mut inputs, now_ms());
+        let has_record = !round.record.is_empty();
+        journal.append(&mut round).await?;
+        port.send(round, &mut store);
+        let stats = store.stats();
+        memory.set(stats.state_bytes);
+        *leadership.mqtt_stats.lock() = Some(stats);
+        if !inputs.is_empty() || store.has_work() {
+            if !has_record {
+                tokio::task::yield_now().await;
+            }
+            continue;
+        }
+        tokio::select! {
+            biased;
+            () = port.inbox.filled() => {}
+            () = sleep_until(next_tick), if !store.is_dormant() => {}
+        }
+    }
+}
+
+/// A store's presence on the bus, until this is dropped.
+struct Port<'a> {
+    replica: &'a Replica,
+    account: String,
+    /// The reply subject of its frames, which no client can use.
+    sender: Bytes,
+    queue: StoreQueue,
+    inbox: Arc<Inbox>,
+    messages: Arc<dyn Handler>,
+    listening: Vec<SubscriptionId>,
+    interest: BTreeMap<Arc<Filter>, Vec<SubscriptionId>>,
+    frames_sent: u64,
+}
+
+impl<'a> Port<'a> {
+    fn open(replica: &'a Replica, id: u64) -> Port<'a> {
+        let (env, account) = (&replica.env, replica.account());
+        let (inbox, queue) = (Arc::<Inbox>::default(), StoreQueue::new(id));
+        let domain = &env.options.domain;
+        let in_account = frame::account_subject(domain);
+        let in_system = frame::system_subject(domain, &account);
+        let listen = |account: &str, subject: &str, is_remote: bool| {
+            let inbox = inbox.clone();
+            (env.bus).subscribe(account, subject, Arc::new(Frames { inbox, is_remote }))
+        };
+        let mut listening = vec![listen(&account, &in_account, true)];
+        if !env.system_account().is_empty() {
+            listening.push(listen(env.system_account(), &in_system, false));
+        }
+        Port {
+            replica,
+            account,
+            sender: in_account.into(),
+            messages: Arc::new(Messages {
+                inbox: inbox.clone(),
+                queue: queue.clone(),
+            }),
+            queue,
+            inbox,
+            listening,
+            interest: BTreeMap::new(),
+            frames_sent: 0,
+        }
+    }
+
+    fn send(&mut self, round: Round, store: &mut Store) {
+        let env = &self.replica.env;
+        for (filter, is_wanted) in round.interest {
+            self.set_interest(filter, is_wanted);
+        }
+        let wills = round.wills.into_iter().map(|will| Outgoing {
+            headers: self.queue.stamp(&will.subject, &will.headers).into(),
+            reply: Some(will.reply).filter(|reply| !reply.is_empty()),
+            ..Outgoing::new(will.subject, will.payload)
+        });
+        let confirmations = round.confirmations.into_iter().map(|(reply, sessions)| {
+            let answer = match sessions {
+                Some(sessions) => format!(r#"{{"sessions":{sessions}}}"#),
+                None => r#"{"error":"the MQTT session store is full"}"#.to_owned(),
+            };
+            Outgoing::new(reply, answer)
+        });
+        let messages: Vec<_> = wills.chain(confirmations).collect();
+        if !messages.is_empty() {
+            env.bus.publish(&self.account, &messages);
+        }
+        for event in round.frames {
+            let account = match event.is_remote {
+                true => &self.account,
+                false => env.system_account(),
+            };
+            let subject = frame::edge_subject(event.edge);
+            self.frames_sent += 1;
+            let max_payload = env.bus.max_payload(account) as usize;
+            let pieces = frame::split(event.frame, self.frames_sent, max_payload);
+            let pieces = pieces.into_iter().map(|(headers, payload)| Outgoing {
+                headers,
+                reply: Some(self.sender.clone()),
+                ..Outgoing::new(subject.clone(), payload)
+            });
+            env.bus.publish(account, &pieces.collect::<Vec<_>>());
+            if env.bus.backlog(account, &subject).is_congested {
+                store.hold(event.edge);
+            }
+        }
+    }
+
+    fn set_interest(&mut self, filter: Arc<Filter>, is_wanted: bool) {
+        let bus = &self.replica.env.bus;
+        if !is_wanted {
+            let ids = self.interest.remove(&filter).into_iter().flatten();
+            return ids.for_each(|id| bus.unsubscribe(id));
+        }
+        let ids = filter.subjects().filter_map(|subject| {
+            let (subject, handler) = (std::str::from_utf8(subject).ok()?, self.messages.clone());
+            Some(bus.subscribe_in_group(&self.account, subject, self.queue.name(), handler))
+        });
+        let ids = ids.collect();
+        self.interest.insert(filter, ids);
+    }
+}
+
+impl Drop for Port<'_> {
+    fn drop(&mut self) {
+        for id in self.interest.values().flatten().chain(&self.listening) {
+            self.replica.env.bus.unsubscribe(*id);
+        }
+    }
+}

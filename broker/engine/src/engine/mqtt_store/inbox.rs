@@ -1,0 +1,132 @@
+//! What has arrived for a session store.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mqtt::frame::Assembler;
+use mqtt::session::{Message, QoS};
+use mqtt::store::Input;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use wire::mqtt::{EDGE, Marks, StoreQueue, is_for_store};
+
+use crate::bus::{Handler, Incoming};
+
+/// Beyond this, frames are dropped, and their edges send them again.
+const MAX_BYTES: usize = 64 << 20;
+/// Beyond this, messages from NATS are refused. The rest is left to the edges.
+const MAX_BYTES_FOR_MESSAGES: usize = MAX_BYTES / 2;
+/// Edges whose frames are partly here. With more, or with more bytes of them than the above, all those frames are dropped.
+const MAX_INCOMPLETE_FRAMES: usize = 256;
+
+#[derive(Default)]
+pub(super) struct Inbox {
+    waiting: Mutex<Waiting>,
+    filled: Notify,
+}
+
+#[derive(Default)]
+struct Waiting {
+    inputs: VecDeque<Input>,
+    bytes: usize,
+    refused: u64,
+    /// By reply subject.
+    incomplete: BTreeMap<Vec<u8>, Assembler>,
+}
+
+impl Inbox {
+    /// Moves everything into an empty queue. Returns how many messages were refused since the last call.
+    pub fn take(&self, inputs: &mut VecDeque<Input>) -> u64 {
+        let mut waiting = self.waiting.lock();
+        *inputs = std::mem::take(&mut waiting.inputs);
+        waiting.bytes = 0;
+        std::mem::take(&mut waiting.refused)
+    }
+
+    pub async fn filled(&self) {
+        while self.waiting.lock().inputs.is_empty() {
+            self.filled.notified().await;
+        }
+    }
+
+    fn add(&self, input: Input, max_bytes: usize) -> bool {
+        let mut waiting = self.waiting.lock();
+        if waiting.bytes >= max_bytes {
+            return false;
+        }
+        waiting.bytes += input.size();
+        waiting.inputs.push_back(input);
+        if waiting.inputs.len() == 1 {
+            drop(waiting);
+            self.filled.notify_one();
+        }
+        true
+    }
+}
+
+pub(super) struct Frames {
+    pub inbox: Arc<Inbox>,
+    pub is_remote: bool,
+}
+
+impl Handler for Frames {
+    fn deliver(&self, message: &Incoming<'_>) {
+        // No client can name such a reply subject, or have the server name it.
+        let Some(edge) = message.reply.filter(|it| it.starts_with(EDGE.as_bytes())) else {
+            return;
+        };
+        let frame = if message.headers.is_empty() {
+            Some(Bytes::copy_from_slice(message.payload))
+        } else {
+            let incomplete = &mut self.inbox.waiting.lock().incomplete;
+            let mut assembler = incomplete.remove(edge).unwrap_or_default();
+            let bytes: usize = incomplete.values().map(Assembler::len).sum();
+            if incomplete.len() >= MAX_INCOMPLETE_FRAMES || bytes > MAX_BYTES {
+                incomplete.clear();
+            }
+            let frame = assembler.add(message.headers, message.payload);
+            incomplete.extend((!assembler.is_empty()).then(|| (edge.to_vec(), assembler)));
+            frame
+        };
+        if let Some(frame) = frame {
+            let is_remote = self.is_remote;
+            self.inbox.add(Input::Frame { frame, is_remote }, MAX_BYTES);
+        }
+    }
+}
+
+/// Takes the stored messages that do not come from the store's own devices.
+pub(super) struct Messages {
+    pub inbox: Arc<Inbox>,
+    pub queue: StoreQueue,
+}
+
+impl Handler for Messages {
+    fn deliver(&self, incoming: &Incoming<'_>) {
+        // nats-server and older releases pass on whatever matches.
+        let queue = self.queue.name().as_bytes();
+        if !is_for_store(queue, incoming.subject, incoming.headers) {
+            return;
+        }
+        let marks = Marks::read(incoming.headers);
+        let reply = incoming.reply.map(Bytes::copy_from_slice);
+        let (confirm, reply) = match marks.confirm {
+            true => (reply, None),
+            false => (None, reply),
+        };
+        let message = Message {
+            subject: Bytes::copy_from_slice(incoming.subject),
+            reply: reply.unwrap_or_default(),
+            headers: Bytes::copy_from_slice(incoming.headers),
+            payload: Bytes::copy_from_slice(incoming.payload),
+            qos: QoS::from_level(marks.qos).unwrap_or_default(),
+            retain: marks.retain == Some(true),
+            expiry_seconds: marks.expiry_seconds,
+        };
+        let input = Input::Message { message, confirm };
+        if !self.inbox.add(input, MAX_BYTES_FOR_MESSAGES) {
+            self.inbox.waiting.lock().refused += 1;
+        }
+    }
+}

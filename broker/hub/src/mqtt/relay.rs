@@ -1,0 +1,355 @@
+//! Connects this server's MQTT connections with their accounts' session stores: one [`Link`] and one task for each account.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mqtt::frame::{self, Assembler};
+use mqtt::limits::STREAM;
+use mqtt::link::{Link, RETRY_MS};
+use mqtt::session::{Event, Request};
+use parking_lot::Mutex;
+use routing::Router;
+use routing::account::Account;
+use routing::delivery::{Delivery, Publish};
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+use tokio::time::{Instant, MissedTickBehavior};
+
+/// Replicas of a new store's stream, unless configured.
+const DEFAULT_REPLICAS: usize = 3;
+/// Time between two attempts to create the stream.
+const CREATE_MS: u64 = 1000;
+
+/// Error codes of the JetStream API.
+const NO_PEERS: u64 = 10005;
+const UNAVAILABLE: u64 = 10008;
+const NAME_IN_USE: u64 = 10058;
+const NOT_CLUSTERED: u64 = 10074;
+
+pub(crate) struct RelayOptions {
+    /// Empty if there is none.
+    pub domain: String,
+    /// The store is behind a leafnode link, and reached through the tenant's account.
+    pub is_remote: bool,
+    /// Of the store's stream, should it have to be created; 0 for as many as the cluster has servers, up to three.
+    pub replicas: usize,
+    /// How long a connection waits for a silent store.
+    pub timeout: Duration,
+    /// Longer frames are sent in pieces.
+    pub max_payload: usize,
+}
+
+#[derive(Default)]
+pub(crate) struct Relays(Mutex<HashMap<String, Weak<Relay>>>);
+
+/// One connection's way to its store.
+pub(crate) struct Port {
+    relay: Arc<Relay>,
+    connection: u64,
+    mailbox: Arc<Mailbox>,
+}
+
+struct Mailbox {
+    events: Mutex<Vec<Event>>,
+    wake: Box<dyn Fn() + Send + Sync>,
+}
+
+struct Relay {
+    started: Instant,
+    state: Mutex<State>,
+    /// There is something to send.
+    unsent: Notify,
+}
+
+struct State {
+    link: Link,
+    mailboxes: Mailboxes,
+    assembler: Assembler,
+    /// What the stream is to be created with, and whether fewer will do.
+    replicas: usize,
+    may_reduce: bool,
+    /// Time of the next attempt to create it.
+    create_ms: u64,
+}
+
+#[derive(Default)]
+struct Mailboxes(HashMap<u64, Arc<Mailbox>, ahash::RandomState>);
+
+impl Mailboxes {
+    fn tell(&self) -> impl FnMut(u64, Event) {
+        |connection, event| {
+            if let Some(mailbox) = self.0.get(&connection) {
+                mailbox.post(event);
+            }
+        }
+    }
+}
+
+impl Mailbox {
+    fn post(&self, event: Event) {
+        let mut events = self.events.lock();
+        events.push(event);
+        if events.len() == 1 {
+            drop(events);
+            (self.wake)();
+        }
+    }
+}
+
+impl Relays {
+    /// `wake` is called, from any thread, when events wait.
+    pub fn open(
+        &self,
+        router: &Arc<Router>,
+        account: &Arc<Account>,
+        options: &RelayOptions,
+        wake: Box<dyn Fn() + Send + Sync>,
+    ) -> Port {
+        let mut relays = self.0.lock();
+        let known = relays.get(account.name()).and_then(Weak::upgrade);
+        let usable = known.filter(|it| !it.state.lock().link.has_ended(it.now_ms()));
+        let relay = usable.unwrap_or_else(|| {
+            let relay = start(router, account, options);
+            relays.insert(account.name().to_owned(), Arc::downgrade(&relay));
+            relay
+        });
+        drop(relays);
+        let events = Mutex::default();
+        let mailbox = Arc::new(Mailbox { events, wake });
+        let mut state = relay.state.lock();
+        let connection = state.link.new_connection();
+        state.mailboxes.0.insert(connection, mailbox.clone());
+        drop(state);
+        Port {
+            relay,
+            connection,
+            mailbox,
+        }
+    }
+}
+
+impl Port {
+    pub fn send(&self, request: &Request<'_>) {
+        let refusal = self.relay.update(|state| state.link.send(self.connection, request));
+        if let Some(event) = refusal {
+            self.mailbox.post(event);
+        }
+    }
+
+    pub fn take_events(&self) -> Vec<Event> {
+        std::mem::take(&mut self.mailbox.events.lock())
+    }
+
+    /// Whether the account's connections on this server have too much unanswered.
+    pub fn is_congested(&self) -> bool {
+        self.relay.state.lock().link.is_congested()
+    }
+}
+
+impl Drop for Port {
+    fn drop(&mut self) {
+        // The link ignores it after another.
+        self.send(&Request::Disconnect {
+            publish_will: true,
+            expiry_seconds: None,
+        });
+        self.relay.state.lock().mailboxes.0.remove(&self.connection);
+    }
+}
+
+impl Relay {
+    fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
+    /// Wakes the task if the change left something to send.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let had_unsent = state.link.has_unsent();
+        let result = change(&mut state);
+        if !had_unsent && state.link.has_unsent() {
+            drop(state);
+            self.unsent.notify_one();
+        }
+        result
+    }
+
+    fn receive(&self, delivery: &Delivery<'_>) {
+        // No client can name such a reply subject, or have the server name it.
+        if !delivery.reply.starts_with(wire::mqtt::STORE.as_bytes()) {
+            return;
+        }
+        self.update(|state| {
+            if let Some(frame) = state.assembler.add(delivery.headers(), delivery.payload()) {
+                (state.link).receive(&frame, self.now_ms(), &mut state.mailboxes.tell());
+            }
+        });
+    }
+
+    /// Takes the answer to a request to create the stream.
+    fn note_creation(&self, delivery: &Delivery<'_>) {
+        let answer: Value = serde_json::from_slice(delivery.payload()).unwrap_or_default();
+        let code = answer["error"]["err_code"].as_u64();
+        let cause = answer["error"]["description"].as_str().unwrap_or_default();
+        // A server that is only offline is waited for.
+        let lacks_servers =
+            code == Some(NOT_CLUSTERED) || code == Some(NO_PEERS) && !cause.contains("offline");
+        self.update(|state| {
+            if lacks_servers && state.may_reduce && state.replicas > 1 {
+                state.replicas -= 1;
+                state.create_ms = 0;
+            } else if code.is_some_and(|code| code != NAME_IN_USE && code != UNAVAILABLE) {
+                let account = delivery.account.name();
+                tracing::warn!(account, stream = STREAM, cause, "cannot create the stream for MQTT sessions");
+                state.link.refuse_waiting(&mut state.mailboxes.tell());
+            }
+            state.link.probe();
+        });
+    }
+}
+
+fn start(router: &Arc<Router>, account: &Arc<Account>, options: &RelayOptions) -> Arc<Relay> {
+    let edge = rand::random();
+    let relay = Arc::new(Relay {
+        started: Instant::now(),
+        state: Mutex::new(State {
+            link: Link::new(edge, options.timeout.as_millis() as u64, 0),
+            mailboxes: Mailboxes::default(),
+            assembler: Assembler::default(),
+            replicas: match options.replicas {
+                0 => DEFAULT_REPLICAS,
+                configured => configured,
+            },
+            may_reduce: options.replicas == 0,
+            create_ms: 0,
+        }),
+        unsent: Notify::new(),
+    });
+    let (carrier, store) = match options.is_remote {
+        true => (account.clone(), frame::account_subject(&options.domain)),
+        false => (
+            router.account(router.system_account()),
+            frame::system_subject(&options.domain, account.name()),
+        ),
+    };
+    let api = match options.is_remote && !options.domain.is_empty() {
+        true => format!("$JS.{}.API", options.domain),
+        false => "$JS.API".to_owned(),
+    };
+    let task = Task {
+        relay: relay.clone(),
+        router: router.clone(),
+        account: account.clone(),
+        carrier,
+        store,
+        inbox: frame::edge_subject(edge),
+        create: format!("{api}.STREAM.CREATE.{STREAM}"),
+        create_inbox: format!("_INBOX.{:x}", rand::random::<u128>()),
+        max_payload: options.max_payload,
+        frames_sent: 0,
+    };
+    tokio::spawn(task.run());
+    relay
+}
+
+struct Task {
+    relay: Arc<Relay>,
+    router: Arc<Router>,
+    account: Arc<Account>,
+    /// The account that frames travel in.
+    carrier: Arc<Account>,
+    store: String,
+    inbox: String,
+    create: String,
+    create_inbox: String,
+    max_payload: usize,
+    frames_sent: u64,
+}
+
+impl Task {
+    async fn run(mut self) {
+        let listen = |account: &Account, subject: &str, take: fn(&Relay, &Delivery<'_>)| {
+            let relay = self.relay.clone();
+            let handler = Arc::new(move |delivery: &Delivery<'_>| take(&relay, delivery));
+            (self.router).subscribe(account.name(), subject, None, handler)
+        };
+        let listening = [
+            listen(&self.carrier, &self.inbox, Relay::receive),
+            listen(&self.account, &self.create_inbox, Relay::note_creation),
+        ];
+        let mut ticks = tokio::time::interval(Duration::from_millis(RETRY_MS));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let is_tick = tokio::select! {
+                _ = ticks.tick() => true,
+                () = self.relay.unsent.notified() => false,
+            };
+            let now_ms = self.relay.now_ms();
+            let (frames, misses_store) = {
+                let state = &mut *self.relay.state.lock();
+                if state.link.has_ended(now_ms) {
+                    state.link.end(&mut state.mailboxes.tell());
+                    break;
+                }
+                if is_tick {
+                    state.link.tick(now_ms, &mut state.mailboxes.tell());
+                }
+                (state.link.take_frames(now_ms), state.link.misses_store(now_ms))
+            };
+            // With gateways a message may seem wanted although it is not, so silence counts too.
+            let is_unwanted = !self.send(frames) || now_ms >= CREATE_MS;
+            if misses_store && is_unwanted {
+                self.create_stream(now_ms);
+            }
+        }
+        for id in listening {
+            self.router.unsubscribe(id);
+        }
+    }
+
+    /// False if nobody listens.
+    fn send(&mut self, frames: Vec<Bytes>) -> bool {
+        let mut is_wanted = true;
+        for frame in frames {
+            self.frames_sent += 1;
+            for (headers, payload) in frame::split(frame, self.frames_sent, self.max_payload) {
+                let piece = Publish {
+                    subject: self.store.as_bytes(),
+                    reply: self.inbox.as_bytes(),
+                    headers: &headers,
+                    payload: &payload,
+                    ..Publish::default()
+                };
+                is_wanted &= self.router.publish(&self.carrier, &piece);
+            }
+        }
+        is_wanted
+    }
+
+    fn create_stream(&self, now_ms: u64) {
+        let replicas = {
+            let mut state = self.relay.state.lock();
+            if now_ms < state.create_ms {
+                return;
+            }
+            state.create_ms = now_ms + CREATE_MS;
+            state.replicas
+        };
+        let config = json!({
+            "name": STREAM,
+            "description": "MQTT sessions and retained messages",
+            "subjects": [wire::mqtt::STATE],
+            "num_replicas": replicas,
+        });
+        let payload = config.to_string();
+        let request = Publish {
+            subject: self.create.as_bytes(),
+            reply: self.create_inbox.as_bytes(),
+            payload: payload.as_bytes(),
+            ..Publish::default()
+        };
+        self.router.publish(&self.account, &request);
+    }
+}
