@@ -40,6 +40,7 @@ fn check_answers(upgrade: &Upgrade) {
     let granted = Granted {
         no_masking: upgrade.no_masking,
         compression: upgrade.compression,
+        subprotocol: None,
         headers: &[],
     };
     check_head(&accept(upgrade, &granted));

@@ -21,6 +21,8 @@ mod link;
 mod listener;
 mod mishap;
 mod mistakes;
+mod mqtt;
+mod mqtt_listener;
 mod options;
 mod packed;
 mod proxied;
@@ -44,6 +46,7 @@ pub use leaf::{
     Signer,
 };
 pub use link::{GatewayLink, GatewaySnapshot, LeafRemoteStatus, LeafSnapshot, RemoteServer};
+pub use mqtt_listener::MqttOptions;
 pub use options::{
     Admission, Advertised, ClusterOptions, Compression, HandshakeFirst, JetStreamInfo, Limits,
     LinkTimeouts, Lookup, Options, RouteTls, RouteUrl, ServerFacts, TlsOptions, WriteTimeout,

@@ -87,7 +87,11 @@ impl Hub {
         let _ = stream.set_nodelay(true);
         let greeting = Greeting::new(&self, Door::Clients, peer);
         if self.clients.lock().len() >= self.limits().max_connections {
-            self.turned_away(&greeting, CloseReason::MaxConnectionsExceeded);
+            self.turned_away(
+                greeting.cid,
+                greeting.peer,
+                CloseReason::MaxConnectionsExceeded,
+            );
             self.log_stranger(peer, greeting.cid, Error::MaxConnections);
             tokio::spawn(refuse(stream, greeting));
             return;
@@ -113,39 +117,11 @@ impl Hub {
         greeting: Greeting,
         greet: bool,
     ) -> Driver<Session> {
-        let (mut socket, mut transport, mut facts, mut cookies) = (None, None, None, None);
-        match io {
-            Io::Plain(stream) => socket = Some(stream),
-            Io::Tls(stream) => {
-                facts = Some(Box::new(stream.peer()));
-                transport = Some(Transport::Tls(stream));
-            }
-            Io::WebSocket(greeted) => {
-                facts = greeted.tls;
-                cookies = Some(greeted.cookies);
-                transport = Some(Transport::WebSocket(greeted.websocket));
-            }
-        }
-        let new = NewConnection {
-            pool: self.outbound.clone(),
-            id: greeting.cid,
-            kind: OriginKind::Client,
-            peer: greeting.peer,
-            socket: None,
-            max_pending: self.limits().max_pending,
-            tls: facts,
-            nonce: greeting.nonce.into(),
-        };
-        let endpoint = Endpoint::new(new, socket, transport);
+        let is_tls = matches!(io, Io::Tls(_));
+        let endpoint = io.into_endpoint(self, greeting.cid, greeting.peer, greeting.nonce.into());
         let connection = endpoint.connection.clone();
-        connection.set_trait(traits::WEBSOCKET, cookies.is_some());
-        {
-            let mut facts = connection.facts.lock();
-            facts.tls_first = greet && facts.tls.is_some() && cookies.is_none();
-            facts.cookies = cookies;
-        }
+        connection.facts.lock().tls_first = greet && is_tls;
         let limits = self.limits();
-        connection.set_trait(traits::MISSES, limits.no_fast_producer_stall);
         let door = Door::of(&connection);
         if self.authenticator().auth_required_of(door.kind()) {
             let limit_ms = self.auth_timeout(door).as_millis() as u64;
@@ -184,13 +160,38 @@ impl Hub {
         own.unwrap_or(self.limits().auth_timeout)
     }
 
+    /// The TLS handshake of a client. Logs why it failed.
+    pub(crate) async fn accept_tls(
+        &self,
+        stream: TcpStream,
+        tls: &TlsOptions,
+        cid: u64,
+        peer: SocketAddr,
+    ) -> Option<Io> {
+        match timeout(tls.timeout, Encrypted::accept(stream, &tls.config)).await {
+            Ok(Ok(stream)) => return Some(Io::Tls(Box::new(stream))),
+            // Whoever only looks whether the port is open makes no mistake.
+            Ok(Err(error))
+                if matches!(
+                    error.kind(),
+                    ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
+                ) => {}
+            Ok(Err(error)) => {
+                let reason = reason(&error);
+                self.log_stranger(peer, cid, format_args!("TLS handshake error: {reason}"));
+            }
+            Err(_) => self.log_stranger(peer, cid, "TLS handshake timeout"),
+        }
+        None
+    }
+
     /// Remembers somebody who did not get as far as to be a client.
-    fn turned_away(&self, greeting: &Greeting, reason: CloseReason) {
+    pub(crate) fn turned_away(&self, cid: u64, peer: SocketAddr, reason: CloseReason) {
         let connection = Connection::new(NewConnection {
             pool: self.outbound.clone(),
-            id: greeting.cid,
+            id: cid,
             kind: OriginKind::Client,
-            peer: greeting.peer,
+            peer,
             socket: None,
             max_pending: 0,
             tls: None,
@@ -254,6 +255,42 @@ pub(crate) enum Io {
     WebSocket(Greeted),
 }
 
+impl Io {
+    /// Makes a client connection of it, which is in no table yet.
+    pub fn into_endpoint(self, hub: &Hub, cid: u64, peer: SocketAddr, nonce: Box<str>) -> Endpoint {
+        let (mut socket, mut transport, mut tls, mut cookies) = (None, None, None, None);
+        match self {
+            Io::Plain(stream) => socket = Some(stream),
+            Io::Tls(stream) => {
+                tls = Some(Box::new(stream.peer()));
+                transport = Some(Transport::Tls(stream));
+            }
+            Io::WebSocket(greeted) => {
+                tls = greeted.tls;
+                cookies = Some(greeted.cookies);
+                transport = Some(Transport::WebSocket(greeted.websocket));
+            }
+        }
+        let limits = hub.limits();
+        let new = NewConnection {
+            pool: hub.outbound.clone(),
+            id: cid,
+            kind: OriginKind::Client,
+            peer,
+            socket: None,
+            max_pending: limits.max_pending,
+            tls,
+            nonce,
+        };
+        let endpoint = Endpoint::new(new, socket, transport);
+        let connection = &endpoint.connection;
+        connection.set_trait(traits::WEBSOCKET, cookies.is_some());
+        connection.set_trait(traits::MISSES, limits.no_fast_producer_stall);
+        connection.facts.lock().cookies = cookies;
+        endpoint
+    }
+}
+
 async fn refuse(mut stream: TcpStream, greeting: Greeting) {
     let mut line = greeting.line();
     let text = Error::MaxConnections.text().unwrap_or_default();
@@ -290,7 +327,7 @@ pub(crate) async fn secure(
     }
     let failed = CloseReason::TlsHandshakeError;
     let Ok(speaks_tls) = timeout(tls.timeout, speaks_tls(&stream)).await else {
-        hub.turned_away(&greeting, failed);
+        hub.turned_away(greeting.cid, greeting.peer, failed);
         return;
     };
     if !speaks_tls {
@@ -299,7 +336,7 @@ pub(crate) async fn secure(
                 .run()
                 .await;
         } else {
-            hub.turned_away(&greeting, failed);
+            hub.turned_away(greeting.cid, greeting.peer, failed);
             let mut line = Vec::new();
             encode::err(&mut line, &Error::TlsRequired.text().unwrap_or_default());
             say_last(&mut stream, &line).await;
@@ -315,31 +352,12 @@ pub(crate) async fn secure(
         say_last(&mut stream, &line).await;
         return;
     }
-    let handshake = Encrypted::accept(stream, &tls.config);
-    match timeout(tls.timeout, handshake).await {
-        Ok(Ok(stream)) => {
-            let io = Io::Tls(Box::new(stream));
-            let driver = hub.start_client(io, greeting, handshake_first);
-            Box::pin(driver.run()).await;
-        }
-        Ok(Err(error)) => {
-            // Whoever only looks whether the port is open makes no mistake.
-            if !matches!(
-                error.kind(),
-                ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
-            ) {
-                hub.log_stranger(
-                    greeting.peer,
-                    greeting.cid,
-                    format_args!("TLS handshake error: {}", reason(&error)),
-                );
-            }
-            hub.turned_away(&greeting, failed);
-        }
-        Err(_) => {
-            hub.log_stranger(greeting.peer, greeting.cid, "TLS handshake timeout");
-            hub.turned_away(&greeting, failed);
-        }
+    match hub
+        .accept_tls(stream, &tls, greeting.cid, greeting.peer)
+        .await
+    {
+        Some(io) => Box::pin(hub.start_client(io, greeting, handshake_first).run()).await,
+        None => hub.turned_away(greeting.cid, greeting.peer, failed),
     }
 }
 
@@ -355,7 +373,7 @@ fn reason(error: &std::io::Error) -> String {
     }
 }
 
-async fn speaks_tls(stream: &TcpStream) -> bool {
+pub(crate) async fn speaks_tls(stream: &TcpStream) -> bool {
     let mut first = [0];
     matches!(stream.peek(&mut first).await, Ok(1) if first[0] == TLS_HANDSHAKE_BYTE)
 }

@@ -9,7 +9,10 @@ use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 pub use wire::route::compression::Mode as Compression;
 
-use crate::{gateway::GatewayOptions, leaf::LeafOptions, websocket::WebSocketOptions};
+use crate::{
+    gateway::GatewayOptions, leaf::LeafOptions, mqtt_listener::MqttOptions,
+    websocket::WebSocketOptions,
+};
 
 /// Everything a hub needs to know before its first connection.
 #[derive(Clone)]
@@ -23,6 +26,8 @@ pub struct Options {
     pub cluster: Option<ClusterOptions>,
     /// The listener for WebSocket clients; `None` = there is none.
     pub websocket: Option<WebSocketOptions>,
+    /// `None` = MQTT is not served, over WebSocket either.
+    pub mqtt: Option<MqttOptions>,
     /// Its remotes are dialled once [`crate::Hub::set_leafnodes`] is called.
     pub leafnodes: LeafOptions,
     /// `None` = not part of a super-cluster. Its remotes are dialled once [`crate::Hub::serve_gateways`] is called.
@@ -42,6 +47,7 @@ impl Default for Options {
             tls: None,
             cluster: None,
             websocket: None,
+            mqtt: None,
             leafnodes: LeafOptions::default(),
             gateway: None,
             system_account: "$SYS".to_owned(),

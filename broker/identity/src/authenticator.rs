@@ -72,6 +72,10 @@ impl ConnectionKind {
         matches!(self, ConnectionKind::LeafNode | ConnectionKind::LeafNodeWs)
     }
 
+    pub fn is_mqtt(self) -> bool {
+        matches!(self, ConnectionKind::Mqtt | ConnectionKind::MqttWs)
+    }
+
     /// The kind with this name, in any case.
     pub fn from_name(name: &str) -> Option<ConnectionKind> {
         Self::ALL
@@ -201,6 +205,8 @@ pub struct Rules {
     pub map_certificates: bool,
     /// The same for users that come over WebSocket.
     pub map_websocket_certificates: bool,
+    /// The same for MQTT clients, over either transport.
+    pub map_mqtt_certificates: bool,
     /// Operators whose accounts are served. Any operator or trusted key means operator mode.
     pub operators: Vec<OperatorClaims>,
     /// Operator keys that are trusted without claims.
@@ -218,7 +224,9 @@ pub struct Rules {
     /// The accounts there are, for the service to choose from.
     pub accounts: Vec<String>,
     /// What counts for WebSocket clients in place of the shared secret and the user above.
-    pub websocket: Option<WebSocketRules>,
+    pub websocket: Option<ListenerRules>,
+    /// The same for MQTT clients, over either transport.
+    pub mqtt: Option<ListenerRules>,
     pub leafnodes: LeafRules,
 }
 
@@ -230,8 +238,11 @@ impl Rules {
             Secret::Password(password) => Some(password),
             Secret::Nkey => None,
         });
-        let of_websocket = self.websocket.iter().flat_map(|rules| &rules.shared);
-        let shared = self.shared.iter().chain(of_websocket);
+        let listeners = self.websocket.iter().chain(&self.mqtt);
+        let shared = self
+            .shared
+            .iter()
+            .chain(listeners.flat_map(|rules| &rules.shared));
         passwords.chain(shared.map(|shared| match shared {
             SharedSecret::Token(secret) => secret,
             SharedSecret::User { password, .. } => password,
@@ -239,9 +250,9 @@ impl Rules {
     }
 }
 
-/// How WebSocket clients log in, where that differs from the other clients.
+/// How one listener's clients log in, where that differs from the other clients.
 #[derive(Clone, Debug, Default)]
-pub struct WebSocketRules {
+pub struct ListenerRules {
     pub no_auth_user: Option<String>,
     pub shared: Option<SharedSecret>,
 }
@@ -366,7 +377,15 @@ impl Authenticator {
     }
 
     fn has_own_rules(&self, kind: ConnectionKind) -> bool {
-        kind == ConnectionKind::WebSocket && self.rules.websocket.is_some()
+        self.own_rules(kind).is_some()
+    }
+
+    fn own_rules(&self, kind: ConnectionKind) -> Option<&ListenerRules> {
+        match kind {
+            ConnectionKind::WebSocket => self.rules.websocket.as_ref(),
+            ConnectionKind::Mqtt | ConnectionKind::MqttWs => self.rules.mqtt.as_ref(),
+            _ => None,
+        }
     }
 
     /// Whether `INFO` tells clients of this kind that they must authenticate. It does not when there
@@ -378,9 +397,11 @@ impl Authenticator {
     }
 
     fn no_auth_user(&self, kind: ConnectionKind) -> Option<&str> {
+        if let Some(rules) = self.own_rules(kind) {
+            return rules.no_auth_user.as_deref();
+        }
         match &self.rules.websocket {
-            Some(rules) if kind == ConnectionKind::WebSocket => rules.no_auth_user.as_deref(),
-            Some(WebSocketRules {
+            Some(ListenerRules {
                 no_auth_user: Some(user),
                 ..
             }) if kind == ConnectionKind::LeafNodeWs => Some(user),
@@ -389,9 +410,9 @@ impl Authenticator {
     }
 
     fn shared(&self, kind: ConnectionKind) -> Option<&SharedSecret> {
-        match &self.rules.websocket {
-            Some(rules) if kind == ConnectionKind::WebSocket => rules.shared.as_ref(),
-            _ => self.rules.shared.as_ref(),
+        match self.own_rules(kind) {
+            Some(rules) => rules.shared.as_ref(),
+            None => self.rules.shared.as_ref(),
         }
     }
 
@@ -410,6 +431,7 @@ impl Authenticator {
     pub fn maps_certificates(&self, kind: ConnectionKind) -> bool {
         match kind {
             ConnectionKind::WebSocket => self.rules.map_websocket_certificates,
+            _ if kind.is_mqtt() => self.rules.map_mqtt_certificates,
             _ if kind.is_leafnode() => self.rules.leafnodes.map_certificates,
             _ => self.rules.map_certificates,
         }

@@ -84,6 +84,8 @@ pub struct ServerFacts {
     pub tags: Vec<String>,
     /// The WebSocket listener as `varz` shows it; empty if there is none.
     pub websocket: serde_json::Map<String, serde_json::Value>,
+    /// The same for the MQTT listener.
+    pub mqtt: serde_json::Map<String, serde_json::Value>,
     pub metadata: BTreeMap<String, String>,
     pub trusted_operators_jwt: Vec<String>,
     /// Claims of those tokens, as JSON.
@@ -106,6 +108,7 @@ pub struct CertificateEnds {
     pub client: Option<SystemTime>,
     pub cluster: Option<SystemTime>,
     pub websocket: Option<SystemTime>,
+    pub mqtt: Option<SystemTime>,
     pub leafnode: Option<SystemTime>,
     pub gateway: Option<SystemTime>,
 }
@@ -129,6 +132,7 @@ impl Default for ServerFacts {
             trusted_proxies: Vec::new(),
             tags: Vec::new(),
             websocket: serde_json::Map::new(),
+            mqtt: serde_json::Map::new(),
             metadata: BTreeMap::new(),
             trusted_operators_jwt: Vec::new(),
             trusted_operators_claim: Vec::new(),

@@ -3,6 +3,7 @@
 mod links;
 
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 use hub::{RouteSnapshot, Traffic};
 use jetstream::timestamp::Timestamp;
@@ -10,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::jsz::{self, JetStreamVarz};
-use crate::{FeatureFlags, ServerFacts, Sources, process, text};
+use crate::{FeatureFlags, Sources, process, text};
 pub use links::{GatewayVarz, LeafVarz};
 
 #[derive(Debug, Serialize)]
@@ -316,8 +317,8 @@ pub fn varz(sources: &Sources) -> Varz {
         cluster: cluster(sources),
         gateway: links::gateway(sources),
         leaf: links::leaf(sources),
-        mqtt: Map::new(),
-        websocket: websocket(&facts),
+        mqtt: listener(&facts.mqtt, facts.certificate_ends.mqtt),
+        websocket: listener(&facts.websocket, facts.certificate_ends.websocket),
         jetstream: jsz::jetstream_varz(sources, true),
         tls_timeout: facts.tls_timeout.as_secs_f64(),
         write_deadline: text::nanos(limits.write_deadline),
@@ -371,9 +372,12 @@ pub fn varz(sources: &Sources) -> Varz {
     }
 }
 
-fn websocket(facts: &ServerFacts) -> Map<String, Value> {
-    let mut shown = facts.websocket.clone();
-    if let Some(end) = facts.certificate_ends.websocket.map(text::timestamp) {
+fn listener(
+    options: &Map<String, Value>,
+    certificate_end: Option<SystemTime>,
+) -> Map<String, Value> {
+    let mut shown = options.clone();
+    if let Some(end) = certificate_end.map(text::timestamp) {
         shown.insert("tls_cert_not_after".to_owned(), json!(end));
     }
     shown

@@ -16,7 +16,7 @@ use wire::CloseReason;
 use crate::domain::Domain;
 use crate::sharing;
 
-pub use users::{has_plain_passwords, permissions, rules, shared_secret};
+pub use users::{has_plain_passwords, listener_rules, permissions, rules};
 
 /// The name of the system account unless one is configured.
 pub const SYSTEM_ACCOUNT: &str = "$SYS";

@@ -9,8 +9,10 @@ use futures::future::BoxFuture;
 use hub::{AuthFailure, ConnectRequest};
 use identity::authenticator::callout::{Delegation, Verdict};
 use identity::authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
+use identity::jwt::UserClaims;
 use identity::{DistinguishedName, Login};
 use tokio::sync::Semaphore;
+use wire::ConnectOptions;
 
 use crate::callout::Callouts;
 use crate::resolver::Resolver;
@@ -73,6 +75,11 @@ impl Gate {
         authenticator: &Arc<Authenticator>,
         request: &Arc<ConnectRequest>,
     ) -> Verdict {
+        // Without hashes and account lookups this is quick, and a burst of logins must not start a thread for each.
+        if !authenticator.has_hashes() && !authenticator.is_operator_mode() {
+            let certified = Certified::new(authenticator, request);
+            return authenticator.decide(&attempt(request, &certified), &*self.accounts);
+        }
         let (authenticator, request) = (authenticator.clone(), request.clone());
         let accounts = self.accounts.clone();
         // A password hash takes tens of milliseconds by design. Whoever floods the server with logins must not have all
@@ -178,7 +185,13 @@ impl hub::Authenticator for Gate {
         })
     }
 
-    fn authenticate(&self, request: ConnectRequest) -> BoxFuture<'_, Result<Login, AuthFailure>> {
+    fn authenticate(
+        &self,
+        mut request: ConnectRequest,
+    ) -> BoxFuture<'_, Result<Login, AuthFailure>> {
+        if request.kind.is_mqtt() {
+            complete_from_password(&mut request.options);
+        }
         Box::pin(async move {
             let peer = request.peer;
             let proxy = self.proxy(&request);
@@ -197,6 +210,16 @@ impl hub::Authenticator for Gate {
                 failure(&error)
             })
         })
+    }
+}
+
+/// An MQTT CONNECT has only a user name and a password, so the password may also be a token or a user JWT.
+fn complete_from_password(options: &mut ConnectOptions) {
+    if !options.pass.is_empty() {
+        options.auth_token.clone_from(&options.pass);
+    }
+    if options.jwt.is_empty() && UserClaims::decode(&options.pass).is_ok() {
+        options.jwt.clone_from(&options.pass);
     }
 }
 
@@ -237,7 +260,6 @@ mod tests {
     use futures::poll;
     use identity::nkey::{KeyPair, Kind};
     use settings::Options;
-    use wire::ConnectOptions;
 
     use super::*;
     use crate::accounts;

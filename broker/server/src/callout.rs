@@ -255,6 +255,7 @@ fn asking_client(request: &ConnectRequest) -> AskingClient {
         },
         r#type: match request.kind {
             ConnectionKind::WebSocket => "websocket".to_owned(),
+            ConnectionKind::Mqtt | ConnectionKind::MqttWs => "mqtt".to_owned(),
             ConnectionKind::LeafNode | ConnectionKind::LeafNodeWs => String::new(),
             _ => "nats".to_owned(),
         },

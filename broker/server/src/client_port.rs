@@ -7,7 +7,7 @@ use hub::{Advertised, HandshakeFirst, Limits, ServerFacts, TlsOptions, WriteTime
 use settings::{Options, options};
 
 use crate::ocsp::clients::Registry;
-use crate::{NATS_VERSION, accounts, gateways, leafnodes, routes, tls, websocket};
+use crate::{NATS_VERSION, accounts, gateways, leafnodes, mqtt, routes, tls, websocket};
 
 /// Everything the hub is told when it starts.
 pub fn hub_options(
@@ -35,6 +35,7 @@ pub fn hub_options(
         leafnodes: leafnodes::hub_options(options, known)?,
         gateway: gateways::hub_options(options)?,
         websocket: websocket::hub_options(options, known)?,
+        mqtt: mqtt::hub_options(options, known)?,
         system_account: accounts::system_account(options),
         no_match_cache: options.disable_sublist_cache,
     })

@@ -25,6 +25,8 @@ pub struct Ports {
     pub leafnodes: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gateway: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub mqtt: Vec<String>,
 }
 
 /// The URLs of one listener: one for each address of this host if it listens on all of them.

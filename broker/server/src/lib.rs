@@ -27,6 +27,7 @@ mod listeners;
 mod logging;
 mod memory;
 mod monitoring;
+mod mqtt;
 mod ocsp;
 mod operators;
 mod peers;

@@ -8,8 +8,8 @@ use settings::options::Port;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpListener;
 
-/// Connections the system keeps ready before they are accepted.
-const BACKLOG: i32 = 1024;
+/// Connections that wait to be accepted, as when a fleet of devices reconnects. Linux caps it at `net.core.somaxconn`.
+const BACKLOG: i32 = 65_535;
 
 /// A bound socket that refuses connections until [`Reserved::listen`] is called.
 pub struct Reserved {

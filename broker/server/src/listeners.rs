@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 
 use crate::files::{self, Ports};
 use crate::listen::Reserved;
-use crate::{gateways, leafnodes, listen, routes, websocket};
+use crate::{gateways, leafnodes, listen, mqtt, routes, websocket};
 
 /// Everything that serves messages; monitoring has sockets of its own.
 pub struct Listeners<Socket> {
@@ -18,6 +18,7 @@ pub struct Listeners<Socket> {
     leafnodes: Option<Socket>,
     gateways: Option<Socket>,
     websockets: Option<Socket>,
+    mqtt: Option<Socket>,
 }
 
 impl Listeners<Reserved> {
@@ -34,12 +35,15 @@ impl Listeners<Reserved> {
         let host = gateways::host(options).to_owned();
         let gateways =
             reserve_if_set(&host, &mut options.gateway.port, "gateway connections").await?;
+        let host = mqtt::host(options).to_owned();
+        let mqtt = reserve_if_set(&host, &mut options.mqtt.port, "MQTT connections").await?;
         Ok(Listeners {
             clients,
             routes,
             leafnodes,
             gateways,
             websockets: websocket::reserve(options).await?,
+            mqtt,
         })
     }
 
@@ -50,6 +54,7 @@ impl Listeners<Reserved> {
             leafnodes: self.leafnodes.map(Reserved::listen).transpose()?,
             gateways: self.gateways.map(Reserved::listen).transpose()?,
             websockets: self.websockets.map(Reserved::listen).transpose()?,
+            mqtt: self.mqtt.map(Reserved::listen).transpose()?,
             clients: self.clients.listen()?,
         })
     }
@@ -71,6 +76,7 @@ impl Listeners<TcpListener> {
             websocket: of_some(websocket::scheme(options), &self.websockets)?,
             leafnodes: of_some(scheme(&options.leafnodes.tls), &self.leafnodes)?,
             gateway: of_some(scheme(&options.gateway.tls), &self.gateways)?,
+            mqtt: of_some(mqtt::scheme(options), &self.mqtt)?,
             ..Ports::default()
         })
     }
@@ -95,6 +101,9 @@ impl Listeners<TcpListener> {
         }
         if let Some(listener) = self.websockets {
             websocket::serve(listener, options, hub);
+        }
+        if let Some(listener) = self.mqtt {
+            mqtt::serve(listener, options, hub)?;
         }
         tracing::info!(
             "Listening for client connections on {}",

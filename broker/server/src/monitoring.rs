@@ -14,13 +14,14 @@ use identity::creds::token_in;
 use jetstream::ApiError;
 use monitor::jsz::JetStreamLimits;
 use monitor::{CertificateEnds, JetStreamFacts, Listener, ServerFacts, Sources, Unready, claims};
+use serde_json::{Map, Value, json};
 use settings::Options;
 use settings::options::{self, SyncInterval, WriteTimeout};
 use tokio::net::TcpListener;
 
 use crate::https::{self, Certificates, HttpsListener};
 use crate::switch::Switch;
-use crate::{listen, ocsp, routes, tls, websocket};
+use crate::{listen, mqtt, ocsp, routes, tls, websocket};
 
 /// Where monitoring is served.
 pub struct Endpoint {
@@ -107,6 +108,7 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
             client: tls.and_then(tls::not_after),
             cluster: options.cluster.tls.as_ref().and_then(tls::not_after),
             websocket: options.websocket.tls.as_ref().and_then(tls::not_after),
+            mqtt: mqtt::tls(options).and_then(tls::not_after),
             leafnode: leaf_tls.and_then(tls::not_after),
             gateway: options.gateway.tls.as_ref().and_then(tls::not_after),
         },
@@ -117,6 +119,7 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
         trusted_proxies: options.trusted_proxies.clone(),
         tags: options.server_tags.clone(),
         websocket: websocket::varz(options),
+        mqtt: mqtt::varz(options),
         metadata: options.server_metadata.clone(),
         trusted_operators_claim: operators.iter().filter_map(|text| claims(text)).collect(),
         trusted_operators_jwt: operators.into_iter().map(str::to_owned).collect(),
@@ -287,4 +290,21 @@ pub async fn profile(
 fn stopped(hub: &Arc<Hub>) -> impl Future<Output = ()> + Send + 'static {
     let hub = hub.clone();
     async move { hub.reached(Phase::Stopped).await }
+}
+
+/// A JSON object without the fields that Go's `omitempty` leaves out.
+pub fn omit_empty(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Map<String, Value> {
+    let empty = [Value::Null, json!(false), json!(0), json!([])];
+    let fields = fields
+        .into_iter()
+        .filter(|(_, value)| !empty.contains(value));
+    fields.map(|(key, value)| (key.to_owned(), value)).collect()
+}
+
+/// Seconds as Go writes them: whole ones without a fraction.
+pub fn seconds(duration: Duration) -> Value {
+    match duration.subsec_nanos() {
+        0 => json!(duration.as_secs()),
+        _ => json!(duration.as_secs_f64()),
+    }
 }

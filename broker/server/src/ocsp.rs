@@ -338,6 +338,7 @@ fn wanted(options: &Options) -> anyhow::Result<Vec<Wanted>> {
                 .as_ref()
                 .filter(|_| websocket.port.is_some() && !websocket.no_tls),
         ),
+        ("Client", "mqtt tls", crate::mqtt::tls(options)),
         (
             "Router",
             "cluster tls",

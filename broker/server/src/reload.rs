@@ -8,7 +8,8 @@ use std::sync::Arc;
 use anyhow::bail;
 use engine::Engine;
 use hub::{
-    ClusterOptions, GatewayOptions, Hub, LeafOptions, RouteUrl, TlsOptions, WebSocketOptions,
+    ClusterOptions, GatewayOptions, Hub, LeafOptions, MqttOptions, RouteUrl, TlsOptions,
+    WebSocketOptions,
 };
 use identity::authenticator::{Authenticator, ConnectionKind};
 use monitor::Sources;
@@ -32,8 +33,8 @@ use crate::start::tell_warnings;
 use crate::switch::Switch;
 use crate::trust::Trust;
 use crate::{
-    accounts, archive, client_port, gateways, jetstream, leafnodes, monitoring, operators, routes,
-    tls, websocket, with_source,
+    accounts, archive, client_port, gateways, jetstream, leafnodes, monitoring, mqtt, operators,
+    routes, tls, websocket, with_source,
 };
 
 /// The parts of a running server that follow its configuration.
@@ -64,6 +65,7 @@ pub struct Bound {
     pub port: Port,
     pub cluster_port: Option<Port>,
     pub websocket_port: Option<Port>,
+    pub mqtt_port: Option<Port>,
     pub leafnode_port: Option<Port>,
     pub gateway_port: Option<Port>,
     pub system_account: Option<String>,
@@ -76,6 +78,7 @@ impl Bound {
             port: options.port,
             cluster_port: options.cluster.port,
             websocket_port: options.websocket.port,
+            mqtt_port: options.mqtt.port,
             leafnode_port: options.leafnodes.port,
             gateway_port: options.gateway.port,
             system_account: options.system_account.clone(),
@@ -87,6 +90,7 @@ impl Bound {
         options.port = self.port;
         options.cluster.port = self.cluster_port;
         options.websocket.port = self.websocket_port;
+        options.mqtt.port = self.mqtt_port;
         options.leafnodes.port = self.leafnode_port;
         options.gateway.port = self.gateway_port;
         options.system_account.clone_from(&self.system_account);
@@ -100,6 +104,7 @@ struct Prepared {
     tls: Option<TlsOptions>,
     monitoring: Option<Arc<ServerConfig>>,
     websocket: Option<WebSocketOptions>,
+    mqtt: Option<MqttOptions>,
     cluster: Option<ClusterOptions>,
     routes: Vec<RouteUrl>,
     leafnodes: LeafOptions,
@@ -197,13 +202,20 @@ impl Reloader {
             certificates.store(new);
         }
         parts.hub.set_websocket(prepared.websocket);
+        parts.hub.set_mqtt(prepared.mqtt);
         if let Some(cluster) = prepared.cluster {
             parts.hub.set_cluster(cluster);
         }
-        if changed.contains(&Part::Tls) || changed.contains(&Part::WebSocket) {
+        if [Part::Tls, Part::WebSocket, Part::Mqtt]
+            .iter()
+            .any(|part| changed.contains(part))
+        {
             parts.hub.recheck_certificates(|kind, certificates| {
                 let tls = match kind {
-                    ConnectionKind::WebSocket => after.websocket.tls.as_ref(),
+                    ConnectionKind::WebSocket | ConnectionKind::MqttWs => {
+                        after.websocket.tls.as_ref()
+                    }
+                    ConnectionKind::Mqtt => after.mqtt.tls.as_ref(),
                     // `set_leafnodes` checks these.
                     _ if kind.is_leafnode() => None,
                     _ => after.tls.as_ref(),
@@ -306,6 +318,7 @@ fn prepare(options: &Options, plan: &Plan, known: &Arc<Registry>) -> anyhow::Res
         tls: client_port::tls_options(options, known)?,
         monitoring: None,
         websocket: websocket::hub_options(options, known)?,
+        mqtt: mqtt::hub_options(options, known)?,
         cluster: routes::cluster_options(options)?,
         routes: routes::urls(options)?,
         leafnodes: leafnodes::hub_options(options, known)?,

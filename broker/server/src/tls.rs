@@ -238,6 +238,7 @@ pub fn without_effect(options: &Options) -> Vec<String> {
         ("leafnodes tls", &options.leafnodes.tls),
         ("gateway tls", &options.gateway.tls),
         ("websocket tls", &options.websocket.tls),
+        ("mqtt tls", &options.mqtt.tls),
         ("resolver_tls", &options.resolver_tls),
     ];
     let suites = aws_lc_rs::ALL_CIPHER_SUITES;

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 use hub::{Cookies, Hub, Origins, TlsOptions, WebSocketOptions};
-use identity::authenticator::WebSocketRules;
+use identity::authenticator::ListenerRules;
 use serde_json::{Map, Value, json};
 use settings::Options;
 use settings::options::{Port, Tls};
 use tokio::net::TcpListener;
 
 use crate::ocsp::clients::Registry;
-use crate::{accounts, listen, ocsp, tls};
+use crate::{accounts, listen, monitoring, ocsp, tls};
 
 /// Time for TLS and the request where none is configured.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,7 +71,10 @@ pub fn hub_options(
             token: configured.token_cookie.clone(),
         },
         // Nothing is the same as none.
-        auth_timeout: configured.auth_timeout.filter(|limit| !limit.is_zero()),
+        auth_timeout: configured
+            .authorization
+            .timeout
+            .filter(|limit| !limit.is_zero()),
         ping_interval: configured.ping_interval,
     }))
 }
@@ -89,13 +92,9 @@ fn tls_options(configured: &Tls, known: &Arc<Registry>) -> anyhow::Result<TlsOpt
 }
 
 /// How WebSocket clients log in, if the configuration has rules of their own for them.
-pub fn rules(options: &Options) -> Option<WebSocketRules> {
+pub fn rules(options: &Options) -> Option<ListenerRules> {
     let configured = &options.websocket;
-    let rules = WebSocketRules {
-        no_auth_user: configured.no_auth_user.clone(),
-        shared: accounts::shared_secret(&configured.user, &configured.password, &configured.token),
-    };
-    (rules.no_auth_user.is_some() || rules.shared.is_some()).then_some(rules)
+    accounts::listener_rules(&configured.authorization, &configured.no_auth_user)
 }
 
 /// The listener as `varz` shows it.
@@ -121,7 +120,12 @@ pub fn varz(options: &Options) -> Map<String, Value> {
         ),
         (
             "auth_timeout",
-            json!(configured.auth_timeout.map(|timeout| timeout.as_secs_f64())),
+            json!(
+                configured
+                    .authorization
+                    .timeout
+                    .map(|timeout| timeout.as_secs_f64())
+            ),
         ),
         ("no_tls", json!(configured.no_tls)),
         ("same_origin", json!(configured.same_origin)),
@@ -137,13 +141,7 @@ pub fn varz(options: &Options) -> Map<String, Value> {
             json!(tls.is_some_and(ocsp::clients::asks)),
         ),
     ];
-    let says_something =
-        |value: &Value| !matches!(value, Value::Null | Value::Bool(false)) && *value != json!([]);
-    shown
-        .into_iter()
-        .filter(|(_, value)| says_something(value))
-        .map(|(key, value)| (key.to_owned(), value))
-        .collect()
+    monitoring::omit_empty(shown)
 }
 
 /// `ws`, or `wss` with TLS.

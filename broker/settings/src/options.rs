@@ -8,6 +8,7 @@ mod jetstream;
 mod leafnodes;
 mod limits;
 mod logging;
+mod mqtt;
 mod ocsp;
 mod resolver;
 mod tls;
@@ -26,8 +27,8 @@ pub use accounts::{
     Latency, MapDestination, Mapping, MessageTrace, ResponseType, Sampling,
 };
 pub use authorization::{
-    AuthCallout, Authorization, ConnectionType, Credentials, Permissions, ResponsePermission,
-    SubjectPermission, User,
+    AuthCallout, Authorization, ConnectionType, Credentials, ListenerAuthorization, Permissions,
+    ResponsePermission, SubjectPermission, User,
 };
 pub use cluster::{Cluster, ClusterAuthorization, Compression, RoutePool};
 pub use gateway::{Gateway, GatewayRemote};
@@ -37,6 +38,7 @@ pub use leafnodes::{
 };
 pub use limits::{Limits, LinkTimeouts, WriteTimeout};
 pub use logging::Logging;
+pub use mqtt::{Mqtt, MqttLimits};
 pub use ocsp::{Ocsp, OcspCache, OcspMode};
 pub use resolver::{DirectoryKind, OperatorSource, Resolver};
 pub use tls::{CertificatePair, HandshakeFirst, OcspPeer, Tls, TlsVersion};
@@ -115,6 +117,7 @@ pub struct Options {
     pub leafnodes: Leafnodes,
     pub gateway: Gateway,
     pub websocket: WebSocket,
+    pub mqtt: Mqtt,
 
     pub connect_error_reports: u64,
     pub reconnect_error_reports: u64,
@@ -174,6 +177,7 @@ impl Default for Options {
             leafnodes: Leafnodes::default(),
             gateway: Gateway::default(),
             websocket: WebSocket::default(),
+            mqtt: Mqtt::default(),
             connect_error_reports: 3600,
             reconnect_error_reports: 1,
             no_fast_producer_stall: false,
@@ -222,7 +226,7 @@ pub struct Monitoring {
 /// A block of the configuration whose spelling was checked but which this server cannot serve.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unserved {
-    /// The block as it was written: `mqtt`, `jetstream.tpm`.
+    /// The block as it was written: `jetstream.tpm`.
     pub block: String,
     pub position: Position,
 }

@@ -15,6 +15,7 @@ mod jetstream;
 mod leaf_remotes;
 mod leafnodes;
 mod mappings;
+mod mqtt;
 mod nkey;
 mod ocsp;
 mod resolver;

@@ -22,6 +22,7 @@ pub enum Part {
     Tls,
     /// The listener for WebSocket clients.
     WebSocket,
+    Mqtt,
     /// Everything about the cluster but its routes.
     Cluster,
     Routes,
@@ -139,6 +140,7 @@ impl Options {
             leafnodes,
             gateway,
             websocket,
+            mqtt,
             connect_error_reports: _,
             reconnect_error_reports: _,
             no_fast_producer_stall: _,
@@ -187,6 +189,10 @@ impl Options {
         self.default_jetstream_domain = default_jetstream_domain;
         self.websocket.host = websocket.host;
         self.websocket.port = websocket.port;
+        self.mqtt.host = mqtt.host;
+        self.mqtt.port = mqtt.port;
+        self.mqtt.js_domain = mqtt.js_domain;
+        self.mqtt.limits = mqtt.limits;
         self.disable_sublist_cache = disable_sublist_cache;
         self.feature_flags = feature_flags;
         let Cluster { host, port, .. } = cluster;

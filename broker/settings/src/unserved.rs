@@ -83,6 +83,11 @@ pub fn without_effect(options: &Options) -> Vec<String> {
             "a single thread writes the WAL for all streams",
         ),
         (
+            options.mqtt.consumer_memory_storage,
+            "mqtt consumer_memory_storage",
+            "MQTT sessions do not use consumers",
+        ),
+        (
             options.accounts.iter().any(is_owner),
             "cluster_traffic",
             "replication uses dedicated connections",
@@ -104,7 +109,7 @@ mod tests {
         assert_eq!(find(&Options::default()), None);
         let options = Options {
             unserved: vec![Unserved {
-                block: "mqtt".to_owned(),
+                block: "jetstream.tpm".to_owned(),
                 position: Position {
                     file: "nats.conf".into(),
                     line: 1,
@@ -113,7 +118,7 @@ mod tests {
             }],
             ..Options::default()
         };
-        assert!(find(&options).is_some_and(|text| text.contains("\"mqtt\" is not supported")));
+        assert!(find(&options).is_some_and(|text| text.contains("tpm\" is not supported")));
     }
 
     #[test]

@@ -147,6 +147,7 @@ pub struct Granted<'a> {
     pub compression: bool,
     /// The peer need not mask its frames.
     pub no_masking: bool,
+    pub subprotocol: Option<&'a str>,
     /// Configured header lines of the answer.
     pub headers: &'a [(String, String)],
 }
@@ -173,6 +174,9 @@ pub fn accept(upgrade: &Upgrade, granted: &Granted<'_>) -> String {
     }
     if granted.no_masking {
         answer.push_str("Nats-No-Masking: true\r\n");
+    }
+    if let Some(name) = granted.subprotocol {
+        let _ = write!(answer, "Sec-WebSocket-Protocol: {name}\r\n");
     }
     for (name, value) in granted.headers {
         let _ = write!(answer, "{name}: {value}\r\n");
@@ -290,6 +294,7 @@ mod tests {
         let granted = Granted {
             no_masking: false,
             compression: true,
+            subprotocol: None,
             headers: &headers,
         };
         assert_eq!(

@@ -74,8 +74,8 @@ async fn an_unknown_option_and_where_it_is() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_block_that_is_not_served() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
-    let log = refusal(with("mqtt { port: -1 }\n", files.path())).await;
-    assert_says(&log, &["server.conf:6:1", "mqtt", "not supported"]);
+    let log = refusal(with("jetstream { tpm { pcr: 1 } }\n", files.path())).await;
+    assert_says(&log, &["server.conf:6:13", "tpm", "not supported"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,7 +112,7 @@ async fn run(dir: &Path, config: &str, flags: &[&str]) -> (bool, String) {
 async fn the_configuration_test_refuses_what_start_refuses() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let cases = [
-        ("mqtt { port: -1 }", "not supported"),
+        ("jetstream { tpm { pcr: 1 } }", "not supported"),
         (
             "leafnodes { remotes: [{url: 'nats://127.0.0.1:1', account: A}] }",
             "cannot find local account",

@@ -25,6 +25,7 @@ use crate::{
     linger,
     link::Handshake,
     listener::{Greeting, Io, learn_port},
+    mqtt,
     options::TlsOptions,
     route::AsyncStream,
 };
@@ -33,6 +34,9 @@ use crate::{
 const BROWSER_FRAME_BYTES: usize = 4096;
 /// How the path ends that leafnodes ask for.
 const LEAFNODE_PATH: &str = "/leafnode";
+/// How the path ends that MQTT clients ask for.
+const MQTT_PATH: &str = "/mqtt";
+const MQTT_SUBPROTOCOL: &str = "mqtt";
 /// Bytes of a request that are read at once.
 const REQUEST_BYTES: usize = 2048;
 
@@ -86,7 +90,25 @@ pub(crate) struct Greeted {
     pub websocket: Box<WebSocket>,
     pub tls: Option<Box<PeerTls>>,
     pub cookies: Box<CookieLogin>,
-    is_leaf: bool,
+    service: Service,
+}
+
+/// What a request asks for, by its path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Service {
+    Client,
+    Leafnode,
+    Mqtt,
+}
+
+impl Service {
+    fn of(upgrade: &Upgrade) -> Service {
+        match &upgrade.path {
+            path if path.ends_with(LEAFNODE_PATH) => Service::Leafnode,
+            path if path.ends_with(MQTT_PATH) => Service::Mqtt,
+            _ => Service::Client,
+        }
+    }
 }
 
 /// Why a connection did not become a WebSocket connection.
@@ -122,8 +144,7 @@ impl Hub {
         }
         // Small messages must not wait for each other; a socket that refuses the option works too.
         let _ = stream.set_nodelay(true);
-        let accepts_leaves = self.leafnodes().listener.is_some();
-        let shake = shake_hands(&options, self.limits().max_payload, accepts_leaves, stream);
+        let shake = shake_hands(&self, &options, stream);
         let outcome = match timeout(options.handshake_timeout, Box::pin(shake)).await {
             Ok(outcome) => outcome,
             Err(_) => {
@@ -139,7 +160,13 @@ impl Hub {
             }
         };
         let peer = SocketAddr::new(forwarded_for.unwrap_or(peer.ip()), peer.port());
-        if greeted.is_leaf {
+        if greeted.service == Service::Mqtt {
+            let cid = self.next_id();
+            // In a task of its own, so that the memory of the handshake is freed.
+            tokio::spawn(mqtt::serve(self, Io::WebSocket(greeted), cid, peer));
+            return;
+        }
+        if greeted.service == Service::Leafnode {
             return Box::pin(self.accept_leaf(Handshake::over_websocket(greeted, peer))).await;
         }
         let greeting = Greeting::for_websocket(&self, peer);
@@ -163,9 +190,8 @@ impl Hub {
 /// TLS if it is configured, the request, and the answer. Returns what the client is from now on,
 /// and the address that a proxy says it has.
 async fn shake_hands(
+    hub: &Hub,
     options: &WebSocketOptions,
-    max_payload: usize,
-    accepts_leaves: bool,
     stream: TcpStream,
 ) -> Result<(Greeted, Option<IpAddr>), HandshakeError> {
     let (mut stream, tls): (Box<dyn AsyncStream>, _) = match &options.tls {
@@ -176,7 +202,7 @@ async fn shake_hands(
             (Box::new(stream), Some(facts))
         }
     };
-    let (upgrade, rest) = match read_request(&mut stream, options, accepts_leaves).await {
+    let (upgrade, rest) = match read_request(hub, &mut stream, options).await {
         Ok(request) => request,
         Err(error) => {
             if let HandshakeError::Refused(refusal) = &error {
@@ -188,9 +214,10 @@ async fn shake_hands(
             return Err(error);
         }
     };
-    let is_leaf = upgrade.path.ends_with(LEAFNODE_PATH);
+    let service = Service::of(&upgrade);
     let granted = Granted {
-        no_masking: is_leaf && upgrade.no_masking,
+        subprotocol: (service == Service::Mqtt).then_some(MQTT_SUBPROTOCOL),
+        no_masking: service == Service::Leafnode && upgrade.no_masking,
         compression: options.compression && upgrade.compression,
         headers: &options.headers,
     };
@@ -203,7 +230,7 @@ async fn shake_hands(
     } else {
         Masking::Theirs
     };
-    let mut agreement = Agreement::new(granted.compression, masking, max_payload);
+    let mut agreement = Agreement::new(granted.compression, masking, hub.limits().max_payload);
     if is_browser {
         agreement.max_frame = BROWSER_FRAME_BYTES;
     }
@@ -214,7 +241,7 @@ async fn shake_hands(
     let greeted = Greeted {
         websocket: Box::new(WebSocket::new(stream, agreement, rest)),
         tls,
-        is_leaf,
+        service,
         cookies: Box::new(cookie_login(&options.cookies, &upgrade)),
     };
     Ok((greeted, forwarded_for))
@@ -222,9 +249,9 @@ async fn shake_hands(
 
 /// Reads the request, and what came behind it.
 async fn read_request(
+    hub: &Hub,
     stream: &mut Box<dyn AsyncStream>,
     options: &WebSocketOptions,
-    accepts_leaves: bool,
 ) -> Result<(Upgrade, Vec<u8>), HandshakeError> {
     let mut bytes = Vec::with_capacity(REQUEST_BYTES);
     loop {
@@ -235,11 +262,12 @@ async fn read_request(
         let Parsed::Complete { upgrade, consumed } = Upgrade::parse(&bytes)? else {
             continue;
         };
-        if upgrade.path.ends_with(LEAFNODE_PATH) && !accepts_leaves {
-            return Err(Refusal::NotServed("leafnode").into());
-        }
-        if upgrade.path.ends_with("/mqtt") {
-            return Err(Refusal::NotServed("mqtt").into());
+        match Service::of(&upgrade) {
+            Service::Leafnode if hub.leafnodes().listener.is_none() => {
+                return Err(Refusal::NotServed("leafnode").into());
+            }
+            Service::Mqtt if hub.mqtt().is_none() => return Err(Refusal::NotServed("mqtt").into()),
+            _ => {}
         }
         upgrade.check_origin(&options.origins, options.tls.is_some())?;
         return Ok((upgrade, bytes.split_off(consumed)));

@@ -76,6 +76,8 @@ impl Authenticator {
             ConnectionKind::WebSocket,
             ConnectionKind::LeafNode,
             ConnectionKind::LeafNodeWs,
+            ConnectionKind::Mqtt,
+            ConnectionKind::MqttWs,
         ];
         let mut mapped = kinds
             .into_iter()

@@ -26,6 +26,7 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
         ("client", ends.client),
         ("cluster", ends.cluster),
         ("websocket", ends.websocket),
+        ("mqtt", ends.mqtt),
         ("leafnode", ends.leafnode),
         ("gateway", ends.gateway),
     ] {

@@ -2,7 +2,7 @@
 
 use identity::authenticator::callout::Callout;
 use identity::authenticator::{
-    ConnectionKind, GLOBAL_ACCOUNT, Rules, Secret, SharedSecret, User, is_bcrypt,
+    ConnectionKind, GLOBAL_ACCOUNT, ListenerRules, Rules, Secret, SharedSecret, User, is_bcrypt,
 };
 use identity::jwt::OperatorClaims;
 use identity::{PermissionRules, Permissions, ResponseRules, SubjectRules};
@@ -10,7 +10,7 @@ use settings::Options;
 use settings::options::{self, Credentials};
 
 use super::system_account;
-use crate::{leafnodes, websocket};
+use crate::{leafnodes, mqtt, websocket};
 
 /// The user of clients that present nothing, where only the system account is configured.
 const ANYBODY: &str = "anybody";
@@ -64,6 +64,7 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
         shared,
         map_certificates: options.tls.as_ref().is_some_and(|tls| tls.verify_and_map),
         map_websocket_certificates: websocket_tls.is_some_and(|tls| tls.verify_and_map),
+        map_mqtt_certificates: mqtt::tls(options).is_some_and(|tls| tls.verify_and_map),
         operators,
         trusted_keys: options.trusted_keys.clone(),
         pinned_accounts,
@@ -73,6 +74,7 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
         callout: authorization.auth_callout.as_ref().map(callout),
         accounts: names(options),
         websocket: websocket::rules(options),
+        mqtt: mqtt::rules(options),
         leafnodes: leafnodes::rules(options),
     }
 }
@@ -95,9 +97,21 @@ fn names(options: &Options) -> Vec<String> {
     always.into_iter().chain(configured).collect()
 }
 
+/// How one listener's clients log in, if it has rules of its own.
+pub fn listener_rules(
+    own: &options::ListenerAuthorization,
+    no_auth_user: &Option<String>,
+) -> Option<ListenerRules> {
+    let rules = ListenerRules {
+        no_auth_user: no_auth_user.clone(),
+        shared: shared_secret(&own.user, &own.password, &own.token),
+    };
+    (rules.no_auth_user.is_some() || rules.shared.is_some()).then_some(rules)
+}
+
 /// One secret for everybody, if one is configured. A user without a password has an empty one.
 /// Flags can set both a user and a token; the token wins.
-pub fn shared_secret(
+fn shared_secret(
     user: &Option<String>,
     password: &Option<String>,
     token: &Option<String>,
@@ -209,7 +223,7 @@ mod tests {
     fn a_user_without_a_password_does_not_open_the_server_to_everybody() {
         let mut options = Options::default();
         options.authorization.user = Some("ann".to_owned());
-        options.websocket.user = Some("web".to_owned());
+        options.websocket.authorization.user = Some("web".to_owned());
         let rules = rules(&options, Vec::new());
         let without_password = |name: &str| SharedSecret::User {
             name: name.to_owned(),

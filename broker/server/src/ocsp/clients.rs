@@ -107,11 +107,16 @@ impl Registry {
 /// Nothing is kept where nobody is asked.
 fn rules(options: &Options) -> OcspCache {
     let hubs = options.leafnodes.enabled_remotes().map(|hub| &hub.tls);
-    let asks = [&options.tls, &options.websocket.tls, &options.leafnodes.tls]
-        .into_iter()
-        .chain(hubs)
-        .flatten()
-        .any(asks);
+    let asks = [
+        &options.tls,
+        &options.websocket.tls,
+        &options.mqtt.tls,
+        &options.leafnodes.tls,
+    ]
+    .into_iter()
+    .chain(hubs)
+    .flatten()
+    .any(asks);
     let configured = &options.ocsp_cache;
     OcspCache {
         store: configured.store.clone().filter(|_| asks),

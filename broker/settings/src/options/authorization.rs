@@ -97,3 +97,12 @@ pub struct AuthCallout {
     pub xkey: Option<String>,
     pub allowed_accounts: Vec<String>,
 }
+
+/// `authorization` in `websocket` and `mqtt`: credentials in place of those of the other clients.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ListenerAuthorization {
+    pub user: Option<String>,
+    pub password: Option<String>,
+    pub token: Option<String>,
+    pub timeout: Option<Duration>,
+}

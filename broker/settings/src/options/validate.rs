@@ -1,6 +1,6 @@
 //! What must hold between options, whether they come from the file or from flags.
 
-use crate::options::{Credentials, Limits, Options};
+use crate::options::{Credentials, Limits, ListenerAuthorization, Options};
 use crate::{Problem, Problems};
 
 impl Options {
@@ -16,6 +16,7 @@ impl Options {
             self.callout_accounts_exist(),
             self.clustered(),
             self.websocket(),
+            self.mqtt(),
             self.gateway_is_complete(),
             self.remotes_are_complete(),
             self.leafnode_accounts_exist(),
@@ -189,34 +190,71 @@ impl Options {
         if let Some(name) = websocket.impossible_header() {
             return Err(format!("websocket: invalid header {name:?} not allowed"));
         }
-        let with_operator = !self.operators.is_empty() || !self.trusted_keys.is_empty();
-        if let Some(name) = &websocket.no_auth_user {
-            if with_operator {
+        self.listener_login(
+            "websocket",
+            &websocket.authorization,
+            &websocket.no_auth_user,
+        )?;
+        match &websocket.jwt_cookie {
+            Some(cookie) if !self.trusts_operators() => Err(format!(
+                "trusted operators or trusted keys configuration is required for JWT authentication via cookie {cookie:?}"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn mqtt(&self) -> Result<(), String> {
+        let mqtt = &self.mqtt;
+        if mqtt.port.is_none() {
+            return Ok(());
+        }
+        let is_clustered = self.cluster.port.is_some() || self.gateway.port.is_some();
+        if is_clustered && self.server_name.is_none() {
+            return Err("mqtt requires server name to be explicitly set".into());
+        }
+        self.listener_login("mqtt", &mqtt.authorization, &mqtt.no_auth_user)?;
+        let has_leafnodes = self.leafnodes.port.is_some() || !self.leafnodes.remotes.is_empty();
+        if !(self.jetstream.enabled || is_clustered || has_leafnodes) {
+            return Err(
+                "mqtt requires JetStream to be enabled if running in standalone mode".into(),
+            );
+        }
+        let is_not_in_token = |c: char| c.is_whitespace() || c.is_control() || ".*>".contains(c);
+        match &mqtt.js_domain {
+            Some(domain) if domain.contains(is_not_in_token) => Err(format!(
+                "mqtt js_domain {domain:?} may not contain ., *, > or whitespace"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// A listener's own `authorization` and `no_auth_user`.
+    fn listener_login(
+        &self,
+        block: &str,
+        own: &ListenerAuthorization,
+        no_auth_user: &Option<String>,
+    ) -> Result<(), String> {
+        if let Some(name) = no_auth_user {
+            if self.trusts_operators() {
                 return Err("no_auth_user not compatible with Trusted Operator".into());
             }
             self.user_exists(name)?;
         }
         let mut of_accounts = self.accounts.iter().flat_map(|account| &account.users);
-        if !self.authorization.users.is_empty() || of_accounts.next().is_some() {
-            if websocket.user.is_some() {
-                return Err(
-                    "websocket authentication username not compatible with presence of users/nkeys"
-                        .into(),
-                );
-            }
-            if websocket.token.is_some() {
-                return Err(
-                    "websocket authentication token not compatible with presence of users/nkeys"
-                        .into(),
-                );
+        let has_users = !self.authorization.users.is_empty() || of_accounts.next().is_some();
+        for (what, value) in [("username", &own.user), ("token", &own.token)] {
+            if has_users && value.is_some() {
+                return Err(format!(
+                    "{block} authentication {what} not compatible with presence of users/nkeys"
+                ));
             }
         }
-        match &websocket.jwt_cookie {
-            Some(cookie) if !with_operator => Err(format!(
-                "trusted operators or trusted keys configuration is required for JWT authentication via cookie {cookie:?}"
-            )),
-            _ => Ok(()),
-        }
+        Ok(())
+    }
+
+    fn trusts_operators(&self) -> bool {
+        !self.operators.is_empty() || !self.trusted_keys.is_empty()
     }
 }
 

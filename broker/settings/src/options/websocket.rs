@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Port, Tls};
+use super::{ListenerAuthorization, Port, Tls};
 
 /// The listener for WebSocket clients.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -20,11 +20,7 @@ pub struct WebSocket {
     pub allowed_origins: Vec<String>,
     pub handshake_timeout: Option<Duration>,
     pub compression: bool,
-    /// User, password and token in place of those of the other clients.
-    pub user: Option<String>,
-    pub password: Option<String>,
-    pub token: Option<String>,
-    pub auth_timeout: Option<Duration>,
+    pub authorization: ListenerAuthorization,
     pub no_auth_user: Option<String>,
     pub jwt_cookie: Option<String>,
     pub user_cookie: Option<String>,

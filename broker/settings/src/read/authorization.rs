@@ -2,11 +2,27 @@
 
 use super::{Reader, nkey, set, subject, users};
 use crate::options::{
-    AuthCallout, Authorization, Permissions, ResponsePermission, SubjectPermission,
+    AuthCallout, Authorization, ListenerAuthorization, Permissions, ResponsePermission,
+    SubjectPermission,
 };
 use crate::value::{Entry, Value};
 
 impl Reader<'_> {
+    pub fn listener_authorization(&mut self, entry: &Entry, own: &mut ListenerAuthorization) {
+        let Some(map) = self.map(entry) else { return };
+        for entry in &map.entries {
+            match entry.key.to_ascii_lowercase().as_str() {
+                "user" | "username" => set(&mut own.user, self.text(entry)),
+                "pass" | "password" => set(&mut own.password, self.text(entry)),
+                "token" => set(&mut own.token, self.text(entry)),
+                "timeout" => {
+                    set(&mut own.timeout, self.seconds(entry).map(Some));
+                }
+                _ => self.unknown(entry),
+            }
+        }
+    }
+
     pub fn authorization(&mut self, entry: &Entry) -> Option<Authorization> {
         let map = self.map(entry)?;
         let mut authorization = Authorization {

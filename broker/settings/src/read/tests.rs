@@ -8,6 +8,7 @@ use crate::{Problems, Source};
 use super::{duration, scalars, subject, url};
 
 mod links;
+mod mqtt;
 mod security;
 mod websocket;
 
@@ -357,14 +358,16 @@ fn clusters_are_read() {
 
 #[test]
 fn unserved_blocks_are_remembered_and_checked() {
-    let unserved = ok("leaf { port: 2 }\nmqtt { port: 3 }").unserved;
+    let unserved = ok("leaf { port: 2 }\njetstream { tpm { pcr: 3 } }").unserved;
     let found: Vec<_> = unserved
         .iter()
         .map(|u| format!("{} {}", u.block, u.position))
         .collect();
-    assert_eq!(found, ["mqtt main.conf:2:1"]);
-    check_errors("mqtt { prot: 1 }", &["1:8: unknown field \"prot\""]);
-    check_errors("mqtt { port: x }", &["1:14: \"port\" must be an integer"]);
+    assert_eq!(found, ["jetstream.tpm main.conf:2:13"]);
+    check_errors(
+        "jetstream { tpm { prc: 1 } }",
+        &["1:19: unknown field \"prc\""],
+    );
     check_errors(
         "gateway { gateways [ {name: g, urls: [':']} ] }",
         &["error parsing gateway url"],

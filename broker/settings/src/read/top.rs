@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Reader, mappings, resolver, set, unserved};
+use super::{Reader, mappings, resolver, set};
 use crate::options::{DEFAULT_PORT, Limits, Options, Port, Tls};
 use crate::unserved::ED25519;
 use crate::value::{Entry, Map, Value};
@@ -303,7 +303,8 @@ impl Reader<'_> {
             "leaf" | "leafnodes" => self.leafnodes(entry, &mut options.leafnodes),
             "gateway" => self.gateway(entry, &mut options.gateway),
             "websocket" | "ws" => self.websocket(entry, &mut options.websocket),
-            _ => return unserved::read(self, key, entry, options),
+            "mqtt" => self.mqtt(entry, &mut options.mqtt),
+            _ => return false,
         }
         true
     }

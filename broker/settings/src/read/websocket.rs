@@ -52,7 +52,9 @@ impl Reader<'_> {
             "same_origin" => set(&mut websocket.same_origin, self.boolean(entry)),
             "allowed_origins" | "allowed_origin" | "allow_origins" | "allow_origin" | "origins"
             | "origin" => set(&mut websocket.allowed_origins, self.strings(entry)),
-            "authorization" | "authentication" => self.websocket_authorization(entry, websocket),
+            "authorization" | "authentication" => {
+                self.listener_authorization(entry, &mut websocket.authorization);
+            }
             "no_auth_user" => set(&mut websocket.no_auth_user, self.text(entry)),
             "jwt_cookie" => set(&mut websocket.jwt_cookie, self.text(entry)),
             "user_cookie" => set(&mut websocket.user_cookie, self.text(entry)),
@@ -61,20 +63,5 @@ impl Reader<'_> {
             _ => return false,
         }
         true
-    }
-
-    fn websocket_authorization(&mut self, entry: &Entry, websocket: &mut WebSocket) {
-        let Some(map) = self.map(entry) else { return };
-        for entry in &map.entries {
-            match entry.key.to_ascii_lowercase().as_str() {
-                "user" | "username" => set(&mut websocket.user, self.text(entry)),
-                "pass" | "password" => set(&mut websocket.password, self.text(entry)),
-                "token" => set(&mut websocket.token, self.text(entry)),
-                "timeout" => {
-                    set(&mut websocket.auth_timeout, self.seconds(entry).map(Some));
-                }
-                _ => self.unknown(entry),
-            }
-        }
     }
 }

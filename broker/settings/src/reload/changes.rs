@@ -1,7 +1,10 @@
 //! What the log says of each option that changes.
 
 use super::{Change, Part, Plan, show};
-use crate::options::{HandshakeFirst, JetStream, Leafnodes, Limits, Options, WebSocket};
+use crate::options::{
+    HandshakeFirst, JetStream, Leafnodes, Limits, ListenerAuthorization, Mqtt, Options, Tls,
+    WebSocket,
+};
 
 /// The changes from one configuration to another, in nats-server's words.
 pub fn between(old: &Options, new: &Options) -> Plan {
@@ -12,6 +15,7 @@ pub fn between(old: &Options, new: &Options) -> Plan {
     changes.accounts(old, new);
     changes.tls(old, new);
     changes.websocket(&old.websocket, &new.websocket);
+    changes.mqtt(&old.mqtt, &new.mqtt);
     changes.cluster(old, new);
     changes.leafnodes(&old.leafnodes, &new.leafnodes);
     changes.note(Part::Gateway, (&old.gateway, &new.gateway), |_| {
@@ -323,20 +327,53 @@ impl Changes {
     }
 
     fn websocket(&mut self, old: &WebSocket, new: &WebSocket) {
-        let logins = |options: &WebSocket| {
-            let WebSocket {
-                user,
-                password,
-                token,
-                no_auth_user,
-                ..
-            } = options.clone();
-            [user, password, token, no_auth_user]
-        };
+        let logins = |own: &WebSocket| logins(&own.authorization, &own.no_auth_user, &own.tls);
         self.note(Part::Accounts, (logins(old), logins(new)), |_| {
             "websocket authorization".to_owned()
         });
         self.note(Part::WebSocket, (old, new), |_| "websocket".to_owned());
+    }
+
+    fn mqtt(&mut self, old: &Mqtt, new: &Mqtt) {
+        let logins = |own: &Mqtt| logins(&own.authorization, &own.no_auth_user, &own.tls);
+        self.note(Part::Accounts, (logins(old), logins(new)), |_| {
+            "MQTT authorization".to_owned()
+        });
+        self.note(Part::Mqtt, (&old.tls, &new.tls), |_| "MQTT tls".to_owned());
+        let shown = |own: &Mqtt| {
+            let duration = |duration: Option<_>| show::duration(duration.unwrap_or_default());
+            [
+                ("ack_wait", duration(own.ack_wait)),
+                (
+                    "max_ack_pending",
+                    own.max_ack_pending.unwrap_or(0).to_string(),
+                ),
+                (
+                    "stream_replicas",
+                    own.stream_replicas.unwrap_or(0).to_string(),
+                ),
+                (
+                    "consumer_memory_storage",
+                    own.consumer_memory_storage.to_string(),
+                ),
+                (
+                    "consumer_inactive_threshold",
+                    duration(own.consumer_inactive_threshold),
+                ),
+                ("js_api_timeout", duration(own.js_api_timeout)),
+                ("authorization timeout", duration(own.authorization.timeout)),
+                ("reject_qos2_publish", own.reject_qos2_publish.to_string()),
+                (
+                    "downgrade_qos2_subscribe",
+                    own.downgrade_qos2_subscribe.to_string(),
+                ),
+            ]
+        };
+        for values in shown(old).into_iter().zip(shown(new)) {
+            self.note(Part::Mqtt, values, |(name, value)| {
+                format!("MQTT {name} = {value}")
+            });
+        }
     }
 
     fn leafnodes(&mut self, old: &Leafnodes, new: &Leafnodes) {
@@ -389,6 +426,17 @@ impl Changes {
         rest.routes.clone_from(&after.routes);
         self.note(Part::Cluster, (&rest, after), |_| "cluster".to_owned());
     }
+}
+
+/// The options of a listener that decide who its clients are.
+fn logins(
+    own: &ListenerAuthorization,
+    no_auth_user: &Option<String>,
+    tls: &Option<Tls>,
+) -> ([Option<String>; 4], bool) {
+    let credentials = [&own.user, &own.password, &own.token, no_auth_user];
+    let maps = tls.as_ref().is_some_and(|tls| tls.verify_and_map);
+    (credentials.map(Clone::clone), maps)
 }
 
 fn fallback(first: HandshakeFirst) -> String {

@@ -313,8 +313,8 @@ fn what_cannot_be_reloaded_fails_as_with_nats_server() {
     }
     let text = "config reload does not support moving to or from an account resolver";
     refused("", "resolver: MEMORY", text);
-    let text = "c:1:1: \"mqtt\" is not supported by this version; remove it";
-    refused("", "mqtt: {port: 1}", text);
+    let text = "c:1:13: \"jetstream.tpm\" is not supported by this version; remove it";
+    refused("", "jetstream: {tpm: {pcr: 1}}", text);
     // An option without words of its own.
     let text = "config reload not supported for one of the changed options";
     refused("jetstream: true", "jetstream: {max_concurrent_io: 7}", text);
@@ -420,5 +420,23 @@ fn link_settings_are_reloaded_but_not_addresses_or_the_gateway_name() {
         ),
     ] {
         refused(old, new, &format!("config reload not supported for {text}"));
+    }
+}
+
+#[test]
+fn mqtt_is_reloaded_but_not_its_address_domain_or_limits() {
+    let with = |options: &str| format!("jetstream: true\nmqtt {{ port: 1\n{options} }}");
+    let texts = ["MQTT ack_wait = 1m0s", "MQTT max_ack_pending = 7"];
+    let new = with("ack_wait: '1m', max_ack_pending: 7");
+    check(&with(""), &new, Part::Mqtt, &texts);
+    let new = with("authorization { token: secret }");
+    check(&with(""), &new, Part::Accounts, &["MQTT authorization"]);
+    for (new, text) in [
+        ("port: 2", "port: old=1, new=2"),
+        ("js_domain: hub", "js_domain: old=, new=hub"),
+        ("max_sessions: 5", "max_sessions: old=unset, new=5"),
+    ] {
+        let text = format!("config reload not supported for mqtt {text}");
+        refused(&with(""), &with(new), &text);
     }
 }

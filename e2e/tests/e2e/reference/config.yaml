@@ -26,7 +26,7 @@
     websocket, ws: ["{WebSocket}", "", Listener for WebSocket clients.]
     gateway: ["{Gateway}", "", Gateways to the other clusters of a super-cluster.]
     leafnodes, leaf: ["{Leafnodes}", "", "Listener for leafnodes, and hubs to connect to."]
-    mqtt: [block, "", Listener for MQTT clients., unsupported]
+    mqtt: ["{MQTT}", "", "Listener for MQTT clients, and limits of their sessions."]
     default_js_domain: [map of strings, "", "By account without JetStream: the domain that its `$JS.API` requests go to. An empty domain lets them cross leafnode links unchanged."]
     feature_flags: [map of booleans, "", Feature flags of nats-server., ignored]
 
@@ -314,7 +314,7 @@
   block: true
   options:
     listen: [address, "", "Host and port, in place of `host` and `port`."]
-    host, net: [string, as for clients, Address on which WebSocket clients connect.]
+    host, net: [string, "`0.0.0.0`", Address on which WebSocket clients connect.]
     port: [port, "", Port on which WebSocket clients connect. Without one there is no listener.]
     advertise: [string, "", "`HOST` or `HOST:PORT` that clients are told in place of the listening address."]
     tls: ["{TLS}", "", "Required unless `no_tls` is set."]
@@ -325,14 +325,40 @@
     ping_interval: [duration, as for clients, Interval between pings.]
     same_origin: [boolean, "`false`", "Require that the `Origin` header matches the request's host."]
     allowed_origins, allowed_origin, allow_origins, allow_origin, origins, origin: [strings, all, "Accepted values of the `Origin` header."]
-    authorization, authentication: ["{WebSocket authorization}", "", Credentials in place of the top-level ones.]
+    authorization, authentication: ["{Listener authorization}", "", Credentials in place of the top-level ones.]
     no_auth_user: [string, "", User for WebSocket clients that present no credentials.]
     jwt_cookie: [string, "", Cookie that holds the user JWT. Operator mode only.]
     user_cookie: [string, "", Cookie that holds the user name.]
     pass_cookie: [string, "", Cookie that holds the password.]
     token_cookie: [string, "", Cookie that holds the token.]
 
-- title: WebSocket authorization
+- title: MQTT
+  block: true
+  options:
+    listen: [address, "", "Host and port, in place of `host` and `port`."]
+    host, net: [string, "`0.0.0.0`", Address on which MQTT clients connect.]
+    port: [port, "", "Port on which MQTT clients connect. It also enables the path `/mqtt` of the WebSocket listener. A standalone server needs JetStream or leafnodes."]
+    tls: ["{TLS}", "", "TLS on this port. Its `verify_and_map` also applies to MQTT over WebSocket."]
+    authorization, authentication: ["{Listener authorization}", "", Credentials in place of the top-level ones. A token goes in the password field.]
+    no_auth_user: [string, "", User for MQTT clients that present no credentials.]
+    ack_wait, ackwait: [duration, '`"30s"`', Time after which an unacknowledged QoS 1 or 2 message is sent again to an MQTT 3.1.1 client.]
+    max_ack_pending, max_pending, max_inflight: [integer, "`1024`", "Unacknowledged QoS 1 and 2 messages per session, at most 65535. An MQTT 5 client's Receive Maximum can lower it."]
+    reject_qos2_publish: [boolean, "`false`", Disconnect clients that publish with QoS 2.]
+    downgrade_qos2_subscribe: [boolean, "`false`", Grant QoS 1 to subscriptions that ask for QoS 2.]
+    js_domain: [string, the server's domain, "JetStream domain that holds the sessions. An account's `default_js_domain` takes precedence."]
+    js_api_timeout, api_timeout: [duration, '`"5s"`', Time that a connecting client waits for the session store.]
+    stream_replicas: [integer, up to 3, Replicas of an account's session store when it is created.]
+    consumer_inactive_threshold, consumer_auto_cleanup: [duration, unlimited, Longest time that a disconnected session is kept.]
+    consumer_replicas: [integer, "", Replicas of nats-server's MQTT consumers., ignored]
+    consumer_memory_storage: [boolean, "", Storage of nats-server's MQTT consumers., ignored]
+    max_sessions: [integer, "`1000000`", "Sessions per account, connected or not. This and the following limits apply on the server that leads the session store."]
+    max_session_subscriptions: [integer, "`1000`", Subscriptions per session.]
+    max_queued_messages: [integer, "`100000`", Messages queued or in flight per session.]
+    max_queued_bytes: [size, "`64MB`", Bytes queued or in flight per session.]
+    max_retained_messages: [integer, "`100000`", Retained messages per account.]
+    max_state_bytes: [size, "`512MB`", "Memory for an account's sessions, queued messages and retained messages."]
+
+- title: Listener authorization
   block: true
   options:
     user, username: [string, "", "User name. Not allowed together with `users` lists."]

@@ -132,9 +132,9 @@ fn a_user_for_those_who_present_nothing() {
     );
     refused(&rules, options("ann", "wrong"));
     refused(&rules, options("", "wrong"));
-    let of_websocket = WebSocketRules {
+    let of_websocket = ListenerRules {
         no_auth_user: rules.no_auth_user.clone(),
-        ..WebSocketRules::default()
+        ..ListenerRules::default()
     };
     let rules = Rules {
         websocket: Some(of_websocket),

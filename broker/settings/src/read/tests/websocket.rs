@@ -26,12 +26,13 @@ fn a_listener_and_its_rules() {
         ["http://a.example", "http://b.example"]
     );
     assert!(websocket.no_tls && websocket.compression && websocket.same_origin);
+    let own = &websocket.authorization;
     assert_eq!(
-        (websocket.user.as_deref(), websocket.password.as_deref()),
+        (own.user.as_deref(), own.password.as_deref()),
         (Some("u"), Some("p"))
     );
     assert_eq!(websocket.handshake_timeout, Some(Duration::from_secs(2)));
-    assert_eq!(websocket.auth_timeout, Some(Duration::from_millis(1500)));
+    assert_eq!(own.timeout, Some(Duration::from_millis(1500)));
     assert_eq!(websocket.ping_interval, Some(Duration::from_secs(30)));
     assert_eq!(websocket.headers["X-Frame-Options"], "deny");
     assert_eq!(websocket.jwt_cookie.as_deref(), Some("j"));
