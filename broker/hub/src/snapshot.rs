@@ -27,6 +27,8 @@ pub struct AccountSnapshot {
     /// What people call it.
     pub tag: String,
     pub connections: usize,
+    /// Those of `connections` that are MQTT clients.
+    pub mqtt_connections: usize,
     /// With what other servers have told of theirs.
     pub subscriptions: usize,
     pub in_messages: u64,
@@ -211,6 +213,7 @@ fn account_snapshot(account: &Account, members: &[Arc<Connection>]) -> AccountSn
         name: account.name().to_owned(),
         tag: account.tag(),
         connections: account.connections.load(Ordering::Relaxed),
+        mqtt_connections: members.iter().filter(|member| member.is_mqtt()).count(),
         subscriptions: account.subscriptions(),
         in_messages: load(&account.in_messages) + messages(&inbound),
         in_bytes: load(&account.in_bytes) + bytes(&inbound),

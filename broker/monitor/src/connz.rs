@@ -88,6 +88,8 @@ pub struct ConnInfo {
     pub name_tag: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub mqtt_client: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<Proxy>,
 }
@@ -148,13 +150,11 @@ fn is_wanted(
     connection: &ConnectionSnapshot,
     options: &ConnzOptions,
 ) -> bool {
-    // This server has no MQTT clients to find.
-    if !options.mqtt_client.is_empty() {
-        return false;
-    }
+    let mqtt_client = connection.mqtt_client.as_deref().unwrap_or_default();
     let wanted = options.filter_subject.as_bytes();
     let hears = |sub: &SubscriptionSnapshot| subject::overlaps(sub.subject.as_bytes(), wanted);
     (options.cid == 0 || options.cid == connection.cid)
+        && (options.mqtt_client.is_empty() || options.mqtt_client == mqtt_client)
         && (options.user.is_empty() || options.user == connection.user)
         && (wanted.is_empty() || subscriptions(hub, leaves, connection).iter().any(hears))
 }
@@ -253,11 +253,8 @@ fn info(
             true => "Leafnode",
             false => "Client",
         },
-        client_type: match connection.is_websocket {
-            _ if connection.is_leaf => "",
-            true => "websocket",
-            false => "nats",
-        },
+        client_type: connection.client_type(),
+        mqtt_client: connection.mqtt_client.clone().unwrap_or_default(),
         ip: connection.peer.ip().to_canonical().to_string(),
         port: connection.peer.port(),
         start: text::timestamp(connection.start),

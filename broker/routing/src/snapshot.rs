@@ -68,6 +68,18 @@ pub struct ConnectionSnapshot {
     pub remains: Option<Arc<Remains>>,
 }
 
+impl ConnectionSnapshot {
+    /// The protocol of a client, by nats-server's name for it; empty for a leafnode.
+    pub fn client_type(&self) -> &'static str {
+        match self {
+            _ if self.is_leaf => "",
+            _ if self.mqtt_client.is_some() => "mqtt",
+            _ if self.is_websocket => "websocket",
+            _ => "nats",
+        }
+    }
+}
+
 /// One subscription.
 #[derive(Clone, Debug)]
 pub struct SubscriptionSnapshot {

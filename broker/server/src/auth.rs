@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
+use engine::Running;
 use futures::future::BoxFuture;
 use hub::{AuthFailure, ConnectRequest};
 use identity::authenticator::callout::{Delegation, Verdict};
@@ -28,16 +29,23 @@ pub struct Gate {
     rules: CurrentRules,
     accounts: Arc<Resolver>,
     callouts: Arc<Callouts>,
+    jetstream: Running,
 }
 
 impl Gate {
-    pub fn new(rules: CurrentRules, accounts: Arc<Resolver>, callouts: Arc<Callouts>) -> Self {
+    pub fn new(
+        rules: CurrentRules,
+        accounts: Arc<Resolver>,
+        callouts: Arc<Callouts>,
+        jetstream: Running,
+    ) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Gate {
             hashing: Semaphore::new(cores),
             rules,
             accounts,
             callouts,
+            jetstream,
         }
     }
 
@@ -176,6 +184,12 @@ impl hub::Authenticator for Gate {
         self.rules.load().needs_nonce()
     }
 
+    fn has_jetstream(&self, account: &str) -> bool {
+        // A server without JetStream cannot tell for the others of its cluster.
+        let engine = self.jetstream.get();
+        engine.is_none_or(|engine| engine.accounts().allowance(account).is_some())
+    }
+
     fn load_account<'a>(&'a self, name: &'a str) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             // Configured accounts were checked with the options.
@@ -274,7 +288,12 @@ mod tests {
         let rules: CurrentRules = Arc::new(ArcSwap::from_pointee(rules));
         let accounts = Resolver::open(&options, rules.clone()).await.unwrap();
         let key = KeyPair::from_entropy(Kind::Server, [0; 32]);
-        Gate::new(rules, accounts, Arc::new(Callouts::new(key)))
+        Gate::new(
+            rules,
+            accounts,
+            Arc::new(Callouts::new(key)),
+            Running::default(),
+        )
     }
 
     fn stranger() -> ConnectRequest {

@@ -259,6 +259,7 @@ fn asking_client(request: &ConnectRequest) -> AskingClient {
             ConnectionKind::LeafNode | ConnectionKind::LeafNodeWs => String::new(),
             _ => "nats".to_owned(),
         },
+        mqtt_id: request.mqtt_client.clone(),
         nonce: match options.sig.is_empty() {
             true => String::new(),
             false => request.nonce.clone(),

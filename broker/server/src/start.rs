@@ -48,7 +48,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let listeners = Listeners::reserve(&mut options).await?;
     let hub = trust.open_hub(&options, server_id)?;
     accounts::create(&options, &hub)?;
-    let jetstream = Arc::new(Switch::new(&hub));
+    let jetstream = Arc::new(Switch::new(&hub, trust.jetstream.clone()));
     if options.jetstream.enabled {
         jetstream.turn_on(&options).await.context("JetStream")?;
     }

@@ -55,11 +55,11 @@ impl State {
 }
 
 impl Switch {
-    /// JetStream that is off.
-    pub fn new(hub: &Arc<Hub>) -> Switch {
+    /// JetStream that is off. `running` shows the engine while it is on.
+    pub fn new(hub: &Arc<Hub>, running: Running) -> Switch {
         Switch {
             hub: hub.clone(),
-            running: Running::default(),
+            running,
             has_failed: AtomicBool::new(false),
             state: Mutex::default(),
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
+use engine::Running;
 use hub::Hub;
 use identity::authenticator::Authenticator;
 use identity::nkey::KeyPair;
@@ -27,6 +28,8 @@ pub struct Trust {
     /// What is known of clients' certificates.
     pub known: Arc<Registry>,
     pub stapling: Mutex<Stapling>,
+    /// Tells which accounts can have MQTT sessions.
+    pub jetstream: Running,
     /// Notified when the server cannot go on with its certificates.
     pub revoked: Arc<Notify>,
 }
@@ -52,6 +55,7 @@ impl Trust {
             resolver,
             callouts: Arc::new(callouts),
             known,
+            jetstream: Running::default(),
             stapling: Mutex::new(stapling),
             revoked,
         })
@@ -60,7 +64,12 @@ impl Trust {
     /// A hub that lets in whom these parts let in.
     pub fn open_hub(&self, options: &Options, server_id: String) -> anyhow::Result<Arc<Hub>> {
         let (rules, resolver) = (self.rules.clone(), self.resolver.clone());
-        let gate = Gate::new(rules, resolver, self.callouts.clone());
+        let gate = Gate::new(
+            rules,
+            resolver,
+            self.callouts.clone(),
+            self.jetstream.clone(),
+        );
         let mut hub_options = client_port::hub_options(options, server_id, &self.known)?;
         hub_options.server.xkey = Some(self.callouts.xkey());
         let hub = Hub::new(hub_options, Arc::new(gate));

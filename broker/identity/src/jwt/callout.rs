@@ -52,6 +52,8 @@ pub struct AskingClient {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub r#type: String,
     #[serde(skip_serializing_if = "String::is_empty")]
+    pub mqtt_id: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub nonce: String,
 }
 

@@ -24,8 +24,13 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
     let accounts = sources.hub.account_snapshots();
     links::fill(&sources.hub, &accounts, sheet);
     let has_leafnodes = links::has_leafnodes(&sources.hub);
+    let has_mqtt = sources.hub.mqtt().is_some();
     for account in capped(accounts, MAX_ACCOUNTS) {
         fill_account(&account, sheet);
+        if has_mqtt {
+            let count = account.mqtt_connections as u64;
+            sheet.count(&MQTT_CONNECTIONS, &[&account.name], count);
+        }
         if has_leafnodes {
             sheet.count(
                 &ACCOUNT_LEAFNODES,
@@ -96,6 +101,7 @@ fn capped(mut accounts: Vec<AccountSnapshot>, max: usize) -> Vec<AccountSnapshot
     };
     for account in accounts.drain(max..) {
         other.connections += account.connections;
+        other.mqtt_connections += account.mqtt_connections;
         other.leafnodes += account.leafnodes;
         other.subscriptions += account.subscriptions;
         other.in_messages += account.in_messages;

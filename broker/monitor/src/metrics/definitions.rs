@@ -137,6 +137,10 @@ definitions! {
     GATEWAY_SENT_BYTES: COUNTER "weir_gateway_sent_bytes_total" ["gateway"]
         "Header and payload bytes sent to the other cluster since the outbound link connected.";
 
+    // MQTT. A session store is reported by the server that leads it.
+    MQTT_CONNECTIONS: GAUGE "weir_mqtt_connections" ["account"]
+        "Open MQTT connections of the account on this server.";
+
     // JetStream.
     API_REQUESTS: COUNTER "weir_jetstream_api_requests_total" []
         "JetStream API requests handled by this server.";

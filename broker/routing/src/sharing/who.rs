@@ -61,6 +61,9 @@ pub struct ClientInfo {
     pub kind: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub client_type: String,
+    /// Of an MQTT client.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub client_id: String,
     /// The reply subject in the client's account, where it says something to the service.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reply: String,
@@ -82,6 +85,7 @@ impl Router {
         };
         ClientInfo {
             jwt: token.unwrap_or_default(),
+            client_id: connection.mqtt_client.clone().unwrap_or_default(),
             ..ClientInfo::detailed(connection)
         }
     }
@@ -109,11 +113,7 @@ impl ClientInfo {
                 true => "Leafnode".to_owned(),
                 false => "Client".to_owned(),
             },
-            client_type: match connection.is_websocket {
-                _ if connection.is_leaf => String::new(),
-                true => "websocket".to_owned(),
-                false => "nats".to_owned(),
-            },
+            client_type: connection.client_type().to_owned(),
             ..ClientInfo::brief(connection)
         }
     }

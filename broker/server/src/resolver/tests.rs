@@ -298,7 +298,7 @@ async fn accounts_have_the_jetstream_of_their_tokens_whenever_it_is_on() {
     });
     resolver.keep(&with_jetstream, Order::Any).unwrap();
     let hub = Hub::new(hub::Options::default(), Arc::new(Everybody));
-    let switch = Switch::new(&hub);
+    let switch = Switch::new(&hub, Running::default());
     let claims = Claims::follow(&options, &hub, switch.running(), &resolver);
     options.jetstream.enabled = true;
     for _ in 0..2 {

@@ -68,7 +68,7 @@ async fn turn_on(switch: &Switch, options: &Options) {
 
 async fn is_there_each_time(options: &Options) {
     let hub = Hub::new(hub::Options::default(), Arc::new(Everybody));
-    let switch = Switch::new(&hub);
+    let switch = Switch::new(&hub, Running::default());
     turn_on(&switch, options).await;
     let stream = r#"{"name":"S","subjects":["s"]}"#;
     let made = request(&hub, "$JS.API.STREAM.CREATE.S", stream).await;
@@ -116,7 +116,7 @@ async fn it_can_be_turned_on_once_what_was_in_the_way_is_gone() {
     let in_the_way = dir.path().join("store");
     std::fs::write(&in_the_way, "no directory").unwrap();
     let hub = Hub::new(hub::Options::default(), Arc::new(Everybody));
-    let switch = Switch::new(&hub);
+    let switch = Switch::new(&hub, Running::default());
     assert!(switch.turn_on(&options).await.is_err());
     assert!(switch.has_failed() && switch.running().get().is_none());
     std::fs::remove_file(&in_the_way).unwrap();
