@@ -8,6 +8,7 @@ mod connections;
 mod definitions;
 mod jetstream;
 mod links;
+mod mqtt;
 mod process;
 mod sheet;
 mod wal;
@@ -56,6 +57,7 @@ impl Collector for ServerCollector {
             connections::fill(&sources, &mut sheet);
             if let Some(engine) = sources.engine() {
                 jetstream::fill(&engine, &mut sheet);
+                mqtt::fill(engine.mqtt_stats(), &mut sheet);
                 wal::fill(&engine.env().wal, &mut sheet);
             }
         }

@@ -96,7 +96,7 @@ impl JetStream {
         let archive = archive.map(|archive| archive::open(archive, identity.node));
         let env = Env {
             options: engine_options(options, hub, store_dir.clone()),
-            offer: RwLock::new(first_offer(&options.jetstream, &*fs, &store_dir)),
+            offer: RwLock::new(first_offer(options, &*fs, &store_dir)),
             bus: Arc::new(HubBus::new(hub.clone())),
             clock: SteadyClock::of_system(),
             fs,
@@ -261,7 +261,7 @@ fn engine_options(options: &Options, hub: &Hub, store_dir: PathBuf) -> EngineOpt
     }
 }
 
-fn first_offer(options: &options::JetStream, fs: &dyn FileSystem, store_dir: &Path) -> Offer {
+fn first_offer(options: &Options, fs: &dyn FileSystem, store_dir: &Path) -> Offer {
     let space = fs.space(store_dir);
     let free = space.map(|space| space.free).unwrap_or(1 << 40);
     let dynamic = Offer {
@@ -273,15 +273,16 @@ fn first_offer(options: &options::JetStream, fs: &dyn FileSystem, store_dir: &Pa
 }
 
 /// What a server with these options offers. Sizes that they leave open stay.
-pub fn offer(options: &options::JetStream, now: Offer) -> Offer {
+pub fn offer(options: &Options, now: Offer) -> Offer {
+    let jetstream = &options.jetstream;
     Offer {
-        max_file_bytes: options.max_store_bytes.unwrap_or(now.max_file_bytes),
-        max_memory_bytes: options.max_memory_bytes.unwrap_or(now.max_memory_bytes),
-        ceilings: ceilings(options),
+        max_file_bytes: jetstream.max_store_bytes.unwrap_or(now.max_file_bytes),
+        max_memory_bytes: jetstream.max_memory_bytes.unwrap_or(now.max_memory_bytes),
+        ceilings: ceilings(jetstream, &options.mqtt.limits),
     }
 }
 
-fn ceilings(options: &settings::options::JetStream) -> Ceilings {
+fn ceilings(options: &options::JetStream, of_mqtt: &options::MqttLimits) -> Ceilings {
     let limits = &options.limits;
     let ceiling = |limit: Option<u64>| {
         let limit = limit.unwrap_or(0);
@@ -304,7 +305,7 @@ fn ceilings(options: &settings::options::JetStream) -> Ceilings {
         max_buffered_messages: count(options.max_buffered_messages),
         max_buffered_bytes: count(options.max_buffered_bytes),
         max_feature_level: options.max_feature_level.map_or(Level::NEWEST, Level),
-        mqtt: mqtt::limits::Limits::default(),
+        mqtt: crate::mqtt::limits(of_mqtt),
     }
 }
 

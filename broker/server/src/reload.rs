@@ -288,7 +288,7 @@ impl Reloader {
             engine.set_cluster_name(&cluster.name);
         }
         jetstream::federate(after, engine);
-        engine.set_offer(jetstream::offer(&after.jetstream, engine.env().offer()));
+        engine.set_offer(jetstream::offer(after, engine.env().offer()));
         let limits = jetstream::batch_limits(&after.jetstream.limits.batch);
         engine.env().batches.set_limits(limits);
         if let (Some(archive), Some(new)) = (&engine.env().archive, &after.jetstream.archive) {

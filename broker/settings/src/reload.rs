@@ -192,7 +192,6 @@ impl Options {
         self.mqtt.host = mqtt.host;
         self.mqtt.port = mqtt.port;
         self.mqtt.js_domain = mqtt.js_domain;
-        self.mqtt.limits = mqtt.limits;
         self.disable_sublist_cache = disable_sublist_cache;
         self.feature_flags = feature_flags;
         let Cluster { host, port, .. } = cluster;

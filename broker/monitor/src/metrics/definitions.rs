@@ -137,9 +137,25 @@ definitions! {
     GATEWAY_SENT_BYTES: COUNTER "weir_gateway_sent_bytes_total" ["gateway"]
         "Header and payload bytes sent to the other cluster since the outbound link connected.";
 
-    // MQTT. A session store is reported by the server that leads it.
+    // MQTT.
     MQTT_CONNECTIONS: GAUGE "weir_mqtt_connections" ["account"]
         "Open MQTT connections of the account on this server.";
+    MQTT_SESSIONS: GAUGE "weir_mqtt_sessions" ["account"]
+        "Sessions, connected or not. This and the following MQTT metrics come from the server that leads the account's session store.";
+    MQTT_SUBSCRIPTIONS: GAUGE "weir_mqtt_subscriptions" ["account"]
+        "Subscriptions of all sessions.";
+    MQTT_QUEUED: GAUGE "weir_mqtt_queued_messages" ["account"]
+        "Messages queued or in flight, counted once for each session.";
+    MQTT_RETAINED: GAUGE "weir_mqtt_retained_messages" ["account"]
+        "Retained messages.";
+    MQTT_STATE_BYTES: GAUGE "weir_mqtt_state_bytes" ["account"]
+        "Memory of the session store, as counted against max_state_bytes.";
+    MQTT_REFUSED: COUNTER "weir_mqtt_refused_total" ["account", "kind"]
+        "Requests refused at a limit of the session store, by kind: session, subscription, publish or retained.";
+    MQTT_DROPPED: COUNTER "weir_mqtt_dropped_messages_total" ["account"]
+        "Messages not queued for a session because its queue was full.";
+    MQTT_EXPIRED: COUNTER "weir_mqtt_expired_total" ["account", "kind"]
+        "Expirations, by kind: message or session.";
 
     // JetStream.
     API_REQUESTS: COUNTER "weir_jetstream_api_requests_total" []

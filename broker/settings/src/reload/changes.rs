@@ -340,6 +340,9 @@ impl Changes {
             "MQTT authorization".to_owned()
         });
         self.note(Part::Mqtt, (&old.tls, &new.tls), |_| "MQTT tls".to_owned());
+        self.note(Part::Mqtt, (old.limits, new.limits), |_| {
+            "MQTT limits".to_owned()
+        });
         let shown = |own: &Mqtt| {
             let duration = |duration: Option<_>| show::duration(duration.unwrap_or_default());
             [

@@ -53,24 +53,6 @@ const FIXED: &[Fixed] = &[
     ("mqtt js_domain", |options| {
         show::text(&options.mqtt.js_domain)
     }),
-    ("mqtt max_sessions", |options| {
-        limit(options.mqtt.limits.max_sessions)
-    }),
-    ("mqtt max_session_subscriptions", |options| {
-        limit(options.mqtt.limits.max_session_subscriptions)
-    }),
-    ("mqtt max_queued_messages", |options| {
-        limit(options.mqtt.limits.max_queued_messages)
-    }),
-    ("mqtt max_queued_bytes", |options| {
-        limit(options.mqtt.limits.max_queued_bytes)
-    }),
-    ("mqtt max_retained_messages", |options| {
-        limit(options.mqtt.limits.max_retained_messages)
-    }),
-    ("mqtt max_state_bytes", |options| {
-        limit(options.mqtt.limits.max_state_bytes)
-    }),
     ("cluster host", |options| {
         let host = show::text(&options.cluster.host);
         match options.cluster.port {
@@ -130,10 +112,6 @@ const FIXED: &[Fixed] = &[
         options.jetstream.request_queue_limit.to_string()
     }),
 ];
-
-fn limit(limit: Option<usize>) -> String {
-    limit.map_or_else(|| "unset".to_owned(), |limit| limit.to_string())
-}
 
 pub fn check(old: &Options, new: &Options) -> Result<(), NotReloadable> {
     if let Some(block) = new.unserved.first() {

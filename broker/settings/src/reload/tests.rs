@@ -424,17 +424,18 @@ fn link_settings_are_reloaded_but_not_addresses_or_the_gateway_name() {
 }
 
 #[test]
-fn mqtt_is_reloaded_but_not_its_address_domain_or_limits() {
+fn mqtt_is_reloaded_but_not_its_address_or_domain() {
     let with = |options: &str| format!("jetstream: true\nmqtt {{ port: 1\n{options} }}");
     let texts = ["MQTT ack_wait = 1m0s", "MQTT max_ack_pending = 7"];
     let new = with("ack_wait: '1m', max_ack_pending: 7");
     check(&with(""), &new, Part::Mqtt, &texts);
+    let new = with("max_sessions: 5");
+    check(&with(""), &new, Part::Mqtt, &["MQTT limits"]);
     let new = with("authorization { token: secret }");
     check(&with(""), &new, Part::Accounts, &["MQTT authorization"]);
     for (new, text) in [
         ("port: 2", "port: old=1, new=2"),
         ("js_domain: hub", "js_domain: old=, new=hub"),
-        ("max_sessions: 5", "max_sessions: old=unset, new=5"),
     ] {
         let text = format!("config reload not supported for mqtt {text}");
         refused(&with(""), &with(new), &text);
