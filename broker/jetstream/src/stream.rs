@@ -64,6 +64,8 @@ pub struct StreamMachine {
     store: Box<dyn MessageStore>,
     consumers: ConsumerSet,
     dedupe: Dedupe,
+    /// See [`StreamMachine::ids_recorded_after`].
+    ids_recorded_after: Option<u64>,
     ttls: Ttls,
     /// The age limit has been applied to all messages below this sequence.
     aged_below: u64,
@@ -100,6 +102,7 @@ impl StreamMachine {
             store,
             consumers: ConsumerSet::default(),
             dedupe: Dedupe::default(),
+            ids_recorded_after: None,
             ttls: Ttls::default(),
             aged_below: 0,
             last_msg_id: Vec::new(),

@@ -1,7 +1,8 @@
 //! Carries a mirror's duplicate window over its promotion to a regular stream.
 //!
 //! A mirror with a duplicate window records message ids as it copies. That misses mirrors without a
-//! window and messages copied below feature level 2, so the leader also reads the stored messages:
+//! window and messages copied below feature level 2, so the leader also reads the stored messages, except
+//! those that it knows were recorded:
 //!
 //! 1. It detaches the mirror. With no origin and no subjects, the stream gets no more messages.
 //! 2. It proposes the ids it reads. Replicas do not read them at apply, because a message can be
@@ -83,6 +84,8 @@ struct Scan<'a> {
     replica: &'a Replica,
     next_seq: u64,
     last_seq: u64,
+    /// Later messages need not be read, except the last.
+    recorded_after: u64,
     unreadable: u64,
 }
 
@@ -96,6 +99,7 @@ impl<'a> Scan<'a> {
                 // `Nats-Expected-Last-Msg-Id` refers to the last message, however old it is.
                 next_seq: first_seq.unwrap_or(0).min(store.last_seq()),
                 last_seq: store.last_seq(),
+                recorded_after: machine.ids_recorded_after().unwrap_or(u64::MAX),
                 unreadable: 0,
             }
         })
@@ -113,6 +117,10 @@ impl<'a> Scan<'a> {
                 .read(|machine| machine.store().next_matching(&everything, self.next_seq))
             && seq <= self.last_seq
         {
+            if seq > self.recorded_after && seq < self.last_seq {
+                self.next_seq = self.last_seq;
+                continue;
+            }
             self.next_seq = seq + 1;
             if let Some(message) = self.read(seq).await
                 && let Some(id) = message_id(&message.headers)

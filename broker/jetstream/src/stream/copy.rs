@@ -85,6 +85,8 @@ impl StreamMachine {
         if copied.after > self.store.last_seq() {
             return Ok(None);
         }
+        let recorded_after = self.ids_recorded_after.unwrap_or(self.store.last_seq());
+        self.ids_recorded_after = copied.remembers_ids.then_some(recorded_after);
         if !copied.identity.is_empty() {
             // Only leaders read it, so replicas of a release that does not keep it apply the same messages.
             let position = self.copied.entry(copied.source.clone()).or_default();
@@ -107,6 +109,12 @@ impl StreamMachine {
         }
         self.store.skip_to(copied.up_to.saturating_add(1));
         Ok(None)
+    }
+
+    /// A sequence after which a mirror has recorded the id of every message. It is not stored, so replicas may know
+    /// different ones, and no command may depend on it.
+    pub fn ids_recorded_after(&self) -> Option<u64> {
+        self.ids_recorded_after
     }
 
     /// Adds ids that the leader read from a mirror's messages before its promotion.

@@ -110,6 +110,7 @@ impl StreamMachine {
             applied_index: input.u64("applied index")?,
             last_msg_id: input.bytes(MAX_NAME_BYTES, "last message id")?.to_vec(),
             dedupe: Dedupe::decode(&mut input, pages)?,
+            ids_recorded_after: None,
             ttls: Ttls::decode(&mut input)?,
             aged_below: input.u64("age limit position")?,
             consumers: read_consumers(&mut input)?,

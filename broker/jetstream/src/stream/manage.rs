@@ -160,6 +160,9 @@ impl StreamMachine {
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, messages::Error> {
         let retention = self.config.retention;
+        if config.duplicate_window_ns != self.config.duplicate_window_ns {
+            self.ids_recorded_after = None;
+        }
         self.config = config.clone();
         self.prepare_transforms();
         if !self.config.allow_batched {

@@ -231,9 +231,10 @@ async fn assert_ids_are_known(client: &mut Client) {
 #[test]
 fn a_promoted_mirror_detects_duplicates() {
     for replicas in [1, 3] {
-        // The first has recorded no ids; the second has removed messages whose ids it recorded.
+        // The first has recorded no ids, the second all; the third has removed messages whose ids it recorded.
         for mirror in [
             json!({}),
+            json!({ "duplicate_window": HOUR_NS }),
             json!({ "duplicate_window": HOUR_NS, "max_msgs": 1 }),
         ] {
             play(async |cluster| {
