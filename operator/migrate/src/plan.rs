@@ -2,7 +2,7 @@
 
 mod text;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 
 use crate::config::{self, Phase};
@@ -110,10 +110,17 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
         .into_iter()
         .flatten()
     {
-        ensure!(
-            source.stream(name).is_some(),
-            "the source has no stream {name:?}"
-        );
+        if source.stream(name).is_none() {
+            let mut prefixed = ["KV_", "OBJ_"]
+                .map(|prefix| format!("{prefix}{name}"))
+                .into_iter();
+            let hint = prefixed.find(|stream| source.stream(stream).is_some());
+            let hint = hint.map(|stream| format!("; name that bucket by its stream, {stream}"));
+            bail!(
+                "the source has no stream {name:?}{}",
+                hint.unwrap_or_default()
+            );
+        }
     }
     let is_chosen = |stream: &&Stream| {
         let is_in = |names: &[String]| names.iter().any(|name| name == stream.name());
