@@ -23,6 +23,10 @@ use crate::auth::now_s;
 pub const TOKENS: &str = "$SYS._CLAIMS.TOKENS";
 /// Where a server says which tokens it has, so that those who have others answer.
 const STATE: &str = "$SYS._CLAIMS.STATE";
+/// The last token of its reply subject. A server that has just come into reach of others asks with the first, and those who
+/// differ then ask too: their own question may have found no way back yet.
+const ARRIVED: &str = "ARRIVED";
+const ROUTINE: &str = "ROUTINE";
 /// The one of all servers that answers those who want every token.
 const RESPONDERS: &str = "responder";
 
@@ -44,6 +48,8 @@ pub struct ClaimsService {
     hub: Weak<Hub>,
     sources: Weak<Sources>,
     system_account: String,
+    /// Asks for a comparison ahead of time.
+    differs: Notify,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,6 +120,7 @@ impl ClaimsService {
             hub: Arc::downgrade(hub),
             sources: Arc::downgrade(sources),
             system_account: system_account.to_owned(),
+            differs: Notify::new(),
         });
         let (waiting, requests) = mpsc::channel(MAX_WAITING);
         for (subject, asked) in service.subjects() {
@@ -129,7 +136,7 @@ impl ClaimsService {
         tokio::spawn(answer_all(service.clone(), requests));
         if !matches!(service.place.source, Source::Nowhere) {
             let inbox = format!("$SYS._INBOX.CLAIMS.{}", hub.options().server.server_id);
-            services.push(service.hear_others(hub, &inbox, waiting));
+            services.push(service.hear_others(hub, &format!("{inbox}.*"), waiting));
             tokio::spawn(service.clone().compare(inbox));
             tokio::spawn(service.clone().expire());
             tokio::spawn(service.clone().bootstrap());
@@ -183,12 +190,18 @@ impl ClaimsService {
         let begins: InterestWatcher = Arc::new(move || begins.notify_one());
         let watch = |hub: Arc<Hub>| hub.watch_interest(&self.system_account, STATE, begins);
         let watch = self.hub.upgrade().map(watch);
+        let mut occasion = ARRIVED;
         while self.is_current() {
-            self.send(STATE, &inbox, &self.resolver.state());
-            tokio::select! {
-                goes_on = self.passes(self.resolver.interval()) => if !goes_on { break },
-                () = listens.notified() => {}
-            }
+            self.send(
+                STATE,
+                &format!("{inbox}.{occasion}"),
+                &self.resolver.state(),
+            );
+            occasion = tokio::select! {
+                goes_on = self.passes(self.resolver.interval()) => if goes_on { ROUTINE } else { break },
+                () = listens.notified() => ARRIVED,
+                () = self.differs.notified() => ROUTINE,
+            };
         }
         if let (Some(hub), Some(watch)) = (self.hub.upgrade(), watch) {
             hub.unwatch_interest(watch);
@@ -259,6 +272,9 @@ impl ClaimsService {
                 if theirs != Some(self.resolver.state()) {
                     for pack in self.resolver.packs() {
                         self.reply(&request.reply, pack.as_bytes());
+                    }
+                    if request.reply.ends_with(ARRIVED.as_bytes()) {
+                        self.differs.notify_one();
                     }
                 }
             }
