@@ -337,7 +337,10 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
         };
     }
     if !api.federation.is_active() {
-        return execute(api, job, request).await;
+        return match federated::check_unjoined(api, job, request) {
+            Ok(()) => execute(api, job, request).await,
+            Err(error) => error.into(),
+        };
     }
     let reservation = match Box::pin(federated::route(api, job, request)).await {
         ControlFlow::Break(outcome) => return outcome,

@@ -46,6 +46,9 @@ pub struct Membership {
     pub votes: bool,
     /// False for a hub without gateways, which is silent until a leafnode extends it.
     pub initiates: bool,
+    pub has_gateway: bool,
+    /// It creates no stream before it has joined its hub.
+    pub awaits_hub: bool,
 }
 
 pub struct Federation {

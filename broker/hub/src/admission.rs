@@ -127,11 +127,11 @@ pub(crate) enum Refusal {
     Silent,
 }
 
-/// Counts the connection in its account, if there is room in the cluster.
+/// Counts the connection in its account, if there is room in the cluster. As in nats-server, this server's leafnodes count too.
 pub(crate) fn join(account: &Account) -> Result<(), Error> {
     let max = usize::try_from(account.limits().max_connections).unwrap_or(usize::MAX);
     let before = account.connections.fetch_add(1, Ordering::Relaxed) + account.elsewhere.total();
-    if before >= max {
+    if max != usize::MAX && before + account.leaf_count() >= max {
         account.connections.fetch_sub(1, Ordering::Relaxed);
         return Err(Error::MaxAccountConnections);
     }

@@ -68,7 +68,11 @@ impl Protocol for Session {
         let (messages, bytes) = (self.in_messages, self.in_bytes);
         let mut done = 0;
         let next = loop {
-            match wire::client::parse(&buf[done..], &self.limits) {
+            let limits = match buf.get(done) {
+                Some(b'C' | b'c') => &self.connect_limits(),
+                _ => &self.limits,
+            };
+            match wire::client::parse(&buf[done..], limits) {
                 Ok(Parsed::Complete { op, consumed }) => {
                     if self.account.is_none()
                         && let Some(next) = self.before_login(&op)

@@ -244,6 +244,16 @@ impl Hub {
             .collect()
     }
 
+    /// Whether a nats-server is at the other end of a gateway connection.
+    pub fn has_foreign_gateway(&self) -> bool {
+        let table = self.gateways.table.lock();
+        let mut remotes = table
+            .connections
+            .values()
+            .filter_map(|it| it.remote.as_ref());
+        remotes.any(|remote| remote.weir_link == 0)
+    }
+
     /// Every other cluster, by name.
     pub fn gateway_snapshots(&self) -> Vec<GatewaySnapshot> {
         let Some(options) = self.gateway() else {

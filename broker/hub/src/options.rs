@@ -123,6 +123,8 @@ pub struct Limits {
     pub max_pending_total: usize,
     /// Longest protocol line, bytes.
     pub max_control_line: usize,
+    /// The same for a client's `CONNECT`, if it differs.
+    pub max_connect_line: Option<usize>,
     /// Subscriptions per connection; 0 = no limit.
     pub max_subscriptions: usize,
     /// Tokens in a subscription's subject; 0 = no limit.
@@ -156,6 +158,7 @@ impl Default for Limits {
             max_pending: 64 * 1024 * 1024,
             max_pending_total: usize::MAX,
             max_control_line: 4096,
+            max_connect_line: None,
             max_subscriptions: 0,
             max_sub_tokens: 0,
             ping_interval: Duration::from_secs(120),

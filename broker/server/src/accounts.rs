@@ -10,6 +10,7 @@ use hub::{AccountLimits, Destination, Hub, Mapping, MessageTrace, Sharing};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use identity::jwt::{AccountClaims, WeightedMapping};
 use jetstream::api::account::AccountLimits as JetStreamLimits;
+use settings::placeholders::Scope;
 use settings::{Options, options};
 use wire::CloseReason;
 
@@ -86,8 +87,9 @@ fn mappings(configured: &[options::Mapping]) -> Vec<Mapping> {
 
 /// The mappings in an account's claims.
 pub fn claimed_mappings(claims: &AccountClaims) -> Vec<Mapping> {
+    let expand = |subject: &str| crate::sharing::expanded(subject, Scope::Account(&claims.subject));
     let destination = |mapping: &WeightedMapping| Destination {
-        subject: mapping.subject.clone(),
+        subject: expand(&mapping.subject),
         weight_percent: match mapping.weight {
             0 => 100,
             weight => weight,
@@ -96,7 +98,7 @@ pub fn claimed_mappings(claims: &AccountClaims) -> Vec<Mapping> {
     };
     let all = claims.body.mappings.iter();
     all.map(|(source, destinations)| Mapping {
-        source: source.clone(),
+        source: expand(source),
         destinations: destinations.iter().map(destination).collect(),
     })
     .collect()

@@ -48,6 +48,20 @@ pub fn advertised(options: &Options) -> Advertised {
     }
 }
 
+/// As in nats-server 2.15.4, logins with tokens may be longer than other lines, unless those were limited further.
+fn max_connect_line(options: &Options) -> Option<usize> {
+    const WITH_TOKENS_BYTES: usize = 64 * 1024;
+    if let Some(bytes) = options.max_connect_line_bytes {
+        return usize::try_from(bytes).ok();
+    }
+    let has_tokens = !options.operators.is_empty()
+        || !options.trusted_keys.is_empty()
+        || options.authorization.auth_callout.is_some();
+    let control_line = options.limits.max_control_line_bytes as usize;
+    (has_tokens && control_line >= wire::client::MAX_CONTROL_LINE_DEFAULT)
+        .then(|| control_line.max(WITH_TOKENS_BYTES))
+}
+
 pub fn limits(options: &Options) -> Limits {
     let configured = &options.limits;
     Limits {
@@ -56,6 +70,7 @@ pub fn limits(options: &Options) -> Limits {
         max_pending: usize::try_from(configured.max_pending_bytes).unwrap_or(usize::MAX),
         max_pending_total: crate::sizing::outbound_bytes(crate::memory::limit_bytes()),
         max_control_line: configured.max_control_line_bytes as usize,
+        max_connect_line: max_connect_line(options),
         max_subscriptions: configured
             .max_subscriptions
             .map_or(0, |max| usize::try_from(max).unwrap_or(usize::MAX)),

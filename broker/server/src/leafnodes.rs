@@ -42,6 +42,7 @@ pub fn hub_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<L
         isolate: leafnodes.isolate,
         timeouts: routes::link_timeouts(&leafnodes.timeouts),
         open_jetstream_accounts: open.map(|(account, _)| account.clone()).collect(),
+        never_extends: options.jetstream.never_extends(),
         connect_error_reports: options.connect_error_reports,
         reconnect_error_reports: options.reconnect_error_reports,
     })

@@ -5,6 +5,7 @@ use std::time::Duration;
 use hub::{Access, Export, Import, Latency, ResponseKind, Sampling, ShareKind, Sharing};
 use identity::jwt::{self, AccountClaims, ActivationClaims};
 use settings::options;
+use settings::placeholders::{self, Scope};
 
 /// The subjects on which an account's clients reach the services it imports.
 pub fn imported_services(sharing: &Sharing) -> Vec<String> {
@@ -113,7 +114,7 @@ fn claimed_export(claims: &AccountClaims, export: &jwt::Export) -> Export {
     let latency = latency.filter(|_| responses == ResponseKind::Singleton);
     Export {
         kind: claimed_kind(export.r#type),
-        subject: export.subject.clone(),
+        subject: expanded(&export.subject, Scope::Account(&claims.subject)),
         access,
         responses,
         response_threshold: threshold
@@ -155,14 +156,32 @@ fn claimed_import(claims: &AccountClaims, import: &jwt::Import) -> Option<Import
         (ShareKind::Service, Some(to)) => (to, Some(import.subject.clone())),
         (_, None) => (&import.subject, None),
     };
+    let scope = Scope::Import {
+        account: &claims.subject,
+        from: &import.account,
+    };
+    let subject = expanded(subject, scope);
+    let local = local.map(|local| expanded(&local, scope));
     Some(Import {
         kind,
         account: import.account.clone(),
-        local: local.filter(|local| local != subject),
-        subject: subject.clone(),
+        local: local.filter(|local| *local != subject),
+        subject,
         share: import.share,
         allow_trace: import.allow_trace,
         activation,
+    })
+}
+
+/// A subject of an account JWT with its account hash placeholders resolved.
+pub fn expanded(subject: &str, scope: Scope<'_>) -> String {
+    placeholders::expand(subject, scope).unwrap_or_else(|error| {
+        tracing::warn!(
+            ?scope,
+            error,
+            "cannot resolve a placeholder in an account JWT"
+        );
+        subject.to_owned()
     })
 }
 

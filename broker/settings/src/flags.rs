@@ -74,6 +74,7 @@ pub struct Flags {
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
     pub tls_verify: Option<bool>,
+    pub tls_verify_optional: bool,
     pub tls_ca_cert: Option<PathBuf>,
     /// URLs with commas between them.
     pub routes: Option<String>,
@@ -162,21 +163,25 @@ fn set_flag(
         return Err(FlagError(format!("flag provided but not defined: -{name}")));
     };
     let invalid = |value: &str| FlagError(format!("invalid value {value:?} for flag -{name}"));
-    if let Setter::Switch(set) = definition.setter {
-        let on = match value {
-            Some(value) => parse_bool(&value).ok_or_else(|| invalid(&value))?,
-            None => true,
-        };
-        set(parsed, on);
-        return Ok(());
-    }
-    let value = value
-        .or_else(|| rest.next())
-        .ok_or_else(|| FlagError(format!("flag needs an argument: -{name}")))?;
+    let switch = || match &value {
+        Some(value) => parse_bool(value).ok_or_else(|| invalid(value)),
+        None => Ok(true),
+    };
+    let mut argument = || {
+        let value = value.clone().or_else(|| rest.next());
+        value.ok_or_else(|| FlagError(format!("flag needs an argument: -{name}")))
+    };
     match definition.setter {
-        Setter::Switch(_) => {}
-        Setter::Text(set) => set(parsed, value),
-        Setter::Number(set) => set(parsed, value.parse().map_err(|_| invalid(&value))?),
+        Setter::Switch(set) => set(parsed, switch()?),
+        Setter::OptionalSwitch(set) => match &value {
+            Some(value) if value.eq_ignore_ascii_case("optional") => set(parsed, None),
+            _ => set(parsed, Some(switch()?)),
+        },
+        Setter::Text(set) => set(parsed, argument()?),
+        Setter::Number(set) => {
+            let value = argument()?;
+            set(parsed, value.parse().map_err(|_| invalid(&value))?);
+        }
     }
     Ok(())
 }

@@ -25,6 +25,7 @@
 mod digest;
 pub mod flags;
 pub mod options;
+pub mod placeholders;
 mod print;
 mod problem;
 mod read;

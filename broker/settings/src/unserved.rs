@@ -38,11 +38,6 @@ pub fn without_effect(options: &Options) -> Vec<String> {
             "ed25519 and ed25519-nkey are always accepted, and no other algorithm is",
         ),
         (
-            options.max_connect_line_bytes.is_some(),
-            "max_connect_line",
-            "max_control_line also limits CONNECT",
-        ),
-        (
             options.ocsp.allowed_clock_skew.is_some(),
             "ocsp allowed_clockskew",
             "the tolerance is fixed",

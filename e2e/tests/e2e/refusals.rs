@@ -219,9 +219,9 @@ async fn a_cluster_member_without_quorum_serves_core_nats() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_configuration_test_prints_warnings_and_checks_a_reload() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
-    let (is_accepted, log) = run(files.path(), "max_connect_line: 64KB", &["-t"]).await;
+    let (is_accepted, log) = run(files.path(), "prof_block_rate: 1", &["-t"]).await;
     assert!(is_accepted, "{log}");
-    assert_says(&log, &["warning: max_connect_line has no effect"]);
+    assert_says(&log, &["warning: prof_block_rate has no effect"]);
     for (new, is_reloadable) in [
         ("max_payload: 1KB", true),
         ("leafnodes { port: -1 }", false),

@@ -18,6 +18,7 @@ use crate::cluster::placement;
 use crate::federation::claims::Reservation;
 use crate::federation::rules::{Claim, Refusal};
 use crate::federation::wire::{self, Call};
+use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, Ownership};
 
 /// How often a request is relayed: to the owner, and on from there if the stream has just moved.
@@ -66,6 +67,37 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
             }
         }
     }
+}
+
+/// On a server that has links but has met no other cluster yet: refuses streams that are not meant to be here.
+pub(super) fn check_unjoined(
+    api: &Api,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Result<(), ApiError> {
+    use Verb::*;
+    if !matches!(request.verb, StreamCreate | StreamRestore | StreamUpdate)
+        || !api.meta().is_leader()
+    {
+        return Ok(());
+    }
+    let Some(membership) = api.federation.membership() else {
+        return Ok(());
+    };
+    let old = api.assignment(&(job.account.clone(), request.stream.to_owned()));
+    if membership.awaits_hub && old.is_none() && request.verb != StreamUpdate {
+        return Err(unavailable(
+            "extension_hint is will_extend, and this leafnode has not joined its hub yet",
+        ));
+    }
+    if membership.has_gateway
+        && let Some((asked, _)) = asked_config(job, request)
+        && let Some(cluster) = placed_elsewhere(api, &asked)
+        && old.is_none_or(|old| old.config.placement != asked.placement)
+    {
+        return Err(no_such_place(api, cluster));
+    }
+    Ok(())
 }
 
 /// The source serves a stream until it activates the copy. A copy whose source is gone can be deleted.
@@ -153,7 +185,10 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
                 false => no_such_place(api, cluster).into(),
             });
         }
-        refresh_origins(api, account, &asked).await;
+        match has_quota(api, account, &asked) {
+            true => _ = federation.sync_all().await,
+            false => refresh_origins(api, account, &asked).await,
+        }
         let context = changes::context(api, &api.meta().plan(), account, &asked, pedantic);
         match validate_create(&asked, &context) {
             Ok(config) => claim.subjects = config.subjects,
@@ -163,6 +198,16 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
             return routed;
         }
     }
+}
+
+/// Whether the stream counts towards a limit, which must include what other clusters created or deleted this moment.
+fn has_quota(api: &Api, account: &str, config: &StreamConfig) -> bool {
+    let allowance = api.accounts.allowance(account);
+    let limits = allowance.as_ref().and_then(|it| it.of(replicas_of(config)));
+    limits.is_some_and(|limits| {
+        limits.max_streams > 0
+            || config.max_bytes > 0 && (limits.max_storage > 0 || limits.max_memory > 0)
+    })
 }
 
 /// A mirror inherits settings from its origin, which may be so new that only its claim is known.
@@ -184,7 +229,15 @@ pub(super) fn no_such_place(api: &Api, cluster: &str) -> ApiError {
     let refusal = placement::Refusal::Cluster;
     match api.federation.is_member(cluster) {
         true => ApiError::cluster_no_peers(format_args!("{refusal}, {}", unreachable(cluster))),
-        false => ApiError::cluster_no_peers(refusal),
+        false => {
+            let mut known = api.federation.members();
+            known.push(api.federation.name());
+            known.sort_unstable();
+            ApiError::cluster_no_peers(format_args!(
+                "{refusal}, cluster {cluster:?} is not in this JetStream system, which only Weir clusters can join; known: {}",
+                known.join(", ")
+            ))
+        }
     }
 }
 

@@ -82,7 +82,16 @@ pub(super) async fn until_servable(api: &Arc<Api>, replica: &Arc<LocalStream>, f
             match (&now, copying(&now)) {
                 (Some(Ownership::Arriving { id, .. }), _) => target::run(api, replica, *id).await,
                 _ if is_suspended => std::future::pending().await,
-                (_, Some(departure)) => source::cut_over(api, replica, departure).await,
+                (_, Some(departure)) => {
+                    let ((account, stream), to) = (replica.key(), &departure.to);
+                    tracing::info!(
+                        account,
+                        stream,
+                        to,
+                        "stream frozen for the cut-over of its move"
+                    );
+                    source::cut_over(api, replica, departure).await;
+                }
                 (_, None) => thaw(api, replica).await,
             }
         });

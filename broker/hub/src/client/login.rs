@@ -47,6 +47,16 @@ impl Session {
         Ok(())
     }
 
+    /// The limits for `CONNECT`, the only operation that begins with that letter.
+    #[cold]
+    pub(super) fn connect_limits(&self) -> wire::client::Limits {
+        let max = self.hub.limits().max_connect_line;
+        wire::client::Limits {
+            max_control_line: max.unwrap_or(self.limits.max_control_line),
+            ..self.limits
+        }
+    }
+
     /// The limits of the server or of the account may have changed.
     pub(super) fn refresh_limits(&mut self) {
         let server = self.hub.limits();

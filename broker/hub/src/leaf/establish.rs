@@ -81,10 +81,11 @@ impl LeafSession {
             connect_info: true,
             ..self.hub.leaf_info()
         };
+        let denied = options.deny_pub.iter().take(DENIES_MAX);
         rules
             .subscribe
             .deny
-            .extend(options.deny_pub.iter().take(DENIES_MAX).cloned());
+            .extend(with_hub_account(denied, account.name()));
         if self.compression.theirs.is_empty() && options.compress_mode == "off" {
             self.compression.theirs.clone_from(&options.compress_mode);
         }
@@ -123,6 +124,8 @@ impl LeafSession {
         };
         let (remote, config) = (remote.clone(), remote.config.load_full());
         let terms = &config.terms;
+        let denied =
+            |subjects: &[String]| with_hub_account(subjects.iter(), &granted.remote_account);
         let peer = Peer {
             server: RemoteServer {
                 id: info.server_id.clone(),
@@ -141,8 +144,8 @@ impl LeafSession {
             is_isolated: terms.isolate,
             // What this side may import, the peer may publish to it.
             rules: PermissionRules {
-                publish: rules(granted.import.as_ref(), &terms.deny_imports, true),
-                subscribe: rules(granted.export.as_ref(), &terms.deny_exports, false),
+                publish: rules(granted.import.as_ref(), &denied(&terms.deny_imports), true),
+                subscribe: rules(granted.export.as_ref(), &denied(&terms.deny_exports), false),
                 allow_responses: None,
             },
         };
@@ -412,4 +415,12 @@ fn version(text: &str) -> [u64; 3] {
             .and_then(|number| number.parse().ok())
             .unwrap_or(0)
     })
+}
+
+/// A remote's deny list with the placeholder for the hub's account resolved.
+fn with_hub_account<'a>(subjects: impl Iterator<Item = &'a String>, account: &str) -> Vec<String> {
+    let hash = routing::reply_routes::digest::<8>(account.as_bytes());
+    let hash = String::from_utf8_lossy(&hash);
+    let resolve = |subject: &String| subject.replace("{{account-hash-leaf-remote()}}", &hash);
+    subjects.map(resolve).collect()
 }

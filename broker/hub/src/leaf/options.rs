@@ -18,6 +18,8 @@ pub struct LeafOptions {
     pub timeouts: LinkTimeouts,
     /// Accounts whose JetStream API crosses leafnode links without a domain prefix.
     pub open_jetstream_accounts: Vec<String>,
+    /// JetStream stays apart from a hub's, even with the same system account and domain.
+    pub never_extends: bool,
     /// The first failed attempt is logged, and then one of so many: before the first link, and after it.
     pub connect_error_reports: u64,
     pub reconnect_error_reports: u64,
@@ -32,6 +34,7 @@ impl Default for LeafOptions {
             isolate: false,
             timeouts: LinkTimeouts::default(),
             open_jetstream_accounts: Vec::new(),
+            never_extends: false,
             connect_error_reports: 3600,
             reconnect_error_reports: 1,
         }

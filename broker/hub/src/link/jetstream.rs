@@ -47,8 +47,9 @@ pub(crate) fn leaf_filter(
     // Only the side that dials knows whether another of its links carries the system account. If none does, its own
     // filter keeps the two systems apart.
     let mut remotes = leafnodes.remotes.iter();
-    let may_extend =
-        !is_solicited || remotes.any(|remote| remote.terms.account == hub.system_account());
+    let may_extend = !is_solicited
+        || !leafnodes.never_extends
+            && remotes.any(|remote| remote.terms.account == hub.system_account());
     if shares_domain && may_extend && remote.weir_link > 0 {
         return within_one_system(is_system);
     }

@@ -261,6 +261,10 @@ impl Account {
         index.leaves.retain(|known| !Arc::ptr_eq(known, link));
     }
 
+    pub fn leaf_count(&self) -> usize {
+        self.index.read().leaves.len()
+    }
+
     pub fn leaves(&self) -> Vec<Arc<Link>> {
         self.index.read().leaves.clone()
     }

@@ -9,10 +9,11 @@ use crate::accounts::system_account;
 pub fn federate(options: &Options, engine: &Engine) {
     let system = system_account(options);
     let has_gateway = options.gateway.port.is_some();
-    let mut remotes = options.leafnodes.enabled_remotes();
-    let extends = remotes.any(|remote| remote.account == system && !remote.is_hub);
-    let mut remotes = options.leafnodes.enabled_remotes();
-    let dials_system = remotes.any(|remote| remote.account == system);
+    let remotes = options.leafnodes.enabled_remotes();
+    let shared: Vec<_> = remotes
+        .filter(|remote| remote.account == system && !options.jetstream.never_extends())
+        .collect();
+    let (dials_system, extends) = (!shared.is_empty(), shared.iter().any(|it| !it.is_hub));
     if !has_gateway && !dials_system && options.leafnodes.port.is_none() {
         return;
     }
@@ -26,5 +27,7 @@ pub fn federate(options: &Options, engine: &Engine) {
         standalone_name: name.map_or_else(|| engine.env().node().to_string(), String::clone),
         votes: has_gateway || !extends,
         initiates: has_gateway || dials_system,
+        has_gateway,
+        awaits_hub: extends && options.jetstream.will_extend(),
     });
 }

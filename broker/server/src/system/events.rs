@@ -39,7 +39,11 @@ pub fn heartbeat(shared: &Shared) {
     let subject = subject(shared, "STATSZ");
     if shared.hub.has_interest(&shared.system, &subject) {
         let _in_order = shared.sequence_order.lock();
-        let server = statsz::server_info(&shared.sources);
+        let mut server = statsz::server_info(&shared.sources);
+        if shared.hub.has_foreign_gateway() {
+            // A new nats-server cluster counts every server that announces JetStream towards its meta group's quorum.
+            (server.jetstream, server.flags) = (false, 0);
+        }
         let message = envelope::statistics(&server, &shared.sources);
         shared.publish(&shared.system, subject.as_bytes(), &message);
     }

@@ -147,6 +147,7 @@ fn apply_tls(
         key_file: flags.tls_key.clone(),
         ca_file: flags.tls_ca_cert.clone(),
         verify: flags.tls_verify.unwrap_or(false),
+        verify_optional: flags.tls_verify_optional,
         ..Tls::default()
     });
 }

@@ -17,6 +17,8 @@ pub struct Definition {
 #[derive(Clone, Copy)]
 pub enum Setter {
     Switch(fn(&mut Parsed, bool)),
+    /// A switch that may also be `=optional`, which is `None`.
+    OptionalSwitch(fn(&mut Parsed, Option<bool>)),
     Number(fn(&mut Parsed, i64)),
     Text(fn(&mut Parsed, String)),
 }
@@ -335,14 +337,16 @@ pub const TABLE: &[Definition] = &[
             p.flags.tls_key = path(v);
         },
     ),
-    switch(
-        Tls,
-        &["tlsverify"],
-        "enable TLS and verify client certificates (mTLS)",
-        |p, v| {
-            p.flags.tls_verify = Some(v);
-        },
-    ),
+    Definition {
+        section: Tls,
+        names: &["tlsverify"],
+        value: "",
+        help: "enable TLS and require client certificates (mTLS); =optional verifies those presented",
+        setter: Setter::OptionalSwitch(|p, v| {
+            p.flags.tls_verify = Some(v == Some(true));
+            p.flags.tls_verify_optional = v.is_none();
+        }),
+    },
     text(
         Tls,
         &["tlscacert"],

@@ -69,7 +69,7 @@ fn every_name_is_understood() {
         for name in definition.names {
             names += 1;
             let value = match definition.setter {
-                super::Setter::Switch(_) => "true",
+                super::Setter::Switch(_) | super::Setter::OptionalSwitch(_) => "true",
                 super::Setter::Number(_) => "1",
                 super::Setter::Text(_) if definition.names.contains(&"signal") => "reload=1",
                 super::Setter::Text(_) => "x",
@@ -243,6 +243,8 @@ fn tls_flags_replace_the_block() {
     assert_eq!(tls.cert_file, Some(PathBuf::from("c.pem")));
     assert!(tls.verify);
     assert_eq!(tls.timeout, std::time::Duration::from_secs(2));
+    let tls = ok("--tlscert c.pem --tlskey d.pem --tlsverify=optional", "").tls;
+    assert!(tls.is_some_and(|tls| tls.verify_optional && !tls.verify));
     assert_eq!(ok("-c c --tls=false --tlscert c.pem", text).tls, None);
     assert!(ok("-c c", text).tls.is_some());
     check_error("--tls", "", "TLS Server certificate must be present");

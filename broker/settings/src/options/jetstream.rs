@@ -42,6 +42,16 @@ pub struct JetStream {
     pub max_concurrent_io: u32,
 }
 
+impl JetStream {
+    pub fn will_extend(&self) -> bool {
+        self.extension_hint.as_deref() == Some("will_extend")
+    }
+
+    pub fn never_extends(&self) -> bool {
+        self.extension_hint.as_deref() == Some("no_extend")
+    }
+}
+
 impl Default for JetStream {
     fn default() -> Self {
         Self {

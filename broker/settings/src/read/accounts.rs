@@ -7,7 +7,7 @@ use crate::options::{
 use crate::value::{Entry, Value};
 
 /// The account of users that are in no other.
-const GLOBAL_ACCOUNT: &str = "$G";
+pub const GLOBAL_ACCOUNT: &str = "$G";
 
 impl Reader<'_> {
     pub fn accounts(&mut self, entry: &Entry, options: &mut Options) {
@@ -66,7 +66,10 @@ impl Reader<'_> {
                         self.permissions(entry).map(Some),
                     );
                 }
-                "mappings" | "maps" => set(&mut account.mappings, mappings::read(self, entry)),
+                "mappings" | "maps" => set(
+                    &mut account.mappings,
+                    mappings::read(self, entry, &account.name),
+                ),
                 "limits" => set(&mut account.limits, self.account_limits(entry)),
                 "msg_trace" | "trace_dest" => {
                     set(&mut account.message_trace, self.message_trace(entry));

@@ -5,12 +5,13 @@ use ::subject::{Renaming, Transform};
 use super::sharing::{Item, Shared};
 use super::{Reader, set, subject};
 use crate::options::{Account, Export, Import, InterestKind, Latency, ResponseType, Sampling};
+use crate::placeholders::Scope;
 use crate::value::{Entry, Map, Node, Value};
 
 impl Reader<'_> {
     pub fn exports(&mut self, entry: &Entry, account: &mut Account) {
         for node in self.array(entry).unwrap_or_default() {
-            let Some(export) = self.export(node) else {
+            let Some(export) = self.export(node, &account.name) else {
                 continue;
             };
             self.shared.push(Shared {
@@ -24,7 +25,7 @@ impl Reader<'_> {
 
     pub fn imports(&mut self, entry: &Entry, account: &mut Account) {
         for node in self.array(entry).unwrap_or_default() {
-            let Some(import) = self.import(node) else {
+            let Some(import) = self.import(node, &account.name) else {
                 continue;
             };
             if let Some(reason) = duplicate(&import, &account.imports) {
@@ -39,10 +40,11 @@ impl Reader<'_> {
         }
     }
 
-    fn export(&mut self, node: &Node) -> Option<Export> {
+    fn export(&mut self, node: &Node, account: &str) -> Option<Export> {
         let map = self.map_node("exports", node)?;
         let mut found = self.stream_or_service(map, node)?;
         let subject = self.string(found.entry)?;
+        let subject = self.expanded(subject, Scope::Account(account), &node.position);
         self.check_subject(&subject, found.entry);
         let mut export = Export {
             kind: found.kind,
@@ -88,14 +90,19 @@ impl Reader<'_> {
         Some(export)
     }
 
-    fn import(&mut self, node: &Node) -> Option<Import> {
+    fn import(&mut self, node: &Node, importer: &str) -> Option<Import> {
         let map = self.map_node("imports", node)?;
         let found = self.stream_or_service(map, node)?;
         let (account, subject) = self.import_source(found.entry)?;
+        let scope = Scope::Import {
+            account: importer,
+            from: &account,
+        };
+        let subject = self.expanded(subject, scope, &node.position);
         self.check_subject(&subject, found.entry);
         let mut import = Import {
             kind: found.kind,
-            account,
+            account: account.clone(),
             subject,
             prefix: None,
             to: None,
@@ -116,6 +123,11 @@ impl Reader<'_> {
                 }
                 _ => self.unknown(entry),
             }
+        }
+        for name in [&mut import.prefix, &mut import.to] {
+            *name = name
+                .take()
+                .map(|name| self.expanded(name, scope, &node.position));
         }
         if import
             .prefix

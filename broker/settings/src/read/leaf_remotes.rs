@@ -7,6 +7,7 @@ use super::cluster::Linked;
 use super::tls::Side;
 use super::{Reader, is_url, redacted_url, set};
 use crate::options::{HttpProxy, LeafRemote, RemoteCredentials, Tls, scheme_of};
+use crate::placeholders::Scope;
 use crate::value::{Entry, Node, Value};
 
 const SEED_LENGTH: usize = 58;
@@ -51,6 +52,17 @@ impl Reader<'_> {
             {
                 self.unknown(entry);
             }
+        }
+        for subject in remote
+            .deny_imports
+            .iter_mut()
+            .chain(&mut remote.deny_exports)
+        {
+            *subject = self.expanded(
+                subject.clone(),
+                Scope::Remote(&remote.account),
+                &node.position,
+            );
         }
         Some(remote)
     }

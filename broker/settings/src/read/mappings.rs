@@ -5,18 +5,32 @@ use std::collections::{BTreeMap, BTreeSet};
 use ::subject::Transform;
 
 use super::{Reader, set, subject};
+use crate::Position;
 use crate::options::{MapDestination, Mapping};
+use crate::placeholders::{self, Scope};
 use crate::value::{Entry, Map, Node, Value};
 
-pub fn read(reader: &mut Reader<'_>, entry: &Entry) -> Option<Vec<Mapping>> {
+pub fn read(reader: &mut Reader<'_>, entry: &Entry, account: &str) -> Option<Vec<Mapping>> {
     let map = reader.map(entry)?;
     let entries = map.entries.iter().filter(|entry| !entry.used_as_variable);
-    Some(entries.map(|entry| reader.mapping(entry)).collect())
+    Some(
+        entries
+            .map(|entry| reader.mapping(entry, Scope::Account(account)))
+            .collect(),
+    )
 }
 
 impl Reader<'_> {
-    fn mapping(&mut self, entry: &Entry) -> Mapping {
-        let source = entry.key.clone();
+    /// The subject with its account hash placeholders resolved.
+    pub fn expanded(&mut self, subject: String, scope: Scope<'_>, position: &Position) -> String {
+        placeholders::expand(&subject, scope).unwrap_or_else(|reason| {
+            self.problem(position, reason);
+            subject
+        })
+    }
+
+    fn mapping(&mut self, entry: &Entry, scope: Scope<'_>) -> Mapping {
+        let source = self.expanded(entry.key.clone(), scope, &entry.position);
         let is_valid = subject::is_valid(&source);
         if !is_valid {
             self.problem(
@@ -24,7 +38,7 @@ impl Reader<'_> {
                 format!("Subject {source:?} is not a valid subject"),
             );
         }
-        let destinations: Vec<MapDestination> = match &entry.value.value {
+        let mut destinations: Vec<MapDestination> = match &entry.value.value {
             Value::String(subject) => vec![MapDestination {
                 subject: subject.clone(),
                 weight_percent: 100,
@@ -39,8 +53,12 @@ impl Reader<'_> {
                 .into_iter()
                 .collect(),
         };
+        for destination in &mut destinations {
+            let subject = std::mem::take(&mut destination.subject);
+            destination.subject = self.expanded(subject, scope, &entry.value.position);
+        }
         if is_valid {
-            self.check_destinations(entry, &destinations);
+            self.check_destinations(entry, &source, &destinations);
         }
         Mapping {
             source,
@@ -73,11 +91,11 @@ impl Reader<'_> {
         })
     }
 
-    fn check_destinations(&mut self, entry: &Entry, destinations: &[MapDestination]) {
+    fn check_destinations(&mut self, entry: &Entry, source: &str, destinations: &[MapDestination]) {
         let mut weights: BTreeMap<Option<&str>, u32> = BTreeMap::new();
         let mut subjects = BTreeSet::new();
         for destination in destinations {
-            if let Err(reason) = Transform::new(&entry.key, &destination.subject) {
+            if let Err(reason) = Transform::new(source, &destination.subject) {
                 self.problem(
                     &entry.value.position,
                     format!(

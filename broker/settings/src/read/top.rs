@@ -239,7 +239,10 @@ impl Reader<'_> {
             "accounts" => self.accounts(entry, options),
             "authorization" => set(&mut options.authorization, self.authorization(entry)),
             "mappings" | "maps" => {
-                set(&mut options.mappings, mappings::read(self, entry));
+                set(
+                    &mut options.mappings,
+                    mappings::read(self, entry, super::accounts::GLOBAL_ACCOUNT),
+                );
             }
             "no_auth_user" => set(&mut options.no_auth_user, self.text(entry)),
             "default_sentinel" => set(&mut options.default_sentinel, self.text(entry)),

@@ -12,6 +12,10 @@ pub fn between(old: &Options, new: &Options) -> Plan {
     changes.logging(old, new);
     changes.server(old, new);
     changes.limits(&old.limits, &new.limits);
+    let connect_line = (old.max_connect_line_bytes, new.max_connect_line_bytes);
+    changes.note(Part::Limits, connect_line, |bytes| {
+        format!("max_connect_line = {}", bytes.unwrap_or(0))
+    });
     changes.accounts(old, new);
     changes.tls(old, new);
     changes.websocket(&old.websocket, &new.websocket);

@@ -36,7 +36,7 @@
     max_subscriptions, max_subs: [integer, unlimited, Maximum subscriptions per connection.]
     max_subscription_tokens, max_sub_tokens: [integer, unlimited, "Maximum tokens in the subject of a subscription, from 1 to 255."]
     max_control_line: [integer, "`4096`", Maximum bytes in a protocol line.]
-    max_connect_line: [integer, "", "Maximum bytes in `CONNECT`. `max_control_line` applies instead.", ignored]
+    max_connect_line: [integer, "", "Maximum bytes in a client's `CONNECT`. By default `max_control_line`, or 64 KiB in operator mode and with auth callout."]
     max_payload: [integer, "`1MB`", "Maximum bytes in a message, at most `max_pending`. `-1` means unlimited."]
     max_pending: [integer, "`64MB`", Bytes buffered for a client before it is closed as a slow consumer.]
     ping_interval: [duration, '`"2m"`', Interval between pings to a client.]
@@ -114,7 +114,7 @@
     max_buffered_size: [size, "`128MB`", Bytes of publishes that may be queued for a stream.]
     request_queue_limit: [integer, "`10000`", API requests that may be queued.]
     info_queue_limit: [integer, "", "Separate queue limit for info requests. `request_queue_limit` covers all requests.", ignored]
-    extension_hint: [string, "", "`will_extend` or `no_extend`: whether a leafnode extends the JetStream of its hub."]
+    extension_hint: [string, "", "For a leafnode that shares its hub's system account and domain. `will_extend`: create no stream before joining the hub. `no_extend`: never join it."]
     max_outstanding_catchup: [size, "", Bytes in flight to replicas that are catching up., ignored]
     max_concurrent_io: [integer, "", "Concurrent disk operations, from 4 to 8192.", ignored]
     meta_compact: [integer, "", Entries after which the meta log is compacted., ignored]
@@ -485,7 +485,7 @@
     jetstream: ["boolean or {Account JetStream limits}", "`false`", "Enable JetStream for the account. `enabled` and `disabled` are accepted as booleans."]
     exports: ["list of {Export}", "", Subjects offered to other accounts.]
     imports: ["list of {Import}", "", Subjects taken from other accounts.]
-    mappings, maps: ["map from subject to subject or list of {Mapping destination}", "", Subject mappings.]
+    mappings, maps: ["map from subject to subject or list of {Mapping destination}", "", "Subject mappings. Here and in exports, imports and a remote's deny lists, the token `{{account-hash()}}` is a hash of the account's name. Imports also have `{{account-hash-import()}}` for the exporter, and deny lists `{{account-hash-leaf-remote()}}` for the account on the hub."]
     msg_trace, trace_dest: ["string or {Message tracing}", "", "Subject that receives the traces of messages with a `traceparent` header."]
 
 - title: Account limits
