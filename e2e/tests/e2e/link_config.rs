@@ -1,6 +1,8 @@
 //! The `leafnodes` and `gateway` blocks: authentication modes, TLS and reloads.
 
-mod credentials;
+pub mod credentials;
+mod newer_options;
+mod proxy;
 
 use std::time::Duration;
 

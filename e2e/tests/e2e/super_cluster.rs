@@ -1,5 +1,8 @@
 //! JetStream across gateways, and across a leafnode that shares the system account.
 
+mod frozen;
+mod leaves;
+mod operator_mode;
 mod regions;
 
 use std::time::Duration;
@@ -78,6 +81,19 @@ async fn streams_share_one_namespace_and_are_used_from_any_cluster() {
     east.succeeds("STREAM.DELETE.LOGS", NOTHING).await;
     let again = east.ask("STREAM.CREATE.LOGS", &stream("LOGS", "")).await;
     assert_eq!(again.unwrap()["cluster"]["name"], "east");
+}
+
+#[tokio::test]
+async fn a_standalone_server_with_a_gateway_refuses_a_cluster_it_has_not_met() {
+    let regions = Regions::start_cut(&[1, 1], NEAR, &[WEST]).await;
+    let east = regions.client(EAST).await;
+    let (away, unknown) = (
+        stream("S", "west"),
+        "\"west\" is not in this JetStream system",
+    );
+    east.is_refused("STREAM.CREATE.S", &away, unknown).await;
+    east.create(&stream("S", "east")).await;
+    east.is_refused("STREAM.UPDATE.S", &away, unknown).await;
 }
 
 #[tokio::test]

@@ -82,7 +82,7 @@ impl Lab {
         *ports.entry(name.to_owned()).or_insert_with(allocate)
     }
 
-    fn path(&self, file: &str) -> PathBuf {
+    pub fn path(&self, file: &str) -> PathBuf {
         self.files.borrow().path().join(file)
     }
 
@@ -188,7 +188,7 @@ impl Lab {
         self.notes.borrow().clone()
     }
 
-    fn log(&self, name: &str) -> String {
+    pub fn log(&self, name: &str) -> String {
         read_lossy(&self.path(&format!("{name}.log")))
     }
 

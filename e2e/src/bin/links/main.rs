@@ -5,6 +5,8 @@ mod delivery;
 mod gateways;
 mod lab;
 mod leaves;
+mod limits;
+mod mixing;
 mod model;
 mod proxy;
 mod random;
@@ -33,6 +35,8 @@ type Steps = dyn for<'a> Fn(&'a Lab) -> LocalBoxFuture<'a, ()>;
 pub struct Scenario {
     name: String,
     run: Box<Steps>,
+    /// For what only Weir promises.
+    only: Option<[Kind; 2]>,
 }
 
 impl Scenario {
@@ -43,7 +47,13 @@ impl Scenario {
                 let run = run.clone();
                 Box::pin(async move { run(lab).await })
             }),
+            only: None,
         }
+    }
+
+    fn only(self, pairing: [Kind; 2]) -> Scenario {
+        let only = Some(pairing);
+        Scenario { only, ..self }
     }
 }
 
@@ -84,6 +94,8 @@ async fn scenarios(parts: &[&str]) -> Vec<bool> {
         transports::scenarios(),
         gateways::scenarios(),
         refusals::scenarios(),
+        limits::scenarios(),
+        mixing::scenarios(),
     ];
     let chosen = all
         .into_iter()
@@ -102,6 +114,9 @@ async fn compare(scenario: Scenario) -> Vec<bool> {
     };
     let (mut reference, mut results) = (None, Vec::new());
     for &[a, b] in pairings {
+        if scenario.only.is_some_and(|only| only != [a, b]) {
+            continue;
+        }
         let name = format!("{} ({a}/{b})", scenario.name);
         let lab = Lab::new([a, b]);
         let run = async {

@@ -46,6 +46,7 @@ async fn a_leafnode_stays_within_its_account_and_permissions() {
             "LMSG open $JS.ACK.S.C.1.1.1.1.0@secret 6\r\nforged\r\n",
             "LMSG _R_.a.b.T.M 6\r\nforged\r\n",
             "LMSG $NRG.x 6\r\nforged\r\n",
+            "LMSG $JS.FED.ALL 6\r\nforged\r\n",
             "RMSG B open 5\r\nstray\r\n",
             "CONNECT {\"user\":\"b\",\"pass\":\"p\"}\r\nLMSG open 6\r\nforged\r\n",
         ] {
@@ -144,4 +145,44 @@ async fn a_leafnode_cannot_borrow_the_rights_of_a_server() {
         .flat_map(Client::messages)
         .find(|it| it.subject == "stolen");
     assert!(stolen.is_none(), "{stolen:?}");
+}
+
+#[tokio::test]
+async fn a_leafnode_outside_the_system_account_has_no_part_in_the_super_cluster() {
+    let servers = Servers::start_linked(ACCOUNTS).await;
+    let system = servers.observers("sys").await;
+    let heartbeat = |cluster: &str| {
+        json!({"cluster": cluster, "node": 7, "votes": true, "digest": 1}).to_string()
+    };
+    let mut listeners = Vec::new();
+    for mut claims in claims() {
+        // What a Weir leafnode that extends its hub says of itself.
+        claims["weir_link"] = json!(1);
+        let leaf = servers.leaf(0, "edge", claims.clone()).await;
+        let forged = heartbeat("forged");
+        leaf.send_until_closed(format!("LMSG $JS.FED.ALL {}\r\n{forged}\r\n", forged.len()))
+            .await;
+        let leaf = servers.leaf(0, "edge", claims).await;
+        leaf.send("LS+ $JS.FED.>\r\nLS+ >\r\n").await;
+        listeners.push(leaf);
+    }
+    // This stream is claimed from the other cluster while the leafnodes listen.
+    let a = servers.observers("a").await;
+    e2e::until("the clusters have met", async || {
+        let config = json!({"name": "FAR", "placement": {"cluster": "far"}});
+        let response = a[0].try_api("STREAM.CREATE.FAR", config).await;
+        response["error"].is_null().then_some(()).ok_or(response)
+    })
+    .await;
+    for leaf in &listeners {
+        leaf.send("").await;
+        let heard = leaf
+            .messages()
+            .into_iter()
+            .find(|it| it.subject.starts_with(b"$JS.FED."));
+        assert!(heard.is_none(), "{heard:?}");
+    }
+    for observers in [&a, &system] {
+        assert_eq!(received(observers, &heartbeat("forged")).await, [""; 0]);
+    }
 }

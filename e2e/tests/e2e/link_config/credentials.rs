@@ -72,18 +72,23 @@ impl Operator {
 
     /// The credentials file of a new user.
     pub fn credentials(&self) -> String {
-        let user = KeyPair::new_user();
-        let claims = json!({"type": "user", "subs": -1, "data": -1, "payload": -1});
-        format!(
-            "-----BEGIN NATS USER JWT-----\n{}\n------END NATS USER JWT------\n\n\
-             -----BEGIN USER NKEY SEED-----\n{}\n------END USER NKEY SEED------\n",
-            jwt(&self.account, &user, claims),
-            user.seed().expect("it has a seed")
-        )
+        credentials(&self.account)
     }
 }
 
-fn jwt(issuer: &KeyPair, subject: &KeyPair, mut nats: Value) -> String {
+/// The credentials file of a new user of an account.
+pub fn credentials(account: &KeyPair) -> String {
+    let user = KeyPair::new_user();
+    let claims = json!({"type": "user", "subs": -1, "data": -1, "payload": -1});
+    format!(
+        "-----BEGIN NATS USER JWT-----\n{}\n------END NATS USER JWT------\n\n\
+         -----BEGIN USER NKEY SEED-----\n{}\n------END USER NKEY SEED------\n",
+        jwt(account, &user, claims),
+        user.seed().expect("it has a seed")
+    )
+}
+
+pub fn jwt(issuer: &KeyPair, subject: &KeyPair, mut nats: Value) -> String {
     nats["version"] = json!(2);
     let header = json!({"typ": "JWT", "alg": "ed25519-nkey"});
     let claims =

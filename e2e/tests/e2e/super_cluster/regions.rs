@@ -33,6 +33,16 @@ impl Regions {
     }
 
     pub async fn start_cut(sizes: &[usize], rtt: Duration, cut: &[usize]) -> Regions {
+        Regions::start_with(sizes, rtt, cut, |_| String::new()).await
+    }
+
+    /// `more` gives further lines for each server's configuration.
+    pub async fn start_with(
+        sizes: &[usize],
+        rtt: Duration,
+        cut: &[usize],
+        more: impl Fn(&Setup) -> String,
+    ) -> Regions {
         let files = tempfile::tempdir().unwrap();
         let cut = watch::Sender::new(cut.iter().map(|region| NAMES[*region]).collect());
         let ports = |size: &usize| (0..*size).map(|_| free_port()).collect::<Vec<_>>();
@@ -64,6 +74,7 @@ impl Regions {
                         urls(&routes)
                     );
                 }
+                setup.extra = more(&setup) + &setup.extra;
                 region.push(setup);
             }
             setups.push(region);
@@ -117,8 +128,11 @@ impl Regions {
     }
 
     pub async fn client(&self, region: usize) -> Client {
-        let urls: Vec<String> = self.setups[region].iter().map(Setup::url).collect();
-        Client::new(e2e::connect(&urls).await)
+        Client::new(e2e::connect(&self.urls(region)).await)
+    }
+
+    pub fn urls(&self, region: usize) -> Vec<String> {
+        self.setups[region].iter().map(Setup::url).collect()
     }
 
     /// What the region sends and is sent vanishes without a trace.
