@@ -26,6 +26,7 @@ use crate::{
     leaf::Leaves,
     linger::Guests,
     mishap::Mishaps,
+    mqtt::relay::Relays,
     mqtt_listener::MqttOptions,
     options::{Advertised, JetStreamInfo, Limits, Options, TlsOptions},
     reload::send_away,
@@ -71,6 +72,7 @@ pub struct Hub {
     pub(crate) client_watcher: ArcSwapOption<ClientWatcher>,
     pub(crate) routes: Arc<Routes>,
     pub(crate) leaves: Leaves,
+    pub(crate) relays: Relays,
     pub(crate) gateways: Gateways,
     pub(crate) link_changes: watch::Sender<u64>,
     pub(crate) client_port: AtomicU64,
@@ -110,6 +112,7 @@ impl Hub {
         });
         let hub = Arc::new(Hub {
             router,
+            relays: Relays::default(),
             leaves: Leaves::new(options.leafnodes.clone()),
             gateways: Gateways::new(options.gateway.clone()),
             link_changes: watch::Sender::new(0),

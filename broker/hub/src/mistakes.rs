@@ -22,6 +22,13 @@ impl Hub {
         }
     }
 
+    /// Logs why an MQTT connection is refused or ended.
+    pub(crate) fn log_client_error(&self, connection: &Connection, why: impl Display) {
+        if self.mistakes.allows(LINES_PER_SECOND) {
+            tracing::error!("{} - {why}", protocol_log::name(connection));
+        }
+    }
+
     /// Logs why a leafnode or gateway connection was refused or ended.
     pub(crate) fn log_link_error(&self, line: impl Display) {
         if self.mistakes.allows(LINES_PER_SECOND) {

@@ -97,13 +97,12 @@ impl Hub {
         let _ = stream.set_nodelay(true);
         let cid = self.next_id();
         let Some(tls) = options.tls.clone() else {
-            tokio::spawn(mqtt::serve(self, Io::Plain(stream), cid, peer));
+            mqtt::serve(self, Io::Plain(stream), cid, peer);
             return;
         };
         tokio::spawn(async move {
             if let Some(io) = self.secure_mqtt(stream, &tls, cid, peer).await {
-                // In a task of its own, so that the memory of the handshake is freed.
-                tokio::spawn(mqtt::serve(self, io, cid, peer));
+                mqtt::serve(self, io, cid, peer);
             }
         });
     }

@@ -22,6 +22,17 @@ pub fn certificate_subject(subject: &[u8]) -> Option<Vec<u8>> {
         .then(|| [CERTIFICATES, subject].concat())
 }
 
+/// Whether this is the subject of a birth certificate.
+pub fn is_certificate(subject: &[u8]) -> bool {
+    let birth = subject.strip_prefix(CERTIFICATES);
+    matches!(birth.and_then(message_type), Some(b"NBIRTH" | b"DBIRTH"))
+}
+
+#[inline]
+pub fn is_in_namespace(subject: &[u8]) -> bool {
+    subject.starts_with(NAMESPACE)
+}
+
 /// The payload of a death message with `now_ms`, since the Unix epoch, as its timestamp. `None` for any other subject, and for a
 /// payload that is not protobuf.
 pub fn stamp_death(subject: &[u8], payload: &[u8], now_ms: u64) -> Option<Vec<u8>> {

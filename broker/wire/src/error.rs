@@ -264,6 +264,9 @@ close_reasons! {
     ProxyRequired = "Proxy Required",
     // What nats-server has no word for: it ends as a whole then.
     InternalError = "Internal Error",
+    // For these two it has no reason of its own.
+    SessionStoreUnavailable = "MQTT Session Store Unavailable",
+    SessionQuotaExceeded = "MQTT Quota Exceeded",
 }
 
 #[cfg(test)]

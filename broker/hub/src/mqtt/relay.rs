@@ -132,7 +132,9 @@ impl Relays {
 
 impl Port {
     pub fn send(&self, request: &Request<'_>) {
-        let refusal = self.relay.update(|state| state.link.send(self.connection, request));
+        let refusal = self
+            .relay
+            .update(|state| state.link.send(self.connection, request));
         if let Some(event) = refusal {
             self.mailbox.post(event);
         }
@@ -202,7 +204,12 @@ impl Relay {
                 state.create_ms = 0;
             } else if code.is_some_and(|code| code != NAME_IN_USE && code != UNAVAILABLE) {
                 let account = delivery.account.name();
-                tracing::warn!(account, stream = STREAM, cause, "cannot create the stream for MQTT sessions");
+                tracing::warn!(
+                    account,
+                    stream = STREAM,
+                    cause,
+                    "cannot create the stream for MQTT sessions"
+                );
                 state.link.refuse_waiting(&mut state.mailboxes.tell());
             }
             state.link.probe();
@@ -296,7 +303,10 @@ impl Task {
                 if is_tick {
                     state.link.tick(now_ms, &mut state.mailboxes.tell());
                 }
-                (state.link.take_frames(now_ms), state.link.misses_store(now_ms))
+                (
+                    state.link.take_frames(now_ms),
+                    state.link.misses_store(now_ms),
+                )
             };
             // With gateways a message may seem wanted although it is not, so silence counts too.
             let is_unwanted = !self.send(frames) || now_ms >= CREATE_MS;

@@ -162,8 +162,7 @@ impl Hub {
         let peer = SocketAddr::new(forwarded_for.unwrap_or(peer.ip()), peer.port());
         if greeted.service == Service::Mqtt {
             let cid = self.next_id();
-            // In a task of its own, so that the memory of the handshake is freed.
-            tokio::spawn(mqtt::serve(self, Io::WebSocket(greeted), cid, peer));
+            mqtt::serve(self, Io::WebSocket(greeted), cid, peer);
             return;
         }
         if greeted.service == Service::Leafnode {

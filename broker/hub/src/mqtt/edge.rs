@@ -1,0 +1,284 @@
+//! The broker as the machine of one MQTT connection sees it: its socket, its account and its permissions.
+
+use std::sync::Arc;
+
+use ::mqtt::{
+    connection::{Feed, Host, Routed},
+    session::{Filter, Request},
+};
+use identity::Permissions;
+use rand::distr::{Alphanumeric, SampleString};
+use routing::{
+    account::Account,
+    connection::Connection,
+    deliver::{self, Encoded, Encoder, Message, Unseen},
+    delivery::{Origin, OriginKind},
+    reserved,
+    subscription::{NewSub, Sub, Target},
+};
+use subject::MatchCache;
+use wire::{Error, Field};
+
+use super::relay::Port;
+use crate::hub::Hub;
+
+/// Characters of a client id that the server assigns.
+const ASSIGNED_ID_LEN: usize = 22;
+/// Ends the sid of the subscription to `a` that the filter `a/#` needs besides `a.>`.
+const PARENT_SID: &[u8] = b" parent";
+
+pub(super) struct Edge {
+    pub hub: Arc<Hub>,
+    pub connection: Arc<Connection>,
+    /// From the login on.
+    pub member: Option<Member>,
+}
+
+/// What a connection has in its account.
+pub(super) struct Member {
+    pub account: Arc<Account>,
+    pub permissions: Permissions,
+    pub port: Port,
+    pub cache: MatchCache<Sub>,
+}
+
+impl Edge {
+    /// Ends every routing subscription.
+    pub fn drop_subscriptions(&self) {
+        let subs = self.connection.subs.lock().take_all();
+        subs.iter().for_each(|sub| self.remove(sub));
+    }
+
+    fn remove(&self, sub: &Sub) {
+        if let (true, Some(member)) = (sub.close(), &self.member) {
+            member.account.remove(sub);
+        }
+    }
+
+    fn unsubscribe_sid(&self, sid: &[u8]) {
+        let sub = self.connection.subs.lock().remove(sid);
+        if let Some(sub) = sub {
+            self.remove(&sub);
+        }
+    }
+
+    #[cold]
+    fn deny(&self, error: &Error) -> bool {
+        self.hub.log_mistake(&self.connection, error);
+        false
+    }
+}
+
+impl Host for Edge {
+    fn write(&mut self, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
+        let connection = &self.connection;
+        connection.send(size, |out| {
+            // Its queue was dropped, perhaps in the middle of a packet.
+            if !(connection.is_closed()
+                && connection.close_reason() == wire::CloseReason::SlowConsumerPendingBytes)
+            {
+                encode(out);
+            }
+        });
+    }
+
+    fn note_delivery(&mut self, reply: &[u8], payload_size: usize) {
+        if !reply.is_empty() {
+            self.connection.allow_reply(reply);
+        }
+        let mut out = self.connection.out.lock();
+        out.messages += 1;
+        out.bytes += payload_size as u64;
+    }
+
+    fn new_client_id(&mut self) -> String {
+        Alphanumeric.sample_string(&mut rand::rng(), ASSIGNED_ID_LEN)
+    }
+
+    fn request(&mut self, request: &Request<'_>) {
+        if let Some(member) = &self.member {
+            member.port.send(request);
+        }
+    }
+
+    fn is_congested(&self) -> bool {
+        let member = self.member.as_ref();
+        member.is_some_and(|member| member.port.is_congested())
+    }
+
+    fn map(&self, subject: &[u8]) -> Option<Vec<u8>> {
+        self.member.as_ref()?.account.mapped(subject)
+    }
+
+    #[inline]
+    fn may_publish(&mut self, subject: &[u8], reply: &[u8]) -> bool {
+        let Some(member) = &self.member else {
+            return false;
+        };
+        // A mapping function may leave nothing of the subject.
+        if subject.is_empty()
+            || reserved::is_closed_to_clients(subject)
+            || !(member.permissions.can_publish(subject) || self.connection.may_reply(subject))
+        {
+            let subject = text(subject);
+            return self.deny(&Error::PublishDenied { subject });
+        }
+        reply.is_empty()
+            || !reserved::is_reply(reply)
+            || self.deny(&Error::ReplyDenied { reply: text(reply) })
+    }
+
+    fn may_subscribe(&mut self, filter: &Filter) -> bool {
+        let Some(member) = &self.member else {
+            return false;
+        };
+        let (subject, queue) = (&*filter.subject, Feed::queue(filter));
+        let queue = non_empty(&queue);
+        if !member.permissions.can_subscribe(subject, queue) {
+            return self.deny(&Error::SubscribeDenied {
+                subject: text(subject),
+                queue: queue.map(text),
+            });
+        }
+        let max_tokens = self.hub.limits().max_sub_tokens;
+        max_tokens == 0
+            || subject::tokens(subject).count() <= max_tokens
+            || self.deny(&Error::TooManyTokens {
+                subject: text(subject),
+            })
+    }
+
+    fn may_receive(&self, subject: &[u8]) -> bool {
+        let Some(Member { permissions, .. }) = &self.member else {
+            return false;
+        };
+        if permissions.rules().is_none() {
+            return true;
+        }
+        // The store does not say which subscription matched, so a deny for any matching queue group counts.
+        let is_denied_to = |sub: &Sub| {
+            sub.queue().is_some() && subject::matches(sub.subject(), subject) && sub.denies(subject)
+        };
+        permissions.can_deliver(subject, None)
+            && !self.connection.subs.lock().iter().any(is_denied_to)
+    }
+
+    #[inline]
+    fn publish(&mut self, routed: &Routed<'_>) -> bool {
+        let (Some(member), Some(subject)) = (&mut self.member, Field::new(routed.subject)) else {
+            return false;
+        };
+        let Member { account, cache, .. } = member;
+        let message = Message {
+            account,
+            subject,
+            shown: None,
+            reply: Field::new(routed.reply),
+            header_len: routed.header_len,
+            body: routed.body,
+            origin: Origin {
+                kind: OriginKind::Client,
+                connection: self.connection.id,
+            },
+            way: None,
+            relayed: None,
+        };
+        let matches = match cache.get(account.generation(), routed.subject) {
+            Some(matches) => matches,
+            None => account.with_list(|list| cache.fill(list, routed.subject)),
+        };
+        deliver::deliver(&message, matches, Unseen)
+    }
+
+    fn subscribe(&mut self, feed: &Arc<Feed>) {
+        let Some(Member {
+            account,
+            permissions,
+            ..
+        }) = &self.member
+        else {
+            return;
+        };
+        let queue = Feed::queue(feed.filter());
+        for (subject, sid) in feed.filter().subjects().zip(sids(feed.filter())) {
+            // `a/#` needs permission for `a.>`; without one for `a` it does not get that.
+            if !permissions.can_subscribe(subject, non_empty(&queue)) {
+                self.unsubscribe_sid(&sid);
+                continue;
+            }
+            let is_filtered = permissions.filters_delivery(subject, non_empty(&queue));
+            let deny = is_filtered.then(|| permissions.clone());
+            if let Some(sub) = self.connection.subs.lock().get(&sid) {
+                sub.set_deny(deny);
+                continue;
+            }
+            let encoder = Box::new(FeedEncoder {
+                feed: feed.clone(),
+                cid: self.connection.id,
+            });
+            let sub = Sub::new(NewSub {
+                target: Target::Encoded(Box::new(Encoded {
+                    connection: self.connection.clone(),
+                    encoder,
+                })),
+                subject,
+                queue: &queue,
+                sid: &sid,
+                deny,
+                weight: 1,
+                gossip: true,
+            });
+            self.connection.subs.lock().insert(sub.clone());
+            account.insert(&sub);
+        }
+    }
+
+    fn unsubscribe(&mut self, filter: &Filter) {
+        for sid in sids(filter) {
+            self.unsubscribe_sid(&sid);
+        }
+    }
+}
+
+struct FeedEncoder {
+    feed: Arc<Feed>,
+    cid: u64,
+}
+
+impl Encoder for FeedEncoder {
+    fn accepts(&self, message: &Message<'_>) -> bool {
+        let origin = message.origin;
+        let is_own = origin.connection == self.cid && origin.kind == OriginKind::Client;
+        // The store does not read what consumers deliver, whatever marks that was stored with.
+        self.feed.wants(&message.subject, is_own)
+            && (Feed::is_plain(&message.body[..message.header_len]) || message.is_from_consumer())
+    }
+
+    fn encode(&self, message: &Message<'_>, out: &mut Vec<u8>) -> bool {
+        let routed = Routed {
+            subject: message.shown.unwrap_or(message.subject).as_bytes(),
+            reply: message.reply.map_or(b"", Field::as_bytes),
+            header_len: message.header_len,
+            body: message.body,
+        };
+        self.feed.encode(&routed, out)
+    }
+}
+
+/// The sids of the subscriptions to [`Filter::subjects`].
+fn sids(filter: &Filter) -> [Vec<u8>; 2] {
+    let sid = match filter.share.is_empty() {
+        true => filter.subject.to_vec(),
+        false => Feed::queue(filter),
+    };
+    let parent = [&sid, PARENT_SID].concat();
+    [sid, parent]
+}
+
+fn non_empty(bytes: &[u8]) -> Option<&[u8]> {
+    (!bytes.is_empty()).then_some(bytes)
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}

@@ -1,0 +1,45 @@
+//! Translates between MQTT's reason codes and the close reasons that monitoring shows.
+
+use ::mqtt::packet::{Error, Reason};
+use wire::CloseReason;
+
+/// What a device is told when the server closes its connection; `None` if it cannot be told anything.
+pub(super) fn for_device(closed: CloseReason) -> Option<Error> {
+    use CloseReason::*;
+    let reason = match closed {
+        // A slow consumer's socket is full, and its last packet may be cut short.
+        ClientClosed
+        | ReadError
+        | WriteError
+        | SlowConsumerPendingBytes
+        | SlowConsumerWriteDeadline => return None,
+        ServerShutdown => Reason::ServerShuttingDown,
+        StaleConnection => Reason::KeepAliveTimeout,
+        AuthenticationExpired => Reason::MaximumConnectTime,
+        AuthenticationFailure
+        | AuthenticationTimeout
+        | Revocation
+        | MissingAccount
+        | TlsHandshakeError => Reason::NotAuthorized,
+        MaxConnectionsExceeded | MaxAccountConnectionsExceeded => Reason::QuotaExceeded,
+        Kicked => Reason::AdministrativeAction,
+        _ => Reason::UnspecifiedError,
+    };
+    Some(Error::new(reason, closed.name()))
+}
+
+/// Under which reason monitoring lists a connection that the machine has ended.
+pub(super) fn for_monitoring(error: Error) -> CloseReason {
+    match error.reason {
+        Reason::SessionTakenOver => CloseReason::DuplicateClientId,
+        Reason::PacketTooLarge => CloseReason::MaxPayloadExceeded,
+        Reason::MalformedPacket => CloseReason::ParseError,
+        Reason::UnsupportedProtocolVersion => CloseReason::BadClientProtocolVersion,
+        Reason::NotAuthorized | Reason::BadUserNameOrPassword | Reason::BadAuthenticationMethod => {
+            CloseReason::AuthenticationFailure
+        }
+        Reason::ServerUnavailable => CloseReason::SessionStoreUnavailable,
+        Reason::QuotaExceeded => CloseReason::SessionQuotaExceeded,
+        _ => CloseReason::ProtocolViolation,
+    }
+}

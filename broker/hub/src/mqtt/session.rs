@@ -1,0 +1,403 @@
+//! One MQTT connection on its task: the login, the store's events, and the end.
+
+use std::{
+    collections::VecDeque,
+    future::poll_fn,
+    sync::{Arc, atomic::Ordering},
+    task::Poll,
+    time::{Duration, SystemTime},
+};
+
+use ::mqtt::{
+    connection::{Credentials, Limits, Machine, Received, Settings, Step},
+    packet::{Error, Reason},
+    session::{Event, NEVER, QoS},
+};
+use identity::Login;
+use routing::{
+    batch,
+    connection::{Connection, traits, wish},
+    protocol_log,
+};
+use wire::{CloseReason, ConnectOptions};
+
+use super::{
+    edge::{Edge, Member},
+    reasons,
+    relay::RelayOptions,
+};
+use crate::{
+    MqttOptions,
+    admission::{self, Refusal},
+    drive::{Next, Protocol},
+    hub::Hub,
+    snapshot::{Remains, snapshot},
+    watch::ClientEvent,
+};
+
+/// Recent matches one publisher remembers.
+const MATCHES_CACHED: usize = 256;
+/// How long a connection is not read when its store is congested.
+const CONGESTION_PAUSE: Duration = Duration::from_millis(5);
+/// Deliveries written in one turn; then the socket must take them first.
+const TURN_BYTES: usize = 256 * 1024;
+/// How long a closed connection waits for the answers to its QoS 2 publishes.
+const ANSWERS_PATIENCE: Duration = Duration::from_secs(60);
+
+pub(super) struct Session {
+    machine: Machine,
+    edge: Edge,
+    options: Arc<MqttOptions>,
+    /// The server had `max_connections` when it came.
+    is_excess: bool,
+    /// Why the machine has ended the connection.
+    error: Option<Error>,
+    /// Events that wait for room in the socket. The window limits deliveries at QoS 1 and 2.
+    backlog: VecDeque<Event>,
+    /// Of the QoS 0 deliveries among them, which `max_pending` limits.
+    backlog_bytes: usize,
+}
+
+impl Protocol for Session {
+    fn process(&mut self, buf: &[u8]) -> (usize, Next) {
+        let before = self.machine.received();
+        let (done, step) = self.machine.receive(buf, &mut self.edge);
+        self.count(before);
+        self.watch_keep_alive();
+        protocol_log::received(&self.edge.connection, &buf[..done]);
+        let next = match step {
+            Step::Read(needed) => Next::Read { needed },
+            Step::Login(credentials) => Next::Login(self.introduce(*credentials)),
+            Step::Pause => Next::Pause,
+            Step::Congested => Next::Wait(CONGESTION_PAUSE),
+            Step::Disconnected => self.close(CloseReason::ClientClosed),
+            Step::Failed(error) => self.fail(error),
+        };
+        (done, next)
+    }
+
+    async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
+        let Edge {
+            hub, connection, ..
+        } = &self.edge;
+        let (hub, connection) = (hub.clone(), connection.clone());
+        // From here on the authenticator and the store have deadlines of their own.
+        connection.deadline_ms.store(u64::MAX, Ordering::Relaxed);
+        if self.is_excess {
+            return Err(self.refuse(&wire::Error::MaxConnections));
+        }
+        let options = options.unwrap_or_default();
+        let login = match admission::ask(&hub, &connection, &options, None).await {
+            Ok(login) => login,
+            Err(failure) => return Err(self.refuse(&failure.into())),
+        };
+        if let Err(next) = self.enter(&login) {
+            admission::note_refused(&hub, &connection, login);
+            return Err(next);
+        }
+        let account = self.edge.member.as_ref().map(|it| it.account.clone());
+        admission::remember(&connection, account, options, login);
+        hub.tell(|| ClientEvent::Connected(snapshot(&connection)));
+        Ok(())
+    }
+
+    async fn login_again(&mut self) -> Result<(), Next> {
+        let Some(account) = self.edge.member.as_ref().map(|it| it.account.clone()) else {
+            return Ok(());
+        };
+        match admission::check_again(&self.edge.hub, &self.edge.connection, &account).await {
+            Ok(login) => {
+                self.apply_login(&login);
+                batch::run(|| self.machine.recheck(&mut self.edge));
+                self.watch_keep_alive();
+                Ok(())
+            }
+            Err(refusal) => {
+                // Nothing more is published in this user's name.
+                self.machine.drop_will(&mut self.edge);
+                Err(match refusal {
+                    Refusal::Told(error) => self.refuse(&error),
+                    Refusal::Silent => self.close(CloseReason::AuthenticationFailure),
+                })
+            }
+        }
+    }
+
+    fn refresh_limits(&mut self) {
+        let connection = &self.edge.connection;
+        connection.set_trait(traits::MISSES, !self.stalls());
+        let login = connection.facts.lock().login.clone();
+        if let Some(login) = login {
+            self.limit(&login);
+        }
+    }
+
+    fn stalls(&self) -> bool {
+        !self.edge.hub.limits().no_fast_producer_stall
+    }
+
+    fn events(&mut self) -> bool {
+        self.collect_events();
+        let is_blocked = self.edge.connection.is_blocked();
+        let mut room = if is_blocked { 0 } else { TURN_BYTES };
+        while let Some(event) = self.backlog.pop_front() {
+            if let Event::Deliver(delivery) = &event {
+                if room == 0 {
+                    self.backlog.push_front(event);
+                    break;
+                }
+                room = room.saturating_sub(delivery.message.size());
+            }
+            self.backlog_bytes -= unwindowed_bytes(&event);
+            if let Err(error) = self.machine.handle(event, &mut self.edge) {
+                self.fail(error);
+                break;
+            }
+        }
+        let connection = &self.edge.connection;
+        if self.backlog.is_empty() {
+            self.backlog = VecDeque::new();
+        } else if !is_blocked {
+            connection.wish(wish::EVENTS);
+        } else if self.backlog_bytes > connection.max_pending {
+            connection.close(CloseReason::SlowConsumerPendingBytes);
+        }
+        self.watch_keep_alive();
+        self.machine.is_paused()
+    }
+
+    fn has_events(&self) -> bool {
+        !self.backlog.is_empty() && !self.edge.connection.is_blocked()
+    }
+
+    fn last_words(&mut self) {
+        let reason = self.edge.connection.close_reason();
+        // Feeds write nothing from now on.
+        self.edge.connection.close(reason);
+        let error = self.error.or_else(|| reasons::for_device(reason));
+        self.machine.close(error, &mut self.edge);
+    }
+
+    fn end(&mut self) {
+        let Edge {
+            hub, connection, ..
+        } = &self.edge;
+        let remains = Remains::of(connection);
+        self.edge.drop_subscriptions();
+        if let Some(member) = &self.edge.member {
+            member.account.connections.fetch_sub(1, Ordering::Relaxed);
+        }
+        hub.forget_client(connection, remains);
+        let mut rest = Session::new(hub.clone(), connection.clone(), self.options.clone(), false);
+        std::mem::swap(self, &mut rest);
+        if rest.machine.holds_messages() {
+            tokio::spawn(tokio::time::timeout(ANSWERS_PATIENCE, rest.await_answers()));
+        }
+    }
+}
+
+impl Session {
+    pub fn new(
+        hub: Arc<Hub>,
+        connection: Arc<Connection>,
+        options: Arc<MqttOptions>,
+        is_excess: bool,
+    ) -> Session {
+        let max_expiry = options.max_session_expiry;
+        let settings = Settings {
+            window: options.max_ack_pending.max(1),
+            resend_ms: options.ack_wait.as_millis().try_into().unwrap_or(u32::MAX),
+            max_expiry_seconds: max_expiry.map_or(NEVER, |max| {
+                max.as_millis().div_ceil(1000).try_into().unwrap_or(NEVER)
+            }),
+            reject_qos2_publish: options.reject_qos2_publish,
+            downgrade_qos2_subscribe: options.downgrade_qos2_subscribe,
+            clock: unix_ms,
+        };
+        Session {
+            machine: Machine::new(settings),
+            edge: Edge {
+                hub,
+                connection,
+                member: None,
+            },
+            options,
+            is_excess,
+            error: None,
+            backlog: VecDeque::new(),
+            backlog_bytes: 0,
+        }
+    }
+
+    fn introduce(&self, credentials: Credentials) -> Box<ConnectOptions> {
+        let options = Box::new(ConnectOptions {
+            user: credentials.username,
+            pass: String::from_utf8_lossy(&credentials.password).into_owned(),
+            ..ConnectOptions::default()
+        });
+        let connection = &self.edge.connection;
+        connection.facts.lock().mqtt_client = credentials.client_id.into();
+        admission::introduce(connection, &options);
+        options
+    }
+
+    /// Joins the login's account and opens the way to its session store.
+    fn enter(&mut self, login: &Login) -> Result<(), Next> {
+        let hub = self.edge.hub.clone();
+        let account = hub.account(&login.account);
+        let (domain, is_remote) = self.options.store_domain(account.name());
+        if !is_remote && !hub.authenticator().has_jetstream(account.name()) {
+            let why = format_args!(
+                "unable to connect: JetStream is not enabled for account {:?}; MQTT needs that, or js_domain",
+                account.tag()
+            );
+            hub.log_client_error(&self.edge.connection, why);
+            let detail = "JetStream is not enabled for this account";
+            self.error = Some(Error::new(Reason::ServerUnavailable, detail));
+            return Err(self.close(CloseReason::SessionStoreUnavailable));
+        }
+        admission::join(&account).map_err(|error| self.refuse(&error))?;
+        let relay = RelayOptions {
+            domain,
+            is_remote,
+            replicas: self.options.replicas,
+            timeout: self.options.api_timeout,
+            max_payload: hub.limits().max_payload,
+        };
+        let connection = self.edge.connection.clone();
+        let wake = Box::new(move || connection.wish(wish::EVENTS));
+        self.edge.member = Some(Member {
+            port: hub.relays.open(&hub.router, &account, &relay, wake),
+            cache: hub.match_cache(&account, MATCHES_CACHED),
+            permissions: login.permissions.clone(),
+            account,
+        });
+        self.apply_login(login);
+        Ok(())
+    }
+
+    fn apply_login(&mut self, login: &Login) {
+        if let Some(member) = &mut self.edge.member {
+            member.permissions = login.permissions.clone();
+        }
+        self.limit(login);
+        admission::grant_responses(&self.edge.connection, login);
+        admission::set_expiry(&self.edge.connection, login);
+    }
+
+    fn limit(&mut self, login: &Login) {
+        let Some(Member { account, .. }) = &self.edge.member else {
+            return;
+        };
+        let server = self.edge.hub.limits();
+        let of_account = usize::try_from(account.limits().max_subscriptions).unwrap_or(usize::MAX);
+        self.machine.set_limits(Limits {
+            max_payload: admission::max_payload(login, Some(account), &server),
+            max_subject: server.max_control_line,
+            max_subscriptions: admission::max_subscriptions(login, &server).min(of_account),
+        });
+    }
+
+    /// Publishes the counters, once per buffer.
+    fn count(&self, before: Received) {
+        let now = self.machine.received();
+        let Some(member) = self.edge.member.as_ref().filter(|_| now != before) else {
+            return;
+        };
+        let (connection, account) = (&self.edge.connection, &member.account);
+        connection
+            .in_messages
+            .store(now.messages, Ordering::Relaxed);
+        connection
+            .in_bytes
+            .store(now.payload_bytes, Ordering::Relaxed);
+        let bytes = now.payload_bytes - before.payload_bytes;
+        account
+            .in_messages
+            .fetch_add(now.messages - before.messages, Ordering::Relaxed);
+        account.in_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Tells the sweeper how long the client may be silent. Time in which it was not read does not count.
+    fn watch_keep_alive(&self) {
+        let (connection, limit_ms) = (&self.edge.connection, self.machine.silence_limit_ms());
+        if connection.silence_limit_ms.load(Ordering::Relaxed) != limit_ms {
+            connection
+                .last_in_ms
+                .store(connection.age_ms(), Ordering::Relaxed);
+            connection
+                .silence_limit_ms
+                .store(limit_ms, Ordering::Release);
+        }
+    }
+
+    /// Moves the store's events to the backlog.
+    fn collect_events(&mut self) {
+        let Some(member) = &self.edge.member else {
+            return;
+        };
+        let events = member.port.take_events();
+        let is_closed = matches!(events.last(), Some(Event::Closed(_)));
+        self.backlog_bytes += events.iter().map(unwindowed_bytes).sum::<usize>();
+        if self.backlog.is_empty() {
+            self.backlog = events.into();
+        } else {
+            self.backlog.extend(events);
+        }
+        // A device that was taken over is often gone, and its socket full.
+        if is_closed && self.edge.connection.is_blocked() {
+            self.backlog
+                .retain(|event| !matches!(event, Event::Deliver(_)));
+            self.backlog_bytes = 0;
+        }
+    }
+
+    /// See [`Machine::holds_messages`].
+    async fn await_answers(mut self) {
+        poll_fn(|cx| {
+            self.edge.connection.register(cx.waker());
+            self.collect_events();
+            batch::run(|| {
+                for event in self.backlog.drain(..) {
+                    // The connection has ended already.
+                    self.machine.handle(event, &mut self.edge).ok();
+                }
+            });
+            match self.machine.holds_messages() {
+                true => Poll::Pending,
+                false => Poll::Ready(()),
+            }
+        })
+        .await;
+    }
+
+    fn fail(&mut self, error: Error) -> Next {
+        self.edge.hub.log_client_error(&self.edge.connection, error);
+        self.error = Some(error);
+        self.close(reasons::for_monitoring(error))
+    }
+
+    fn refuse(&self, error: &wire::Error) -> Next {
+        self.edge.hub.log_mistake(&self.edge.connection, error);
+        self.close(error.close_reason())
+    }
+
+    fn close(&self, reason: CloseReason) -> Next {
+        self.edge.connection.close(reason);
+        Next::Close
+    }
+}
+
+fn unwindowed_bytes(event: &Event) -> usize {
+    match event {
+        Event::Deliver(delivery) if delivery.message.qos == QoS::AtMostOnce => {
+            size_of::<Event>() + delivery.message.size()
+        }
+        _ => 0,
+    }
+}
+
+fn unix_ms() -> u64 {
+    let since_epoch = SystemTime::UNIX_EPOCH.elapsed();
+    since_epoch.map_or(0, |elapsed| elapsed.as_millis() as u64)
+}

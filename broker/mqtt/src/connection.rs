@@ -1,0 +1,383 @@
+//! One connection as a state machine: packets and [events](Event) in; packets, store requests and routing actions out, through a
+//! [`Host`].
+//!
+//! - `connect`: from CONNECT to CONNACK, and the end.
+//! - `publish`: what the device publishes.
+//! - `subscribe`: its subscriptions.
+//! - `replies`: acknowledgements, which wait for the store and leave in order.
+//! - `outgoing`: messages to the device.
+
+mod connect;
+mod outgoing;
+mod publish;
+mod replies;
+mod subscribe;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ahash::AHashSet;
+use wire::mqtt::StoreQueue;
+
+pub use outgoing::{Feed, Routed};
+
+use crate::packet::{self, Ack, AckKind, Decoded, Error, Packet, Reason, Version, encode};
+use crate::session::{Closure, Event, Filter, Request};
+use outgoing::Format;
+use publish::Buffers;
+use replies::Pending;
+
+/// Reading pauses while a connection waits for this many answers from the store.
+pub const MAX_UNANSWERED: usize = 1024;
+/// QoS 1 and 2 publishes that a 5.0 client may have in flight.
+pub const RECEIVE_MAXIMUM: u16 = 1024;
+/// The highest topic alias that a client may use.
+pub const TOPIC_ALIAS_MAXIMUM: u16 = 64;
+/// Topic filters in one SUBSCRIBE or UNSUBSCRIBE.
+pub const MAX_FILTERS: usize = 4096;
+/// Enough for the five variable fields of a CONNECT at their largest, and 64 KiB of properties.
+pub const MAX_CONNECT_SIZE: usize = 384 * 1024;
+/// Room for a control packet.
+const CONTROL_BYTES: usize = 64;
+
+/// The broker around one connection. Only [`Host::write`] and [`Host::new_client_id`] are called before the login.
+pub trait Host {
+    /// Appends about `size` bytes for the device.
+    fn write(&mut self, size: usize, encode: impl FnOnce(&mut Vec<u8>));
+    /// A stored message is about to be written.
+    fn note_delivery(&mut self, reply: &[u8], payload_size: usize);
+    fn new_client_id(&mut self) -> String;
+
+    /// Sends a request to the session store.
+    fn request(&mut self, request: &Request<'_>);
+    /// Whether the store is so far behind that no request should be added.
+    fn is_congested(&self) -> bool;
+
+    /// The subject that an account mapping puts in place of this one.
+    fn map(&self, subject: &[u8]) -> Option<Vec<u8>>;
+    fn may_publish(&mut self, subject: &[u8], reply: &[u8]) -> bool;
+    fn may_subscribe(&mut self, filter: &Filter) -> bool;
+    fn may_receive(&self, subject: &[u8]) -> bool;
+
+    /// Publishes to NATS subscribers and [feeds](Feed). Returns whether anybody took the message.
+    fn publish(&mut self, message: &Routed<'_>) -> bool;
+    /// Routes plain messages to a feed, or applies changed permissions if they are routed already.
+    fn subscribe(&mut self, feed: &Arc<Feed>);
+    fn unsubscribe(&mut self, filter: &Filter);
+}
+
+/// The server's MQTT options, fixed for the life of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// QoS 1 and 2 deliveries in flight, at least 1.
+    pub window: u16,
+    /// For 3.1.1: 5.0 forbids sending a message again on the same connection.
+    pub resend_ms: u32,
+    pub max_expiry_seconds: u32,
+    pub reject_qos2_publish: bool,
+    pub downgrade_qos2_subscribe: bool,
+    /// Milliseconds since the Unix epoch, for Sparkplug death certificates.
+    pub clock: fn() -> u64,
+}
+
+/// What the user, its account and the server allow.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Limits {
+    /// Headers and payload of a message in its NATS form.
+    pub max_payload: usize,
+    /// Subject and reply subject together; subject and queue group of a subscription.
+    pub max_subject: usize,
+    pub max_subscriptions: usize,
+}
+
+/// Who a CONNECT says it is from.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Credentials {
+    /// The assigned one if the client sent none.
+    pub client_id: String,
+    pub username: String,
+    pub password: Vec<u8>,
+}
+
+/// What the machine needs before it goes on with the rest of the input.
+#[derive(PartialEq, Eq)]
+pub enum Step {
+    /// At least this many bytes.
+    Read(usize),
+    /// A login, and then [`Machine::set_limits`]. To refuse it, call [`Machine::close`].
+    Login(Box<Credentials>),
+    /// Events, until [`Machine::is_paused`] is false.
+    Pause,
+    /// A moment for the store to catch up.
+    Congested,
+    /// The client sent DISCONNECT.
+    Disconnected,
+    /// [`Machine::close`] with this error.
+    Failed(Error),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    AwaitingConnect,
+    /// The CONNECT is still at the start of the input.
+    LoggingIn,
+    /// The store has not answered the CONNECT.
+    Attaching,
+    Connected,
+    /// The session is lost, and the store is about to say why.
+    Detached,
+    Closed,
+}
+
+pub struct Machine {
+    phase: Phase,
+    settings: Settings,
+    limits: Limits,
+    format: Format,
+    /// The Maximum Packet Size that a 5.0 client was told.
+    max_packet_size: usize,
+    keep_alive_seconds: u16,
+    /// As the client asked for it.
+    expiry_seconds: u32,
+    /// Until CONNACK.
+    assigned_id: Box<str>,
+    will_subject: Option<Box<[u8]>>,
+    /// From CONNACK on.
+    store: Option<StoreQueue>,
+    /// The subjects of topic aliases 1 and up; empty where one is not set.
+    aliases: Vec<Box<[u8]>>,
+    /// Sorted by filter.
+    feeds: Vec<Arc<Feed>>,
+    pending: VecDeque<Pending>,
+    /// The reason codes so far of the oldest unacknowledged SUBSCRIBE or UNSUBSCRIBE.
+    reasons: Vec<Reason>,
+    unanswered_qos0: usize,
+    /// QoS 2 publishes of a 5.0 client that it has not released.
+    unreleased: AHashSet<u16>,
+    received: Received,
+}
+
+/// PUBLISH packets from the device.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Received {
+    pub messages: u64,
+    pub payload_bytes: u64,
+}
+
+impl Machine {
+    pub fn new(settings: Settings) -> Machine {
+        Machine {
+            phase: Phase::AwaitingConnect,
+            settings,
+            limits: Limits::default(),
+            format: Format {
+                version: Version::V311,
+                max_size: packet::MAX_SIZE,
+                clock: settings.clock,
+            },
+            max_packet_size: 0,
+            keep_alive_seconds: 0,
+            expiry_seconds: 0,
+            assigned_id: Box::default(),
+            will_subject: None,
+            store: None,
+            aliases: Vec::new(),
+            feeds: Vec::new(),
+            pending: VecDeque::new(),
+            reasons: Vec::new(),
+            unanswered_qos0: 0,
+            unreleased: AHashSet::new(),
+            received: Received::default(),
+        }
+    }
+
+    pub fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+    }
+
+    pub fn received(&self) -> Received {
+        self.received
+    }
+
+    /// Whether no packet is taken until an event has come.
+    pub fn is_paused(&self) -> bool {
+        match self.phase {
+            Phase::AwaitingConnect | Phase::LoggingIn => false,
+            Phase::Connected => self.pending.len() >= MAX_UNANSWERED,
+            Phase::Attaching | Phase::Detached | Phase::Closed => true,
+        }
+    }
+
+    /// How long the client may be silent: one and a half times its keep-alive. 0 is no limit, as while it is not read.
+    pub fn silence_limit_ms(&self) -> u32 {
+        match self.phase == Phase::Connected && !self.is_paused() {
+            true => u32::from(self.keep_alive_seconds) * 1500,
+            false => 0,
+        }
+    }
+
+    /// Acts on the complete packets of `input`. Returns how many bytes are done with.
+    pub fn receive(&mut self, input: &[u8], host: &mut impl Host) -> (usize, Step) {
+        if matches!(self.phase, Phase::AwaitingConnect | Phase::LoggingIn) {
+            let step = self.receive_connect(input, host);
+            return step.unwrap_or_else(|error| (0, Step::Failed(error)));
+        }
+        let (version, max_size) = (Some(self.format.version), self.max_incoming_size());
+        Buffers::with(|buffers| {
+            let mut done = 0;
+            while !self.is_paused() {
+                let (packet, size) = match packet::decode(&input[done..], version, max_size) {
+                    Ok(Decoded::Packet(packet, size)) => (packet, size),
+                    Ok(Decoded::Incomplete(needed)) => return (done, Step::Read(needed)),
+                    Err(error) => return (done, Step::Failed(error)),
+                };
+                if self.needs_store(&packet) && host.is_congested() {
+                    return (done, Step::Congested);
+                }
+                done += size;
+                match self.act(&packet, buffers, host) {
+                    Ok(()) if self.phase == Phase::Closed => return (done, Step::Disconnected),
+                    Ok(()) => {}
+                    Err(error) => return (done, Step::Failed(error)),
+                }
+            }
+            (done, Step::Pause)
+        })
+    }
+
+    /// Acts on an event of the store. After an error, call [`Machine::close`] with it.
+    pub fn handle(&mut self, event: Event, host: &mut impl Host) -> Result<(), Error> {
+        match (event, self.phase) {
+            (
+                Event::Attached {
+                    is_present,
+                    subscriptions,
+                    store_id,
+                },
+                Phase::Attaching,
+            ) => {
+                self.accept(is_present, store_id, host)?;
+                self.restore(subscriptions, host);
+            }
+            (Event::Answer(outcome), _) => self.answer(outcome, host)?,
+            (Event::Deliver(delivery), Phase::Connected) => self.deliver(&delivery, host),
+            (Event::Release(id), _) => self.write_ack(AckKind::PubRel, id, Reason::Success, host),
+            (Event::Closed(closure), _) => {
+                self.pending.clear();
+                return Err(match closure {
+                    Closure::TakenOver => Error::new(
+                        Reason::SessionTakenOver,
+                        "another connection has the same client ID",
+                    ),
+                    Closure::QuotaExceeded => {
+                        Error::new(Reason::QuotaExceeded, "the session store is full")
+                    }
+                    Closure::Unavailable => Error::new(
+                        Reason::ServerUnavailable,
+                        "the session store is unavailable",
+                    ),
+                });
+            }
+            (Event::Attached { .. } | Event::Deliver(_), _) => {}
+        }
+        Ok(())
+    }
+
+    /// The user's permissions have changed: a will and subscriptions that they forbid are removed.
+    pub fn recheck(&mut self, host: &mut impl Host) {
+        let will = self.will_subject.as_deref();
+        if will.is_some_and(|subject| !host.may_publish(subject, b"")) {
+            self.drop_will(host);
+        }
+        self.recheck_subscriptions(host);
+    }
+
+    fn max_incoming_size(&self) -> usize {
+        match self.format.version {
+            Version::V5 => self.max_packet_size,
+            Version::V311 => {
+                let Limits {
+                    max_payload,
+                    max_subject,
+                    ..
+                } = self.limits;
+                max_payload.saturating_add(max_subject + CONTROL_BYTES)
+            }
+        }
+    }
+
+    fn needs_store(&self, packet: &Packet<'_>) -> bool {
+        match packet {
+            Packet::Publish(publish) => self.is_stored(publish),
+            Packet::Ack(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_) => true,
+            Packet::Connect(_) | Packet::PingReq | Packet::Disconnect(_) | Packet::Auth => false,
+        }
+    }
+
+    fn act(
+        &mut self,
+        packet: &Packet<'_>,
+        buffers: &mut Buffers,
+        host: &mut impl Host,
+    ) -> Result<(), Error> {
+        match packet {
+            Packet::Publish(publish) => self.publish(publish, buffers, host)?,
+            Packet::Ack(ack) => self.acknowledged(ack, host),
+            Packet::Subscribe(subscribe) => self.subscribe(subscribe, host)?,
+            Packet::Unsubscribe(unsubscribe) => self.unsubscribe(unsubscribe, host)?,
+            // Not behind the acknowledgements: a failover of the store must not look like a dead connection.
+            Packet::PingReq => self.write(host, |out| out.extend_from_slice(&encode::PINGRESP)),
+            Packet::Disconnect(disconnect) => self.disconnect(disconnect, host)?,
+            Packet::Connect(_) => return Err(Error::protocol("a second CONNECT")),
+            Packet::Auth => return Err(Error::protocol("AUTH without an authentication method")),
+        }
+        Ok(())
+    }
+
+    fn acknowledged(&mut self, ack: &Ack, host: &mut impl Host) {
+        let id = ack.packet_id;
+        match ack.kind {
+            AckKind::PubRel => {
+                self.unreleased.remove(&id);
+                self.ask(
+                    &Request::Release(id),
+                    Pending::Step(AckKind::PubComp, id),
+                    host,
+                );
+            }
+            AckKind::PubRec if !ack.reason.is_error() => {
+                self.ask(
+                    &Request::Received(id),
+                    Pending::Step(AckKind::PubRel, id),
+                    host,
+                );
+            }
+            AckKind::PubAck | AckKind::PubRec | AckKind::PubComp => {
+                host.request(&Request::Settle(id));
+            }
+        }
+    }
+
+    /// Writes a control packet, unless the connection has ended or the packet exceeds the client's Maximum Packet Size.
+    fn write(&self, host: &mut impl Host, encode: impl FnOnce(&mut Vec<u8>)) {
+        if matches!(self.phase, Phase::Detached | Phase::Closed) {
+            return;
+        }
+        host.write(CONTROL_BYTES, |out| {
+            let start = out.len();
+            encode(out);
+            if out.len() - start > self.format.max_size {
+                out.truncate(start);
+            }
+        });
+    }
+
+    fn write_ack(&self, kind: AckKind, packet_id: u16, reason: Reason, host: &mut impl Host) {
+        let version = self.format.version;
+        self.write(host, |out| {
+            encode::ack(out, version, kind, packet_id, reason)
+        });
+    }
+}

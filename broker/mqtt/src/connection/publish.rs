@@ -1,0 +1,297 @@
+//! What a device publishes: converted to NATS form once, then routed, stored, or both.
+
+use std::cell::Cell;
+
+use super::replies::Pending;
+use super::{Host, Machine, RECEIVE_MAXIMUM, Routed, TOPIC_ALIAS_MAXIMUM};
+use crate::packet::{AckKind, Error, MessageProperties, Publish, Reason, Version};
+use crate::session::{Message, QoS, Request};
+use crate::{properties, sparkplug, topic};
+
+pub(super) const TOO_LARGE: Error = Error::new(Reason::PacketTooLarge, "maximum payload exceeded");
+/// What [`wire::mqtt::StoreQueue::stamp`] adds to a header block, at most.
+const STAMP_BYTES: usize = 32;
+/// A longer message leaves no buffer behind.
+const KEEP_BYTES: usize = 64 * 1024;
+
+thread_local! {
+    static BUFFERS: Cell<Buffers> = Cell::default();
+}
+
+/// The message that is being converted. They belong to the thread, so an idle connection has none.
+#[derive(Default)]
+pub(super) struct Buffers {
+    pub subject: Vec<u8>,
+    pub reply: Vec<u8>,
+    /// The header block; then also the payload, if the message is plain.
+    pub body: Vec<u8>,
+}
+
+impl Buffers {
+    pub fn with<R>(f: impl FnOnce(&mut Buffers) -> R) -> R {
+        let mut buffers = BUFFERS.take();
+        let result = f(&mut buffers);
+        buffers.body.clear();
+        buffers.body.shrink_to(KEEP_BYTES);
+        BUFFERS.set(buffers);
+        result
+    }
+}
+
+/// What NATS subscribers get of a stored message.
+pub(super) struct NatsCopy {
+    subject: Box<[u8]>,
+    reply: Box<[u8]>,
+    header_len: usize,
+    body: Vec<u8>,
+}
+
+impl NatsCopy {
+    pub fn routed(&self) -> Routed<'_> {
+        Routed {
+            subject: &self.subject,
+            reply: &self.reply,
+            header_len: self.header_len,
+            body: &self.body,
+        }
+    }
+}
+
+impl Machine {
+    /// A QoS 0 message follows its predecessors through the store, so that it cannot overtake them.
+    pub(super) fn is_stored(&self, publish: &Publish<'_>) -> bool {
+        publish.qos > QoS::AtMostOnce || publish.retain || self.unanswered_qos0 > 0
+    }
+
+    pub(super) fn publish(
+        &mut self,
+        publish: &Publish<'_>,
+        buffers: &mut Buffers,
+        host: &mut impl Host,
+    ) -> Result<(), Error> {
+        self.received.messages += 1;
+        self.received.payload_bytes += publish.payload.len() as u64;
+        if publish.qos == QoS::ExactlyOnce {
+            self.admit_qos2(publish.packet_id)?;
+        }
+        self.resolve_topic(publish, &mut buffers.subject)?;
+        if !self.address(&publish.properties, buffers, host)? {
+            self.refuse(publish, host);
+            return Ok(());
+        }
+        if self.is_stored(publish) {
+            self.store_publish(publish, buffers, host)?;
+        } else {
+            self.route_plain(publish, buffers, host)?;
+        }
+        if !publish.retain
+            && let Some(subject) = sparkplug::certificate_subject(&buffers.subject)
+        {
+            self.retain_certificate(publish, &subject, &mut buffers.body, host);
+        }
+        Ok(())
+    }
+
+    fn admit_qos2(&mut self, packet_id: u16) -> Result<(), Error> {
+        if self.settings.reject_qos2_publish {
+            return Err(Error::new(
+                Reason::QoSNotSupported,
+                "QoS 2 is disabled for PUBLISH",
+            ));
+        }
+        // QoS 1 cannot exceed the Receive Maximum, because reading pauses first.
+        if self.format.version == Version::V5
+            && self.unreleased.insert(packet_id)
+            && self.unreleased.len() > RECEIVE_MAXIMUM.into()
+        {
+            return Err(Error::new(
+                Reason::ReceiveMaximumExceeded,
+                "the receive maximum is exceeded",
+            ));
+        }
+        Ok(())
+    }
+
+    fn resolve_topic(&mut self, publish: &Publish<'_>, subject: &mut Vec<u8>) -> Result<(), Error> {
+        let Some(alias) = publish.topic_alias else {
+            topic::to_subject(publish.topic, subject);
+            return Ok(());
+        };
+        if alias > TOPIC_ALIAS_MAXIMUM {
+            return Err(Error::new(
+                Reason::TopicAliasInvalid,
+                "the topic alias exceeds the maximum",
+            ));
+        }
+        let index = usize::from(alias - 1);
+        if publish.topic.is_empty() {
+            let known = self.aliases.get(index).filter(|known| !known.is_empty());
+            let known = known.ok_or(Error::protocol("the topic alias is not set"))?;
+            subject.clear();
+            subject.extend_from_slice(known);
+        } else {
+            topic::to_subject(publish.topic, subject);
+            if self.aliases.len() <= index {
+                self.aliases.resize(index + 1, Box::default());
+            }
+            self.aliases[index] = subject[..].into();
+        }
+        Ok(())
+    }
+
+    /// Maps the subject and fills in the reply subject. Returns whether the message may be published.
+    pub(super) fn address(
+        &self,
+        properties: &MessageProperties<'_>,
+        buffers: &mut Buffers,
+        host: &mut impl Host,
+    ) -> Result<bool, Error> {
+        match properties.response_topic {
+            Some(response_topic) => topic::to_subject(response_topic, &mut buffers.reply),
+            None => buffers.reply.clear(),
+        }
+        if buffers.subject.len() + buffers.reply.len() > self.limits.max_subject {
+            return Err(Error::new(
+                Reason::TopicNameInvalid,
+                "the topic exceeds max_control_line",
+            ));
+        }
+        if let Some(mapped) = host.map(&buffers.subject) {
+            buffers.subject = mapped;
+        }
+        Ok(host.may_publish(&buffers.subject, &buffers.reply))
+    }
+
+    /// 3.1.1 has no negative acknowledgement. Like nats-server, this acknowledges rather than have the client retry forever.
+    fn refuse(&mut self, publish: &Publish<'_>, host: &mut impl Host) {
+        let kind = match publish.qos {
+            QoS::AtMostOnce => return,
+            QoS::AtLeastOnce => AckKind::PubAck,
+            QoS::ExactlyOnce => {
+                self.unreleased.remove(&publish.packet_id);
+                AckKind::PubRec
+            }
+        };
+        self.reply(Pending::Forbidden(kind, publish.packet_id), host);
+    }
+
+    fn route_plain(
+        &self,
+        publish: &Publish<'_>,
+        buffers: &mut Buffers,
+        host: &mut impl Host,
+    ) -> Result<(), Error> {
+        properties::to_headers(&publish.properties, publish.qos, None, &mut buffers.body);
+        let header_len = buffers.body.len();
+        if header_len + publish.payload.len() > self.limits.max_payload {
+            return Err(TOO_LARGE);
+        }
+        buffers.body.extend_from_slice(publish.payload);
+        host.publish(&Routed {
+            subject: &buffers.subject,
+            reply: &buffers.reply,
+            header_len,
+            body: &buffers.body,
+        });
+        Ok(())
+    }
+
+    fn store_publish(
+        &mut self,
+        publish: &Publish<'_>,
+        buffers: &mut Buffers,
+        host: &mut impl Host,
+    ) -> Result<(), Error> {
+        let mark = (publish.retain || publish.qos == QoS::AtMostOnce).then_some(publish.retain);
+        properties::to_headers(&publish.properties, publish.qos, mark, &mut buffers.body);
+        let message = Message {
+            subject: &buffers.subject[..],
+            reply: &buffers.reply,
+            headers: &buffers.body,
+            payload: publish.payload,
+            qos: publish.qos,
+            retain: publish.retain,
+            expiry_seconds: publish.properties.expiry_seconds,
+        };
+        if !self.fits_stamped(&message) {
+            return Err(TOO_LARGE);
+        }
+        let packet_id = publish.packet_id;
+        let pending = match publish.qos {
+            QoS::AtMostOnce => {
+                self.unanswered_qos0 += 1;
+                self.route_copy(&message, host);
+                Pending::AtMostOnce
+            }
+            QoS::AtLeastOnce => Pending::AtLeastOnce {
+                packet_id,
+                is_routed: self.route_copy(&message, host),
+            },
+            // Only the store knows whether it is a duplicate.
+            QoS::ExactlyOnce => Pending::ExactlyOnce(packet_id, Box::new(self.hold(&message))),
+        };
+        self.ask(&Request::Publish { message, packet_id }, pending, host);
+        Ok(())
+    }
+
+    /// A Sparkplug birth message is also retained as a certificate, on the server's authority.
+    #[cold]
+    fn retain_certificate(
+        &mut self,
+        birth: &Publish<'_>,
+        subject: &[u8],
+        headers: &mut Vec<u8>,
+        host: &mut impl Host,
+    ) {
+        properties::to_headers(&birth.properties, QoS::AtMostOnce, Some(true), headers);
+        let message = Message {
+            subject,
+            headers,
+            payload: birth.payload,
+            retain: true,
+            ..Message::default()
+        };
+        if self.fits_stamped(&message) {
+            let packet_id = 0;
+            self.ask(
+                &Request::Publish { message, packet_id },
+                Pending::Nothing,
+                host,
+            );
+            self.route_copy(&message, host);
+        }
+    }
+
+    pub(super) fn fits_stamped(&self, message: &Message<&[u8]>) -> bool {
+        message.headers.len() + STAMP_BYTES + message.payload.len() <= self.limits.max_payload
+    }
+
+    fn route_copy(&self, message: &Message<&[u8]>, host: &mut impl Host) -> bool {
+        let (header_len, body) = self.stamped(message);
+        host.publish(&Routed {
+            subject: message.subject,
+            reply: message.reply,
+            header_len,
+            body: &body,
+        })
+    }
+
+    fn hold(&self, message: &Message<&[u8]>) -> NatsCopy {
+        let (header_len, body) = self.stamped(message);
+        NatsCopy {
+            subject: message.subject.into(),
+            reply: message.reply.into(),
+            header_len,
+            body,
+        }
+    }
+
+    /// The length of the stamped header block, and that block with the payload.
+    fn stamped(&self, message: &Message<&[u8]>) -> (usize, Vec<u8>) {
+        let store = self.store.as_ref().expect("packets are read after CONNACK");
+        let mut body = store.stamp(message.subject, message.headers);
+        let header_len = body.len();
+        body.extend_from_slice(message.payload);
+        (header_len, body)
+    }
+}

@@ -1,0 +1,162 @@
+//! Subscriptions. Each is both an entry of the session, for stored messages, and a [`Feed`], for plain ones.
+
+use std::sync::Arc;
+
+use super::replies::Pending;
+use super::{Feed, Host, MAX_FILTERS, Machine};
+use crate::packet::{Error, Reason, Subscribe, Subscription, Unsubscribe};
+use crate::session::{Filter, QoS, Request, SubscriptionOptions};
+use crate::topic;
+
+const TOO_MANY_FILTERS: Error = Error::new(
+    Reason::QuotaExceeded,
+    "the packet has too many topic filters",
+);
+
+impl Machine {
+    pub(super) fn subscribe(
+        &mut self,
+        packet: &Subscribe<'_>,
+        host: &mut impl Host,
+    ) -> Result<(), Error> {
+        if packet.subscriptions().nth(MAX_FILTERS).is_some() {
+            return Err(TOO_MANY_FILTERS);
+        }
+        for subscription in packet.subscriptions() {
+            if let Err(reason) = self.add(&subscription, host) {
+                self.reply(Pending::FilterRefused(reason), host);
+            }
+        }
+        self.reply(Pending::SubAck(packet.packet_id), host);
+        Ok(())
+    }
+
+    /// The feed starts before the store answers, so other servers learn of it by the time of the SUBACK.
+    fn add(&mut self, subscription: &Subscription<'_>, host: &mut impl Host) -> Result<(), Reason> {
+        let filter = topic::filter(subscription.filter).ok_or(Reason::TopicFilterInvalid)?;
+        if filter.subject.len() + Feed::queue(&filter).len() > self.limits.max_subject {
+            return Err(Reason::TopicFilterInvalid);
+        }
+        if !host.may_subscribe(&filter) {
+            return Err(Reason::NotAuthorized);
+        }
+        if self.position(&filter).is_err() && self.feeds.len() >= self.limits.max_subscriptions {
+            return Err(Reason::QuotaExceeded);
+        }
+        let mut options = subscription.options;
+        if self.settings.downgrade_qos2_subscribe {
+            options.qos = options.qos.min(QoS::AtLeastOnce);
+        }
+        let (feed, is_new) = self.start_feed(&filter, &options, host);
+        let pending = Pending::Subscribe {
+            feed,
+            qos: options.qos,
+            is_new,
+        };
+        let request = Request::Subscribe {
+            filter,
+            options,
+            retained: subscription.retained,
+        };
+        self.ask(&request, pending, host);
+        Ok(())
+    }
+
+    pub(super) fn unsubscribe(
+        &mut self,
+        packet: &Unsubscribe<'_>,
+        host: &mut impl Host,
+    ) -> Result<(), Error> {
+        if packet.filters().nth(MAX_FILTERS).is_some() {
+            return Err(TOO_MANY_FILTERS);
+        }
+        for filter in packet.filters().map(topic::filter) {
+            match filter {
+                Some(filter) => {
+                    self.stop_feed(&filter, host);
+                    self.ask(&Request::Unsubscribe(filter), Pending::Unsubscribe, host);
+                }
+                None => self.reply(Pending::FilterRefused(Reason::TopicFilterInvalid), host),
+            }
+        }
+        self.reply(Pending::UnsubAck(packet.packet_id), host);
+        Ok(())
+    }
+
+    /// Resumes the subscriptions of a stored session, which another user may have made. A lowered limit removes none.
+    pub(super) fn restore(
+        &mut self,
+        subscriptions: Vec<(Filter, SubscriptionOptions)>,
+        host: &mut impl Host,
+    ) {
+        for (filter, options) in subscriptions {
+            if host.may_subscribe(&filter) {
+                self.start_feed(&filter, &options, host);
+            } else {
+                self.ask(&Request::Unsubscribe(filter), Pending::Nothing, host);
+            }
+        }
+    }
+
+    pub(super) fn recheck_subscriptions(&mut self, host: &mut impl Host) {
+        for feed in self.feeds.clone() {
+            if host.may_subscribe(feed.filter()) {
+                host.subscribe(&feed);
+            } else {
+                self.stop_feed(feed.filter(), host);
+                let request = Request::Unsubscribe(feed.filter().clone());
+                self.ask(&request, Pending::Nothing, host);
+            }
+        }
+    }
+
+    /// The store has no room for the subscription of a new feed.
+    pub(super) fn subscription_refused(&mut self, refused: &Arc<Feed>, host: &mut impl Host) {
+        for pending in &mut self.pending {
+            // A later SUBSCRIBE of the same filter decides.
+            if let Pending::Subscribe { feed, is_new, .. } = pending
+                && Arc::ptr_eq(feed, refused)
+            {
+                *is_new = true;
+                return;
+            }
+        }
+        let index = self.position(refused.filter());
+        if index.is_ok_and(|index| Arc::ptr_eq(&self.feeds[index], refused)) {
+            self.stop_feed(refused.filter(), host);
+        }
+    }
+
+    fn position(&self, filter: &Filter) -> Result<usize, usize> {
+        self.feeds
+            .binary_search_by(|feed| feed.filter().cmp(filter))
+    }
+
+    /// A feed that exists is not interrupted. Also returns whether it is new.
+    fn start_feed(
+        &mut self,
+        filter: &Filter,
+        options: &SubscriptionOptions,
+        host: &mut impl Host,
+    ) -> (Arc<Feed>, bool) {
+        match self.position(filter) {
+            Ok(index) => {
+                self.feeds[index].set_options(options);
+                (self.feeds[index].clone(), false)
+            }
+            Err(index) => {
+                let feed = Arc::new(Feed::new(filter.clone(), options, self.format));
+                host.subscribe(&feed);
+                self.feeds.insert(index, feed.clone());
+                (feed, true)
+            }
+        }
+    }
+
+    fn stop_feed(&mut self, filter: &Filter, host: &mut impl Host) {
+        if let Ok(index) = self.position(filter) {
+            self.feeds.remove(index);
+            host.unsubscribe(filter);
+        }
+    }
+}
