@@ -87,10 +87,14 @@ async fn begin(
         ..old.clone()
     };
     // Without an answer the move goes on: the controller asks again.
-    prepare(api, &old, &departure).await.unwrap_or(Ok(()))
+    let prepared = prepare(api, &old, &departure).await.unwrap_or(Ok(()));
+    if let Err(error) = &prepared {
+        abandon(api, &old, &error.description).await;
+    }
+    prepared
 }
 
-/// Has the target create the copy, and cancels the move if it refuses. `None` if it does not say.
+/// Has the target create the copy. `None` if it does not say.
 pub(crate) async fn prepare(
     api: &Api,
     stream: &Assignment,
@@ -102,12 +106,9 @@ pub(crate) async fn prepare(
         config: departure.config.clone(),
         created_ns: stream.created_ns,
     });
-    let call = Call::Prepare(arrival);
-    let prepared: Prepared = api.federation.call(&departure.to, call).await?;
-    if let Err(error) = &prepared {
-        abandon(api, stream, &error.description).await;
-    }
-    Some(prepared)
+    api.federation
+        .call(&departure.to, Call::Prepare(arrival))
+        .await
 }
 
 /// Ends a move that cannot succeed. The stream stays here.

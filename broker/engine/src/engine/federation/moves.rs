@@ -62,7 +62,15 @@ async fn advance(api: &Api, stream: &Assignment) {
         return;
     }
     match departure.phase {
-        Phase::Copying => drop(departures::prepare(api, stream, departure).await),
+        Phase::Copying => {
+            // The client may know the move as accepted. A claim that timed out, or a target that has just started and
+            // has not heard the other clusters, is no reason to give it up.
+            if let Some(Err(error)) = departures::prepare(api, stream, departure).await
+                && error.err_code != ApiError::CLUSTER_NOT_AVAIL.err_code
+            {
+                departures::abandon(api, stream, &error.description).await;
+            }
+        }
         Phase::Cancelled => {
             if federation.call(to, Call::Abort { key, id }).await == Some(true) {
                 departures::set_ownership(api, stream, None).await;
