@@ -334,19 +334,21 @@ impl Replica {
     }
 
     pub(crate) fn progress(&self) -> Progress {
+        // A borrow is a read lock. Taken twice, it deadlocks with openraft's writer in between.
+        let state = self.raft.server_metrics().borrow_watched().state;
+        let vote = self.vote();
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let index = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index);
         Progress {
-            is_candidate: self.raft.server_metrics().borrow_watched().state
-                == ServerState::Candidate,
+            is_candidate: state == ServerState::Candidate,
             committed: index(metrics.local_committed),
             applied: self.applied_index(),
             first_index: self.log.first_index(),
             last_index: index(metrics.last_log),
             last_term: metrics.last_log.map_or(0, |log_id| log_id.leader_id.term),
             log_bytes: self.log.size_bytes(),
-            voted_for: Some(self.vote().leader_id.voted_for),
+            voted_for: Some(vote.leader_id.voted_for),
             proposed: self.in_flight.count(),
             requests: self.requests.count(),
         }
