@@ -242,6 +242,17 @@ impl Broker {
         connect(&[self.setup.url()]).await
     }
 
+    /// JetStream of a standalone broker, which answers every request however slow its disk is.
+    pub async fn jetstream(&self) -> async_nats::jetstream::Context {
+        let client = until("client connects", async || {
+            let options = async_nats::ConnectOptions::new().request_timeout(Some(crate::DEADLINE));
+            options.connect(self.setup.url()).await
+        });
+        let mut context = async_nats::jetstream::new(client.await);
+        context.set_timeout(crate::DEADLINE);
+        context
+    }
+
     /// A client of the system account.
     pub async fn system_client(&self) -> async_nats::Client {
         until("system account connects", async || {

@@ -21,6 +21,9 @@ use crate::wait::{DEADLINE, until};
 const IN_FLIGHT: usize = 16;
 /// When an acknowledgement that did not come is given up, and the message published again.
 const ACK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The first and the longest pause before a publish is repeated. Refusals come at once, and would take the CPU from a recovery.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_millis(320);
 /// Publishes of one steady load that wait for their acknowledgement at the same time.
 const STEADY_IN_FLIGHT: usize = 2048;
 /// From this on, [`Ledger::pauses`] tells of a pause.
@@ -78,11 +81,14 @@ impl Ledger {
     /// Publishes one message, under the same message id until it is acknowledged or `is_over`.
     async fn publish(&self, context: &Context, subject: &str, is_over: &AtomicBool) {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
+        let mut backoff = BACKOFF_MIN;
         while !is_over.load(Ordering::Relaxed) {
             if let Ok(sequence) = self.attempt(context, subject, number).await {
                 self.enter(number, sequence);
                 return;
             }
+            tokio::time::sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(2 * backoff);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use async_nats::jetstream::{self, Context, stream};
+use async_nats::jetstream::{Context, stream};
 use e2e::{Broker, Setup, read_stream, until};
 
 const SUBJECT: &str = "old.news";
@@ -69,7 +69,7 @@ async fn old_segments_leave_the_disk_and_are_read_back() {
         ..alone
     };
     let broker = Broker::start(setup).await;
-    let context = jetstream::new(broker.client().await);
+    let context = broker.jetstream().await;
     let config = stream::Config {
         name: "NEWS".into(),
         subjects: vec![SUBJECT.into()],
@@ -94,7 +94,7 @@ async fn old_segments_leave_the_disk_and_are_read_back() {
     until("what was brought back is given up", is_archived).await;
 
     let broker = Broker::start(broker.kill().await).await;
-    let context = jetstream::new(broker.client().await);
+    let context = broker.jetstream().await;
     check(&context).await;
 
     let stream = context.get_stream("NEWS").await.expect("there");

@@ -1,10 +1,9 @@
 //! What lies on the disk: compressed if a stream asks for it, encrypted if there is a key.
 
-use std::hash::Hasher as _;
 use std::path::Path;
 use std::time::Duration;
 
-use async_nats::jetstream::{self, Context, stream};
+use async_nats::jetstream::{Context, stream};
 use e2e::{Broker, DEADLINE, Setup, read_stream, until, within};
 
 /// Begins every payload.
@@ -56,13 +55,8 @@ fn shows_something(dir: &Path) -> std::io::Result<bool> {
     Ok(found.contains(&true))
 }
 
-fn fingerprints(dir: &Path) -> Vec<u64> {
-    let hash = |bytes: &[u8]| {
-        let mut hasher = std::hash::DefaultHasher::new();
-        hasher.write(bytes);
-        hasher.finish()
-    };
-    let mut all = files(dir, &hash).expect("readable");
+fn fingerprints(dir: &Path) -> Vec<u32> {
+    let mut all = files(dir, &crc32fast::hash).expect("readable");
     all.sort();
     all
 }
@@ -76,7 +70,7 @@ async fn check(context: &Context) {
 }
 
 async fn filled(broker: &Broker, compression: stream::Compression) -> Context {
-    let context = jetstream::new(broker.client().await);
+    let context = broker.jetstream().await;
     let config = stream::Config {
         name: "ORDERS".into(),
         subjects: vec![SUBJECT.into()],
@@ -93,7 +87,7 @@ async fn filled(broker: &Broker, compression: stream::Compression) -> Context {
 
 async fn started(setup: Setup) -> (Broker, Context) {
     let broker = Broker::start(setup).await;
-    let context = jetstream::new(broker.client().await);
+    let context = broker.jetstream().await;
     (broker, context)
 }
 

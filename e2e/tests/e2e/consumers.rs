@@ -7,7 +7,8 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 
 const BACKLOG: u64 = 10;
-const MILLISECOND: u64 = 1_000_000;
+/// Long enough for a subscription to reach the leader.
+const INTEREST_SPREADS_NS: u64 = 1_000_000_000;
 const MAX_CONSUMERS: usize = 30;
 
 /// OWNER has JetStream. GUEST imports its account info and its pull requests, NARROW only its
@@ -212,7 +213,7 @@ async fn a_push_consumer_expires_when_its_subscriber_leaves(stream: &Stream) {
     stream
         .create(
             "brief",
-            json!({ "deliver_subject": inbox, "inactive_threshold": MILLISECOND }),
+            json!({ "deliver_subject": inbox, "inactive_threshold": INTEREST_SPREADS_NS }),
         )
         .await;
     next(&mut subscriber).await;

@@ -50,7 +50,7 @@ async fn a_full_disk_refuses_publishes_until_there_is_room() {
     let mut setup = Setup::alone("solo", files.path());
     setup.disk_bytes = Some(DISK_BYTES);
     let broker = Broker::start(setup).await;
-    let context = jetstream::new(broker.client().await);
+    let context = broker.jetstream().await;
     for (name, subject) in [("KEPT", "kept"), ("BULK", "bulk")] {
         let config = stream::Config {
             name: name.into(),

@@ -62,11 +62,11 @@ fn remote(url: &str, rest: &str) -> String {
 }
 
 async fn client(broker: &Broker, user: &str) -> async_nats::Client {
-    let options = async_nats::ConnectOptions::with_user_and_password(user.into(), user.into());
-    options
-        .connect(broker.setup.url())
-        .await
-        .expect("the user is admitted")
+    until("the user is admitted", async || {
+        let options = async_nats::ConnectOptions::with_user_and_password(user.into(), user.into());
+        options.connect(broker.setup.url()).await
+    })
+    .await
 }
 
 /// Waits until a message that `from` publishes reaches `to`.

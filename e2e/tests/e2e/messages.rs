@@ -68,7 +68,7 @@ async fn a_waiting_client_gets_the_message_that_replaces_an_older_one() {
 async fn a_copy_is_there_once_its_original_is_acknowledged() {
     let dir = TempDir::new().expect("a directory");
     let broker = Broker::start(Setup::alone("n1", dir.path())).await;
-    let context = jetstream::new(broker.client().await);
+    let context = broker.jetstream().await;
     let mut config = stream::Config {
         name: "ORIGINALS".into(),
         subjects: vec!["original.*".into()],

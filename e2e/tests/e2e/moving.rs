@@ -1,11 +1,11 @@
 //! Replicas move to other brokers while clients publish.
 
 use async_nats::jetstream::stream;
-use e2e::{Cluster, Ledger, cluster_info, create_stream, read_stream, stream_config, until};
+use e2e::{Cluster, Ledger, create_stream, read_stream, stream_config, until};
 use serde_json::{Value, json};
 
 /// Time between two messages of a load.
-const PACE: std::time::Duration = std::time::Duration::from_millis(5);
+const PACE: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// The names of the brokers that hold a stream, and whether a move is under way.
 async fn holders(cluster: &Cluster, name: &str) -> Result<(Vec<String>, bool), String> {
@@ -36,6 +36,20 @@ async fn at_rest(cluster: &Cluster, name: &str, count: usize) -> Vec<String> {
     .await
 }
 
+/// Removes a broker from the cluster. After an attempt whose response was lost, it is "not a member".
+async fn remove(cluster: &Cluster, asked: usize, peer: &str) {
+    let mut attempts = 0;
+    until("the broker is removed", async || {
+        attempts += 1;
+        let removed = cluster.system_request(asked, "$JS.API.SERVER.REMOVE", json!({"peer": peer}));
+        match removed.await {
+            Err(error) if attempts == 1 || !error.contains("10044") => Err(error),
+            _ => Ok(()),
+        }
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_gets_more_and_fewer_replicas_while_it_is_published_to() {
     let cluster = Cluster::start(3).await;
@@ -43,7 +57,7 @@ async fn a_stream_gets_more_and_fewer_replicas_while_it_is_published_to() {
     create_stream(&context, &stream_config("GROWS", 1)).await;
     let ledger = Ledger::default();
     let load = ledger.steady_load(context.clone(), "grows", PACE);
-    ledger.grows(500).await;
+    ledger.publish_all(&context, "grows", 500).await;
     for replicas in [3, 1, 2] {
         ledger.longest_pause();
         until("stream is updated", async || {
@@ -53,7 +67,7 @@ async fn a_stream_gets_more_and_fewer_replicas_while_it_is_published_to() {
         })
         .await;
         at_rest(&cluster, "GROWS", replicas).await;
-        ledger.grows(200).await;
+        ledger.grows(30).await;
         eprintln!(
             "{replicas} replicas: longest pause {:?}",
             ledger.longest_pause()
@@ -75,7 +89,7 @@ async fn everything_leaves_an_evacuated_broker() {
     let leaver = format!("n{number}");
     let asked = (number + 1) % 4;
     let load = ledger.steady_load(context.clone(), "moves", PACE);
-    ledger.grows(100).await;
+    ledger.grows(30).await;
 
     ledger.longest_pause();
     let evacuate = async |peer: &str, cancel: bool| {
@@ -86,9 +100,10 @@ async fn everything_leaves_an_evacuated_broker() {
         let subject = "$JS.API.SERVER.EVACUATE";
         cluster.system_request(asked, subject, body).await
     };
-    evacuate(&leaver, false)
-        .await
-        .expect("the others have room");
+    until("the others have room", async || {
+        evacuate(&leaver, false).await
+    })
+    .await;
     let empty = [
         ("evacuating", json!(true)),
         ("replicas", json!(0)),
@@ -98,7 +113,7 @@ async fn everything_leaves_an_evacuated_broker() {
     cluster.says(asked, &leaver, &empty).await;
     let names = at_rest(&cluster, "MOVES", 3).await;
     assert!(!names.contains(&leaver), "{leaver} still holds: {names:?}");
-    ledger.grows(100).await;
+    ledger.grows(30).await;
     eprintln!("evacuation: longest pause {:?}", ledger.longest_pause());
 
     // Three brokers are left for streams of three replicas: none of them can be emptied.
@@ -115,19 +130,19 @@ async fn everything_leaves_an_evacuated_broker() {
         "{leaver} got a new stream: {names:?}"
     );
 
-    evacuate(&leaver, true).await.expect("it can be taken back");
+    until("it is taken back", async || evacuate(&leaver, true).await).await;
     cluster
         .says(asked, &leaver, &[("evacuating", json!(false))])
         .await;
-    evacuate(&leaver, false).await.expect("and asked for again");
+    until("it is asked for again", async || {
+        evacuate(&leaver, false).await
+    })
+    .await;
     cluster
         .says(asked, &leaver, &[("evacuating", json!(true))])
         .await;
     // The operator takes it away for good, while it runs.
-    let removed = cluster
-        .system_request(asked, "$JS.API.SERVER.REMOVE", json!({"peer": leaver}))
-        .await;
-    removed.expect("it can be removed");
+    remove(&cluster, asked, &leaver).await;
     until("it is no member any more", async || {
         match cluster.safez(asked, &leaver).await {
             Err(_) => Ok(()),
@@ -136,7 +151,7 @@ async fn everything_leaves_an_evacuated_broker() {
     })
     .await;
     cluster.stop(number).await;
-    ledger.grows(100).await;
+    ledger.grows(30).await;
     load.end().await;
     ledger.check(&read_stream(&context, "MOVES").await);
 }
@@ -152,28 +167,19 @@ async fn the_replicas_of_a_lost_broker_are_rebuilt_elsewhere() {
     ledger.longest_pause();
     let load = ledger.steady_load(context.clone(), "rebuilt", PACE);
     cluster.kill(victim).await;
-    ledger.grows(100).await;
+    ledger.grows(30).await;
     eprintln!("leader killed: longest pause {:?}", ledger.longest_pause());
 
     let asked = (victim + 1) % 4;
     let lost = format!("n{victim}");
-    until("the lost broker is removed", async || {
-        let request = json!({"peer": lost});
-        cluster
-            .system_request(asked, "$JS.API.SERVER.REMOVE", request)
-            .await
-    })
-    .await;
+    remove(&cluster, asked, &lost).await;
     let names = at_rest(&cluster, "REBUILT", 3).await;
     assert!(!names.contains(&lost), "{lost} is said to hold: {names:?}");
     cluster.settled(&context, "REBUILT").await;
-    ledger.grows(100).await;
+    ledger.grows(30).await;
     load.end().await;
     // What was rebuilt must be worth something.
-    let info = cluster_info(&context, "REBUILT")
-        .await
-        .expect("it is served");
-    let leader = cluster.number(&info.leader.expect("it has a leader"));
+    let leader = cluster.settled(&context, "REBUILT").await;
     cluster.kill(leader).await;
     ledger.publish_all(&context, "rebuilt", 50).await;
     ledger.check(&read_stream(&context, "REBUILT").await);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
-use async_nats::jetstream::{self, Context, kv, stream};
+use async_nats::jetstream::{Context, kv, stream};
 use e2e::{Broker, Ledger, Setup, read_stream, until};
 use futures::StreamExt as _;
 
@@ -17,7 +17,7 @@ const LARGE_BYTES: usize = 1_000_000;
 
 async fn restarted(setup: Setup) -> (Broker, Context) {
     let broker = Broker::start(setup).await;
-    let context = jetstream::new(broker.client().await);
+    let context = broker.jetstream().await;
     (broker, context)
 }
 

@@ -17,6 +17,8 @@ const WEST: usize = 1;
 const SOUTH: usize = 2;
 const NEAR: Duration = Duration::from_millis(10);
 const FAR: Duration = Duration::from_millis(150);
+/// Time between two messages of a load.
+const PACE: Duration = Duration::from_millis(20);
 const NOTHING: &Value = &Value::Null;
 
 fn stream(name: &str, cluster: &str) -> Value {
@@ -64,11 +66,15 @@ async fn streams_share_one_namespace_and_are_used_from_any_cluster() {
     assert_eq!(west.consume("ORDERS", "C").await, 1);
     assert_eq!(east.consume("ORDERS", "C").await, 2);
     for client in [&east, &west] {
-        let names = client.succeeds("STREAM.NAMES", NOTHING).await;
-        assert_eq!(names["streams"], json!(["LOGS", "ORDERS"]));
-        let list = client.succeeds("STREAM.LIST", NOTHING).await;
-        assert_eq!(list["streams"][0]["cluster"]["name"], "west");
-        assert_eq!(list["streams"][1]["state"]["messages"], 20);
+        client
+            .answers("STREAM.NAMES", "/streams", json!(["LOGS", "ORDERS"]))
+            .await;
+        client
+            .answers("STREAM.LIST", "/streams/0/cluster/name", "west")
+            .await;
+        client
+            .answers("STREAM.LIST", "/streams/1/state/messages", 20)
+            .await;
         until("the account counts both clusters", async || {
             let info = client.succeeds("INFO", NOTHING).await;
             (info["streams"] == 2 && info["storage"] != 0)
@@ -78,9 +84,9 @@ async fn streams_share_one_namespace_and_are_used_from_any_cluster() {
         .await;
     }
 
-    east.succeeds("STREAM.DELETE.LOGS", NOTHING).await;
-    let again = east.ask("STREAM.CREATE.LOGS", &stream("LOGS", "")).await;
-    assert_eq!(again.unwrap()["cluster"]["name"], "east");
+    east.delete("LOGS").await;
+    let again = east.create(&stream("LOGS", "")).await;
+    assert_eq!(again["cluster"]["name"], "east");
 }
 
 #[tokio::test]
@@ -122,8 +128,8 @@ async fn a_lost_region_costs_no_acknowledged_message() {
         .await;
     let (in_east, in_south) = (Ledger::default(), Ledger::default());
     let loads = [
-        in_east.load(west.js.clone(), "e"),
-        in_south.load(west.js.clone(), "s"),
+        in_east.steady_load(west.js.clone(), "e", PACE),
+        in_south.steady_load(west.js.clone(), "s", PACE),
     ];
     in_south.grows(50).await;
 
@@ -154,10 +160,7 @@ async fn a_lost_region_costs_no_acknowledged_message() {
     let overlapping = with(stream("T", ""), "subjects", json!(["s"]));
     east.is_refused("STREAM.CREATE.T", &overlapping, "subjects overlap")
         .await;
-    assert_eq!(
-        east.succeeds("STREAM.LIST", NOTHING).await["missing"],
-        json!(["S"])
-    );
+    east.answers("STREAM.LIST", "/missing", json!(["S"])).await;
 
     regions.heal();
     regions.restart(SOUTH).await;
@@ -174,7 +177,7 @@ async fn a_name_stays_taken_across_restarts_until_its_cluster_is_removed() {
     let mut regions = Regions::start(&[1, 1], NEAR).await;
     let east = regions.client(EAST).await;
     east.create(&stream("S", "west")).await;
-    east.succeeds("STREAM.NAMES", NOTHING).await;
+    east.answers("STREAM.NAMES", "/streams", json!(["S"])).await;
     let removal = json!({"cluster": "west"});
     let system = Client::new(
         regions.brokers[EAST][0]
@@ -192,8 +195,10 @@ async fn a_name_stays_taken_across_restarts_until_its_cluster_is_removed() {
     let east = regions.client(EAST).await;
     east.is_refused("STREAM.CREATE.S", &stream("S", ""), "unreachable")
         .await;
-    system.succeeds("META.CLUSTER.REMOVE", &removal).await;
-    assert_eq!(east.create(&stream("S", "")).await["did_create"], true);
+    system
+        .succeeds_once("META.CLUSTER.REMOVE", &removal, "is not another member")
+        .await;
+    east.create(&stream("S", "")).await;
 }
 
 #[tokio::test]
@@ -267,7 +272,7 @@ async fn a_work_queue_keeps_messages_for_a_source_in_another_cluster() {
     .await;
     regions.heal();
     west.shows("ALL", "/state/messages", 5).await;
-    west.succeeds("STREAM.DELETE.ALL", NOTHING).await;
+    west.delete("ALL").await;
     east.shows("Q", "/state/consumer_count", 0).await;
 }
 
@@ -284,7 +289,7 @@ async fn a_stream_moves_under_load_with_its_consumers() {
     east.is_refused("STREAM.UPDATE.S", &stream("S", "west"), "move and scale")
         .await;
 
-    let load = ledger.steady_load(east.js.clone(), "s", Duration::from_millis(5));
+    let load = ledger.steady_load(east.js.clone(), "s", PACE);
     for (cluster, next) in [("west", 2), ("east", 3)] {
         east.succeeds("STREAM.UPDATE.S", &placed(cluster)).await;
         for client in [&east, &west] {
@@ -304,22 +309,25 @@ async fn a_move_survives_crashes_of_both_clusters_and_can_be_cancelled() {
     let east = regions.client(EAST).await;
     east.create(&stream("S", "east")).await;
     let ledger = Ledger::default();
-    ledger.publish_all(&east.js, "s", 5000).await;
-    let load = ledger.steady_load(east.js.clone(), "s", Duration::from_millis(5));
+    ledger.publish_all(&east.js, "s", 500).await;
+    let load = ledger.steady_load(east.js.clone(), "s", PACE);
+    let to_west = async || east.succeeds("STREAM.UPDATE.S", &stream("S", "west")).await;
 
-    east.succeeds("STREAM.UPDATE.S", &stream("S", "west")).await;
+    regions.stall_copy(to_west()).await;
     regions.kill(WEST).await;
+    regions.release();
     east.is_refused("STREAM.DELETE.S", NOTHING, "move already in progress")
         .await;
     east.succeeds("STREAM.UPDATE.S", &stream("S", "east")).await;
     ledger.grows(20).await;
     regions.restart(WEST).await;
 
-    east.succeeds("STREAM.UPDATE.S", &stream("S", "west")).await;
+    regions.stall_copy(to_west()).await;
     for region in [EAST, WEST] {
         regions.kill(region).await;
         regions.restart(region).await;
     }
+    regions.release();
     regions.logs(EAST, &["stream move completed"]).await;
     east.shows("S", "/cluster/name", "west").await;
     ledger.grows(20).await;

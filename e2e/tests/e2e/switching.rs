@@ -44,18 +44,24 @@ async fn create(context: &Context, replicas: usize) {
         ack_policy: AckPolicy::Explicit,
         ..Default::default()
     };
-    stream
-        .await
-        .create_consumer(consumer)
-        .await
-        .expect("a consumer can be created");
+    let stream = stream.await;
+    until("the consumer is created", async || {
+        stream.create_consumer(consumer.clone()).await
+    })
+    .await;
 }
 
 async fn check(context: &Context, ledger: &Ledger) {
     let read = read_stream(context, "ORDERS").await;
     ledger.check(&read);
-    let stream = context.get_stream("ORDERS").await.expect("it is there");
-    let consumer = stream.consumer_info("shop").await.expect("so is this");
+    let stream = context
+        .get_stream_no_info("ORDERS")
+        .await
+        .expect("a valid name");
+    let consumer = until("the consumer answers", async || {
+        stream.consumer_info("shop").await
+    })
+    .await;
     assert_eq!(consumer.num_pending, read.messages.len() as u64);
 }
 

@@ -69,6 +69,11 @@ async fn connect_as(user: &str, dir: &Path, port: u16) -> Client {
     .await
 }
 
+fn broker_logs(dir: &Path) -> String {
+    let logs = e2e::upgrade::files(dir, "broker.log");
+    logs.iter().flat_map(std::fs::read_to_string).collect()
+}
+
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
@@ -268,7 +273,8 @@ fn every_example_works_or_says_what_it_needs() {
         };
         let dir = tempfile::tempdir().expect("temporary directories can be made");
         let (succeeded, said) = once(bare_command(dir.path(), port).arg("-f").arg(&file), "");
-        assert!(succeeded == works && said.contains(part), "{name}: {said}");
+        let is_expected = succeeded == works && said.contains(part);
+        assert!(is_expected, "{name}: {said}{}", broker_logs(dir.path()));
         assert_eq!(said.contains("weir is up"), works, "{name}: {said}");
     }
 }

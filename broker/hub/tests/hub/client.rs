@@ -403,8 +403,7 @@ async fn limits_of_subscriptions_tokens_and_connections() {
         .expect("-ERR 'maximum connections exceeded'\r\n")
         .await;
     second.expect_end().await;
-    let refused = server.hub.closed_connections().remove(0);
-    let reason = refused.reason.map(|reason| reason.name());
+    let reason = server.first_close_reason().await;
     assert_eq!(reason, Some("Maximum Connections Exceeded"));
     drop(client);
     eventually("the first client is gone", || {

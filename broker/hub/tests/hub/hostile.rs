@@ -155,7 +155,10 @@ async fn a_good_client_goes_on_among_thousands_of_hostile_ones() {
         server.hub.totals().connections == 2
     })
     .await;
-    assert_eq!(server.hub.totals().subscriptions, 2);
+    eventually("their subscriptions alone", || {
+        server.hub.totals().subscriptions == 2
+    })
+    .await;
     assert_eq!(server.hub.totals().panics, 0);
     good.round_trip().await;
 }
@@ -212,6 +215,9 @@ async fn half_handshakes_neither_keep_others_out_nor_stay() {
         expect_ends(streams).await;
         good.round_trip().await;
     }
-    assert_eq!(server.hub.totals().connections, 2);
+    eventually("the good ones alone", || {
+        server.hub.totals().connections == 2
+    })
+    .await;
     assert_eq!(server.hub.totals().panics, 0);
 }

@@ -84,6 +84,14 @@ async fn count_through(from: &Server, to: &Server, accounts: &[String]) -> Vec<R
     for id in ids {
         to.hub.unsubscribe(id);
     }
+    // Or the next count would take this interest for its own.
+    for account in accounts {
+        let account = from.hub.account(account);
+        eventually("interest has ended", || {
+            !from.hub.has_interest(&account, "count")
+        })
+        .await;
+    }
     routes
 }
 

@@ -143,6 +143,9 @@ async fn one_member_of_a_queue_group_in_the_whole_cluster() {
             == 3
     };
     eventually("interest has spread", weight_known).await;
+    // Each member raises the weight, and this comes after the last.
+    on_c.send("SUB later 4\r\n").await;
+    interest(&a, "later", true).await;
     let mut publisher = a.modern().await;
     publisher.send("PUB work 1\r\nj\r\n".repeat(MESSAGES)).await;
     publisher.sync().await;
@@ -634,10 +637,9 @@ async fn a_connection_that_never_introduces_itself_is_dropped() {
         let mut client = crate::support::Client::new(stream);
         client.info().await;
         client.send(words).await;
-        if !words.is_empty() {
-            client.expect("PONG\r\n").await;
-        }
-        client.expect_end().await;
+        // The time may be up before the PING is read.
+        let rest = client.rest().await;
+        assert!(matches!(&*rest, "" | "PONG\r\n"), "{rest:?}");
     }
 }
 

@@ -32,8 +32,7 @@ async fn a_reader_too_far_behind_is_cut_off_without_a_word() {
         server.hub.totals().slow_consumers.clients == 1
     })
     .await;
-    let closed = server.hub.closed_connections();
-    let reason = closed[0].reason.map(|reason| reason.name());
+    let reason = server.first_close_reason().await;
     assert_eq!(reason, Some("Slow Consumer (Pending Bytes)"));
 }
 
@@ -99,12 +98,7 @@ async fn a_socket_that_stays_full_is_given_up() {
     for _ in 0..200 {
         publisher.send(&message).await;
     }
-    eventually("the slow reader is cut off", || {
-        !server.hub.closed_connections().is_empty()
-    })
-    .await;
-    let closed = server.hub.closed_connections();
-    let reason = closed[0].reason.map(|reason| reason.name());
+    let reason = server.first_close_reason().await;
     assert_eq!(reason, Some("Slow Consumer (Write Deadline)"));
 }
 
@@ -112,8 +106,9 @@ async fn a_socket_that_stays_full_is_given_up() {
 async fn a_silent_client_is_pinged_and_then_given_up() {
     let mut options = options("NPING");
     options.limits.ping_interval = Duration::from_millis(300);
-    options.limits.ping_max = 1;
-    let server = Server::with(options, Users::default()).await;
+    // However late the answer is.
+    options.limits.ping_max = 1000;
+    let server = Server::with(options.clone(), Users::default()).await;
     let mut alive = server.connect().await;
     alive.send("CONNECT {\"verbose\":false}\r\n").await;
     alive.expect("PING\r\n").await;
@@ -126,6 +121,8 @@ async fn a_silent_client_is_pinged_and_then_given_up() {
             .and_then(|connection| connection.rtt)
     };
     eventually("the round trip is measured", || rtt().is_some()).await;
+    options.limits.ping_max = 1;
+    let server = Server::with(options, Users::default()).await;
     let mut silent = server.connect().await;
     silent.send("CONNECT {\"verbose\":false}\r\n").await;
     silent.expect("PING\r\n-ERR 'Stale Connection'\r\n").await;

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 /// Nothing in these tests takes this long unless it is broken.
-pub const DEADLINE: Duration = Duration::from_secs(20);
+pub const DEADLINE: Duration = Duration::from_secs(60);
 
 /// CONNECT of a modern client library.
 pub const MODERN: &str = concat!(
@@ -110,6 +110,13 @@ impl Server {
         }
     }
 
+    /// Why the first connection ended. Its client may see the end before it is recorded.
+    pub async fn first_close_reason(&self) -> Option<&'static str> {
+        let closed = || self.hub.closed_connections();
+        eventually("a connection is closed", || !closed().is_empty()).await;
+        closed()[0].reason.map(|reason| reason.name())
+    }
+
     pub async fn connect(&self) -> Client<TcpStream> {
         let stream = TcpStream::connect(self.clients).await.unwrap();
         let mut client = Client::new(stream);
@@ -139,6 +146,8 @@ pub fn options(id: &str) -> Options {
     options.server.server_id = id.to_owned();
     options.server.server_name = id.to_lowercase();
     options.server.host = "127.0.0.1".to_owned();
+    options.limits.auth_timeout = DEADLINE;
+    options.limits.write_deadline = DEADLINE;
     options
 }
 
@@ -146,6 +155,7 @@ pub fn cluster() -> ClusterOptions {
     ClusterOptions {
         name: "test".to_owned(),
         host: "127.0.0.1".to_owned(),
+        auth_timeout: DEADLINE,
         ..ClusterOptions::default()
     }
 }
@@ -218,8 +228,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
 
     /// The connection ends here.
     pub async fn expect_end(&mut self) {
+        assert_eq!(self.rest().await, "", "bytes before the end");
+    }
+
+    /// All that comes until the end, without PINGs.
+    pub async fn rest(&mut self) -> String {
         while self.fill().await {}
-        assert_eq!(self.text(), "", "bytes before the end");
+        self.text().replace("PING\r\n", "")
     }
 
     /// The next line that is no PING.

@@ -78,11 +78,10 @@ pub async fn secured_with(
 ) -> (Server, TlsConnector) {
     let (config, client) = configs();
     let mut options = options("NTLS");
-    let timeout = Duration::from_secs(10);
     options.tls = Some(TlsOptions {
         config,
         verify: false,
-        timeout,
+        timeout: DEADLINE,
         handshake_first,
         allow_non_tls,
         connection_rate_limit,
@@ -137,8 +136,7 @@ async fn plain_text_is_refused_where_tls_is_required() {
         .expect("-ERR 'Secure Connection - TLS Required'\r\n")
         .await;
     plain.expect_end().await;
-    let closed = server.hub.closed_connections();
-    let reason = closed[0].reason.map(|reason| reason.name());
+    let reason = server.first_close_reason().await;
     assert_eq!(reason, Some("TLS Handshake Failure"));
 }
 
@@ -159,10 +157,7 @@ async fn both_kinds_may_share_a_port() {
 
 #[tokio::test]
 async fn the_handshake_may_come_first() {
-    for mode in [
-        HandshakeFirst::Yes,
-        HandshakeFirst::Auto(Duration::from_secs(10)),
-    ] {
+    for mode in [HandshakeFirst::Yes, HandshakeFirst::Auto(DEADLINE)] {
         let (server, connector) = secured(mode, false).await;
         let stream = TcpStream::connect(server.clients).await.unwrap();
         let mut client = encrypt(&connector, stream).await;
@@ -184,7 +179,7 @@ async fn routes_can_be_encrypted() {
             server: server.clone(),
             client: client.clone(),
             accepts: Arc::new(|_| true),
-            timeout: Duration::from_secs(10),
+            timeout: DEADLINE,
         };
         options.cluster = Some(ClusterOptions {
             tls: Some(tls),
@@ -195,7 +190,7 @@ async fn routes_can_be_encrypted() {
     let a = Server::with(member("NA"), Users::default()).await;
     let b = Server::with(member("NB"), Users::default()).await;
     b.join(&[&a]);
-    eventually("the route is up", || a.hub.route_peers().len() == 1).await;
+    crate::routes::meshed(&[&a, &b]).await;
     let mut listener = b.modern().await;
     listener.send("SUB foo 1\r\n").await;
     let account = a.hub.account("$G");

@@ -103,6 +103,10 @@ impl Peer {
                 && self.unread.len() >= header + length
             {
                 let frame: Vec<u8> = self.unread.drain(..header + length).collect();
+                // The server's own PING comes two seconds after the start.
+                if frame[header..] == *b"PING\r\n" {
+                    continue;
+                }
                 return (first, frame[header..].to_vec());
             }
             assert!(self.fill().await, "the connection ended within a frame");

@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use e2e::upgrade::{content, files, fixture};
-use e2e::{Broker, Cluster};
+use e2e::{Broker, Cluster, until};
 use serde_json::{Value, json};
 use storage::fs::{DiskFs, read_either_copy, write_file_twice};
 
@@ -115,13 +115,14 @@ async fn refuses_replica(name: &str, format: &str, change: impl FnOnce(&Path) ->
     if cluster.brokers.len() > 1 {
         content::publish(&client, "events.1", &[], "the other replicas go on").await;
     }
-    assert_eq!(
-        cluster
+    until("the replica counts as offline", async || {
+        let offline = cluster
             .broker(0)
             .metric("weir_stream_replicas_offline")
-            .await,
-        Some(1)
-    );
+            .await;
+        (offline == Some(1)).then_some(()).ok_or(offline)
+    })
+    .await;
     cluster.stop(0).await;
     assert_eq!(stored(), before);
 }

@@ -17,10 +17,22 @@ pub const NAMES: [&str; 3] = ["east", "west", "south"];
 
 type Cut = BTreeSet<&'static str>;
 
+/// How the payloads of a `Ledger` begin.
+const PAYLOAD: &[u8] = b"message ";
+
+/// Whether a connection stalls when it is to carry a payload.
+#[derive(Clone, Copy, PartialEq)]
+enum Hold {
+    Off,
+    Armed,
+    Stalled,
+}
+
 pub struct Regions {
     pub brokers: Vec<Vec<Option<Broker>>>,
     setups: Vec<Vec<Setup>>,
     cut: watch::Sender<Cut>,
+    hold: watch::Sender<Hold>,
     _files: TempDir,
 }
 
@@ -45,6 +57,7 @@ impl Regions {
     ) -> Regions {
         let files = tempfile::tempdir().unwrap();
         let cut = watch::Sender::new(cut.iter().map(|region| NAMES[*region]).collect());
+        let hold = watch::Sender::new(Hold::Off);
         let ports = |size: &usize| (0..*size).map(|_| free_port()).collect::<Vec<_>>();
         let proxies: Vec<_> = sizes.iter().map(ports).collect();
         let urls = |ports: &[u16]| {
@@ -63,7 +76,14 @@ impl Regions {
             for (number, (proxy, route)) in proxies.iter().zip(&routes).enumerate() {
                 let port = free_port();
                 let listener = TcpListener::bind(("127.0.0.1", *proxy)).await.unwrap();
-                tokio::spawn(serve(listener, port, name, rtt / 2, cut.subscribe()));
+                tokio::spawn(serve(
+                    listener,
+                    port,
+                    name,
+                    rtt / 2,
+                    cut.subscribe(),
+                    hold.clone(),
+                ));
                 let mut setup = Setup::alone(&format!("{name}{number}"), files.path());
                 setup.extra = format!(
                     "gateway {{ name: {name}, listen: \"127.0.0.1:{port}\", advertise: \"127.0.0.1:{proxy}\", gateways: [{remotes}] }}\n"
@@ -95,6 +115,7 @@ impl Regions {
             brokers,
             setups,
             cut,
+            hold,
             _files: files,
         }
     }
@@ -144,8 +165,28 @@ impl Regions {
         self.cut.send_modify(Cut::clear);
     }
 
+    /// Starts a move, and returns once its copy is stalled on the way. It cannot complete before [`Regions::release`].
+    pub async fn stall_copy(&self, start: impl Future) {
+        self.hold.send_replace(Hold::Armed);
+        start.await;
+        until("the copy begins", async || {
+            let is_stalled = *self.hold.borrow() == Hold::Stalled;
+            is_stalled.then_some(()).ok_or("not yet")
+        })
+        .await;
+    }
+
+    pub fn release(&self) {
+        self.hold.send_replace(Hold::Off);
+    }
+
     pub async fn kill(&mut self, region: usize) {
         for broker in self.brokers[region].iter_mut().filter_map(Option::take) {
+            eprintln!(
+                "--- log of {} until it was killed\n{}",
+                broker.setup.name,
+                broker.log()
+            );
             broker.kill().await;
         }
     }
@@ -163,9 +204,10 @@ async fn serve(
     to: &'static str,
     delay: Duration,
     cut: watch::Receiver<Cut>,
+    hold: watch::Sender<Hold>,
 ) {
     while let Ok((near, _)) = listener.accept().await {
-        tokio::spawn(carry(near, port, to, delay, cut.clone()));
+        tokio::spawn(carry(near, port, to, delay, cut.clone(), hold.clone()));
     }
 }
 
@@ -175,13 +217,14 @@ async fn carry(
     to: &'static str,
     delay: Duration,
     mut cut: watch::Receiver<Cut>,
+    hold: watch::Sender<Hold>,
 ) -> Option<()> {
     let far = TcpStream::connect(("127.0.0.1", port)).await.ok()?;
     near.set_nodelay(true).ok()?;
     far.set_nodelay(true).ok()?;
     let ((mut near_in, mut near_out), (mut far_in, mut far_out)) =
         (near.into_split(), far.into_split());
-    let mut down = Box::pin(pump(&mut far_in, &mut near_out, delay));
+    let mut down = Box::pin(pump(&mut far_in, &mut near_out, delay, &hold));
     // The dialling server names its cluster in its first line.
     let mut first = vec![0; 4096];
     let length = tokio::select! {
@@ -197,13 +240,18 @@ async fn carry(
         biased;
         _ = async { cut.wait_for(is_cut).await.is_ok() } => {}
         _ = &mut down => return None,
-        _ = pump(&mut near_in, &mut far_out, delay) => return None,
+        _ = pump(&mut near_in, &mut far_out, delay, &hold) => return None,
     }
     cut.wait_for(|cut| !is_cut(cut)).await.ok().map(drop)
 }
 
-async fn pump(from: &mut OwnedReadHalf, to: &mut OwnedWriteHalf, delay: Duration) {
-    let (sender, mut queue) = mpsc::unbounded_channel();
+async fn pump(
+    from: &mut OwnedReadHalf,
+    to: &mut OwnedWriteHalf,
+    delay: Duration,
+    hold: &watch::Sender<Hold>,
+) {
+    let (sender, mut queue) = mpsc::unbounded_channel::<(Instant, Vec<u8>)>();
     let read = async move {
         let mut buffer = vec![0; 64 * 1024];
         while let Ok(length @ 1..) = from.read(&mut buffer).await {
@@ -215,6 +263,10 @@ async fn pump(from: &mut OwnedReadHalf, to: &mut OwnedWriteHalf, delay: Duration
     let write = async {
         while let Some((due, bytes)) = queue.recv().await {
             tokio::time::sleep_until(due).await;
+            if *hold.borrow() != Hold::Off && memchr::memmem::find(&bytes, PAYLOAD).is_some() {
+                hold.send_replace(Hold::Stalled);
+                hold.subscribe().wait_for(|it| *it == Hold::Off).await.ok();
+            }
             to.write_all(&bytes).await.ok();
         }
     };
@@ -255,11 +307,42 @@ impl Client {
         until(call, async || self.ask(call, body).await).await
     }
 
+    /// For a request that fails with `done` if an attempt whose response was lost has succeeded.
+    pub async fn succeeds_once(&self, call: &str, body: &Value, done: &str) {
+        let mut is_repeated = false;
+        until(call, async || match self.ask(call, body).await {
+            Err(error) if !(is_repeated && error.contains(done)) => {
+                is_repeated |= error.contains("timed out");
+                Err(error)
+            }
+            _ => Ok(()),
+        })
+        .await;
+    }
+
     /// Waits until the request is refused with this text. It must never succeed.
     pub async fn is_refused(&self, call: &str, body: &Value, text: &str) {
         until(&format!("{call} is refused with {text:?}"), async || {
             let error = self.ask(call, body).await.expect_err(call);
             error.contains(text).then_some(()).ok_or(error)
+        })
+        .await;
+    }
+
+    pub async fn delete(&self, stream: &str) {
+        let call = format!("STREAM.DELETE.{stream}");
+        self.succeeds_once(&call, &Value::Null, "stream not found")
+            .await;
+    }
+
+    /// Waits until the response to a request without a body has this value at `pointer`.
+    pub async fn answers(&self, call: &str, pointer: &str, value: impl Into<Value>) {
+        let value = value.into();
+        until(&format!("{call} shows {value} at {pointer}"), async || {
+            let response = self.succeeds(call, &Value::Null).await;
+            (response.pointer(pointer) == Some(&value))
+                .then_some(())
+                .ok_or(response)
         })
         .await;
     }
@@ -277,17 +360,8 @@ impl Client {
 
     /// Waits until a field of a stream's info has this value.
     pub async fn shows(&self, stream: &str, pointer: &str, value: impl Into<Value>) {
-        let value = value.into();
-        until(
-            &format!("{stream} shows {value} at {pointer}"),
-            async || {
-                let info = self.info(stream).await;
-                (info.pointer(pointer) == Some(&value))
-                    .then_some(())
-                    .ok_or(info)
-            },
-        )
-        .await;
+        self.answers(&format!("STREAM.INFO.{stream}"), pointer, value)
+            .await;
     }
 
     pub async fn create_consumer(&self, stream: &str, name: &str) {
