@@ -21,7 +21,7 @@ pub fn list(source: &Path, server: &Path, weir: &Path, operator: &Path) -> Names
         &yaml(&chart.join("values.schema.json")),
         &mut names,
     );
-    metrics(source, &mut names);
+    names.extend(metrics(source));
     for (name, program) in [
         ("weir-server", server),
         ("weir", weir),
@@ -90,7 +90,9 @@ fn helm_values(path: &str, values: &Value, names: &mut Names) {
     }
 }
 
-fn metrics(source: &Path, names: &mut Names) {
+/// The metrics of a source tree.
+pub fn metrics(source: &Path) -> Names {
+    let mut names = Names::new();
     // A test of the monitor crate keeps this file equal to what brokers export.
     for line in text(&source.join("broker/monitor/src/metrics/golden.txt")).lines() {
         let words: Vec<&str> = line.split([' ', ',']).collect();
@@ -107,6 +109,7 @@ fn metrics(source: &Path, names: &mut Names) {
         .split('"')
         .filter(|literal| literal.starts_with("weir_"));
     names.extend(literals.map(|name| format!("metric {name}")));
+    names
 }
 
 /// Reads the help of `command`, whose first word is the program's name, and of its subcommands.

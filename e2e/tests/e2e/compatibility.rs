@@ -25,6 +25,7 @@ fn unpack(fixture: &str) -> TempDir {
 }
 
 #[test]
+#[ignore = "builds the operator: .ci/full test-slow"]
 fn no_released_crd_field_flag_metric_or_helm_value_has_disappeared() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let present = surface::list(

@@ -41,6 +41,7 @@ async fn read_copy(context: &Context, name: &str, origin: &Read) -> Read {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn copies_are_complete_when_each_broker_was_killed_in_turn() {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;
@@ -117,6 +118,7 @@ async fn outlast_consumers(context: &Context) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn messages_wait_for_a_mirror_whose_broker_is_away() {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;

@@ -12,6 +12,7 @@ const CLIENTS: usize = 9;
 const STEP_DOWNS: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_purge_never_removes_what_was_published_after_its_response() {
     let cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;

@@ -14,6 +14,7 @@ const KILLING: Duration = Duration::from_secs(10);
 const MESSAGES_PER_DEATH: usize = 300;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn nothing_acknowledged_is_lost_while_each_broker_is_killed_in_turn() {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;
@@ -93,11 +94,14 @@ async fn a_leader_without_a_majority_is_no_sign_of_health() {
     let mut cluster = Cluster::start(5).await;
     let context = cluster.jetstream().await;
     create_stream(&context, &stream_config("S", 3)).await;
-    let leader = cluster.settled(&context, "S").await;
-    let info = cluster_info(&context, "S")
-        .await
-        .expect("the stream answers");
-    for replica in info.replicas {
+    cluster.settled(&context, "S").await;
+    let (leader, replicas) = until("the stream has a leader", async || {
+        let info = cluster_info(&context, "S").await?;
+        let leader = info.leader.filter(|name| !name.is_empty()).ok_or("none")?;
+        Ok::<_, String>((cluster.number(&leader), info.replicas))
+    })
+    .await;
+    for replica in replicas {
         cluster.kill(cluster.number(&replica.name)).await;
     }
     cluster

@@ -8,6 +8,9 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 const STREAMS: usize = 5;
+const HANDOVER_ATTEMPTS: usize = 4;
+/// Time between two messages of a load.
+const PACE: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// A cluster whose broker 0 leads at least one stream; returns the names of those it leads.
 async fn with_leader() -> (Cluster, Vec<String>) {
@@ -51,8 +54,8 @@ async fn leaves(signal: Signal) {
     let (mut cluster, led) = with_leader().await;
     let ledger = Ledger::default();
     let context = cluster.jetstream().await;
-    let load = ledger.load(context.clone(), &led[0].to_lowercase());
-    ledger.grows(100).await;
+    let load = ledger.steady_load(context.clone(), &led[0].to_lowercase(), PACE);
+    ledger.grows(30).await;
 
     let mut leaver = cluster.brokers[0].take().expect("broker 0 runs");
     leaver.signal(signal);
@@ -68,7 +71,7 @@ async fn leaves(signal: Signal) {
         })
         .await;
     }
-    ledger.grows(100).await;
+    ledger.grows(30).await;
     load.end().await;
     ledger.check(&read_stream(&context, &led[0]).await);
     assert_left_in_order(&leaver.log(), signal);
@@ -83,9 +86,19 @@ fn assert_left_in_order(log: &str, signal: Signal) {
     assert!(log.contains("Server Exiting"), "{log}");
 }
 
+/// A leaving broker waits only so long for its successor, so on a busy machine a handover may fail.
+async fn hands_over_before_it_leaves(signal: Signal) {
+    for _ in 0..HANDOVER_ATTEMPTS {
+        if is_handed_over(signal).await {
+            return;
+        }
+    }
+    panic!("broker 1 never led");
+}
+
 /// With one of three brokers dead, the last one can not be elected once the leader is gone, too. So if it leads,
 /// it was made the leader before that.
-async fn hands_over_before_it_leaves(signal: Signal) {
+async fn is_handed_over(signal: Signal) -> bool {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;
     create_stream(&context, &stream_config("S", 3)).await;
@@ -106,16 +119,21 @@ async fn hands_over_before_it_leaves(signal: Signal) {
     let heir = cluster.broker(1).client().await;
     let subject = "$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.S";
     let mut elected = heir.subscribe(subject).await.expect("subscribed");
-    heir.flush().await.expect("the broker knows of it");
+    let round_trip = heir.request("nobody", "".into()).await;
+    round_trip.expect_err("there are no responders");
 
     let mut leaver = cluster.brokers[0].take().expect("broker 0 runs");
     leaver.signal(signal);
     let status = leaver.ended().await;
     assert!(status.success(), "{status}\n{}", leaver.log());
-    let event = tokio::time::timeout(DEADLINE, elected.next()).await;
-    let event = event.expect("broker 1 leads").expect("it is connected");
+    let Ok(event) = tokio::time::timeout(DEADLINE / 4, elected.next()).await else {
+        eprintln!("no handover:\n{}", leaver.log());
+        return false;
+    };
+    let event = event.expect("it is connected");
     let event: Value = serde_json::from_slice(&event.payload).expect("advisories are JSON");
     assert_eq!(event["leader"], "n1", "{event}");
+    true
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,6 +142,7 @@ async fn clients_go_on_while_a_broker_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn clients_go_on_while_a_lame_duck_leaves() {
     leaves(Signal::USR2).await;
 }

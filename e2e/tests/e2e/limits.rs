@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use async_nats::jetstream::{self, Context, stream};
+use async_nats::jetstream::{Context, stream};
 use bytes::Bytes;
 use e2e::{Broker, Cluster, Setup, create_stream, stream_config, until, within};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -96,7 +96,7 @@ async fn a_64_mb_volume_fills_and_is_usable_after_a_purge() {
         ..Setup::alone("solo", dir.path())
     })
     .await;
-    let context = jetstream::new(broker.client().await);
+    let context = broker.jetstream().await;
     let stream = create_stream(&context, &config(1, stream::StorageType::File)).await;
     let (stored, error) = fill(&context, 128 * MIB).await;
     assert!(stored >= 32 * MIB, "{stored}: {error}");
@@ -108,6 +108,7 @@ async fn a_64_mb_volume_fills_and_is_usable_after_a_purge() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_quiet_cluster_frees_the_disk_of_overwritten_messages() {
     let dir = tempfile::tempdir().expect("a directory");
     let cluster = cluster_with(dir.path(), "").await;
@@ -134,6 +135,7 @@ async fn a_quiet_cluster_frees_the_disk_of_overwritten_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_quiet_cluster_archives() {
     let (dir, archive) = (
         tempfile::tempdir().expect("a directory"),
@@ -196,7 +198,7 @@ async fn a_broker_stays_within_its_memory_limit() {
         while lines.next_line().await.expect("read").expect("open") != "PONG" {}
         stalled.push(lines);
     }
-    let context = jetstream::new(broker.client().await);
+    let context = broker.jetstream().await;
     let stream = create_stream(&context, &config(1, stream::StorageType::Memory)).await;
     let (stored, error) = fill(&context, 512 * MIB).await;
     assert!(stored >= 64 * MIB, "{stored}: {error}");
@@ -207,6 +209,7 @@ async fn a_broker_stays_within_its_memory_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn replicated_streams_are_refused_before_they_exhaust_the_memory() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut setups = Cluster::setups(3, dir.path());

@@ -16,7 +16,8 @@ use std::sync::LazyLock;
 
 use serde_yaml::Value;
 
-const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test e2e reference";
+const UPDATE: &str =
+    "UPDATE_DOCS=1 cargo test --workspace --test e2e reference -- --include-ignored";
 
 fn repository() -> &'static Path {
     let e2e = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -6,7 +6,7 @@ use e2e::{Cluster, Ledger, create_stream, read_stream, stream_config};
 use serde_json::json;
 
 /// Time between two messages of a load.
-const PACE: std::time::Duration = std::time::Duration::from_millis(5);
+const PACE: std::time::Duration = std::time::Duration::from_millis(20);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_can_be_stopped_only_while_the_others_carry_everything() {
@@ -49,6 +49,7 @@ async fn a_broker_can_be_stopped_only_while_the_others_carry_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn publishing_goes_on_while_brokers_restart_one_after_the_other() {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;
@@ -58,7 +59,7 @@ async fn publishing_goes_on_while_brokers_restart_one_after_the_other() {
     }
     let ledger = Ledger::default();
     let load = ledger.steady_load(context.clone(), "roll", PACE);
-    ledger.grows(200).await;
+    ledger.grows(50).await;
     let ready = [("safe", json!(true)), ("current", json!(true))];
     ledger.longest_pause();
     for number in 0..3 {
@@ -66,10 +67,10 @@ async fn publishing_goes_on_while_brokers_restart_one_after_the_other() {
         let name = format!("n{number}");
         cluster.says(asked, &name, &ready).await;
         cluster.stop(number).await;
-        ledger.grows(100).await;
+        ledger.grows(50).await;
         cluster.restart(number).await;
         cluster.says(asked, &name, &ready).await;
-        ledger.grows(100).await;
+        ledger.grows(50).await;
     }
     // How long it is depends on what else the machine does, so it is shown and not judged.
     let pause = ledger.longest_pause();

@@ -5,6 +5,7 @@ use std::process::Command;
 use e2e::weir_server;
 
 #[test]
+#[ignore = "slow: .ci/full test-slow"]
 fn every_subscriber_and_one_member_of_each_group_get_each_message_after_faults() {
     let status = Command::new(env!("CARGO_BIN_EXE_links"))
         .args(["random", "weir", "1", "3"])

@@ -93,12 +93,22 @@ async fn work(cluster: &mut Cluster, dice: &mut Dice) {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn nothing_applied_is_ever_lost() {
-    for seed in 1..=100 {
+async fn storms(seeds: std::ops::RangeInclusive<u64>) {
+    for seed in seeds {
         let applied = storm(seed, 25).await;
         assert!(!applied.is_empty());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_applied_is_ever_lost() {
+    storms(1..=10).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs optimisation: .ci/full test-sim"]
+async fn nothing_applied_is_lost_with_more_seeds() {
+    storms(11..=100).await;
 }
 
 #[test]

@@ -17,6 +17,7 @@ fn play(seed: u64, faults: &'static [(nemesis::Fault, u64)]) {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn acknowledged_writes_survive_a_power_failure_of_all_brokers() {
     for seed in 1..=SEEDS {
         play(seed, nemesis::POWER);
@@ -26,6 +27,7 @@ fn acknowledged_writes_survive_a_power_failure_of_all_brokers() {
 /// Also: no replica serves something else than the others, and no stream is deleted because a
 /// checkpoint of it, or of the meta group, cannot be read.
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn single_bits_that_flip_on_one_broker_lose_no_write_and_no_stream_and_split_nobody() {
     for seed in 1..=2 * SEEDS {
         play(seed, nemesis::BITS);

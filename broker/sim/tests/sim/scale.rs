@@ -191,6 +191,7 @@ fn a_conditional_append_costs_the_same_with_more_aggregates_and_ids() {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn a_job_costs_the_same_beside_more_tenants() {
     for retention in ["workqueue", "interest"] {
         assert_flat(async |cluster, size| {
@@ -236,6 +237,7 @@ fn a_publish_that_evicts_costs_the_same_beside_more_idle_consumers_and_pending_a
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn pending_counts_stay_exact_whatever_happens_to_the_stream() {
     const FILTERS: [&[&str]; 5] = [&[], &["s.1.*"], &["s.1.*"], &["s.*.2", "s.2.*"], &["s.0.0"]];
     for seed in 0..8 {

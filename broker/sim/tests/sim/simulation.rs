@@ -83,6 +83,7 @@ fn is_caught(seeds: std::ops::Range<u64>, plan: impl Fn(u64) -> Plan) -> bool {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn nothing_breaks_when_nothing_is_broken() {
     let plan = Plan {
         faults: &[],
@@ -100,6 +101,7 @@ fn nothing_breaks_when_nothing_is_broken() {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn promises_are_kept_whatever_breaks() {
     if let Some(seed) = number("SIM_SEED") {
         return play_one(&Plan::new(seed));
@@ -123,6 +125,7 @@ fn promises_are_kept_whatever_breaks() {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn strangers_become_one_cluster_whatever_breaks() {
     if let Some(seed) = number("SIM_FOUNDING_SEED") {
         return play_one(&Plan::founding(seed));
@@ -133,6 +136,7 @@ fn strangers_become_one_cluster_whatever_breaks() {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn the_same_seed_gives_the_same_run() {
     let runs = || {
         let reports = play_all(1..1 + (seeds() / 10).max(2), Plan::new);
@@ -162,6 +166,7 @@ fn a_run_gives_its_memory_back() {
 
 /// A bug put in on purpose has to be noticed, and must be what is noticed.
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn acknowledging_before_the_sync_is_caught() {
     assert!(is_caught(1..9, Plan::syncing_late));
     let right = |seed| Plan {
@@ -172,6 +177,7 @@ fn acknowledging_before_the_sync_is_caught() {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn forgetting_votes_is_caught() {
     assert!(is_caught(1..9, Plan::forgetting_votes));
     let right = |seed| Plan {

@@ -12,7 +12,8 @@ use super::model::{LOGGED, Place, User, World, any_matches};
 use super::{SERVERS, Servers};
 use e2e::raw::{Client, Message, fence};
 
-const SEEDS: u64 = 6;
+/// `.ci/full test-slow` and `.ci/full isolation` run the next ones.
+const SEEDS: u64 = 1;
 const SEEDS_PER_CLUSTER: usize = 6;
 const STEPS: usize = 150;
 const GATEWAY_PREFIX: &str = "_GR_.cccccc.ssssss.";

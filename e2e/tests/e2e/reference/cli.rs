@@ -8,6 +8,7 @@ use super::markdown::heading_link;
 use super::{publish, surface};
 
 #[test]
+#[ignore = "builds the operator: .ci/full test-slow"]
 fn page_is_current() {
     let programs = [
         ("weir", e2e::weir()),

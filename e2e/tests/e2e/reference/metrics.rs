@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::markdown::{code, code_list, prose, table};
-use super::{publish, surface, text};
+use super::{publish, text};
 
 const BROKER: &str = "broker/monitor/src/metrics/definitions.rs";
 const OPERATOR: &str = "operator/controller/src/metrics.rs";
@@ -21,7 +21,10 @@ fn page_is_current() {
     let (broker, operator) = (broker(), operator());
     let documented = broker.iter().chain(&operator);
     let documented: BTreeSet<_> = documented.map(|metric| metric.name.as_str()).collect();
-    let exported = surface("metric ").filter_map(|line| line.split([':', ' ']).next());
+    let exported = e2e::upgrade::surface::metrics(super::repository());
+    let exported = exported
+        .iter()
+        .filter_map(|line| line.split([':', ' ']).nth(1));
     assert_eq!(documented, exported.collect());
 
     let page = format!(

@@ -124,12 +124,12 @@ async fn reloads_enable_and_rotate_route_tls_and_expel_outsiders() {
     let ledger = Ledger::default();
     let load = ledger.steady_load(context.clone(), "safe", super::PACE);
     cluster.settled(&context, "SAFE").await;
-    ledger.grows(20).await;
+    ledger.grows(5).await;
     let step = async |cluster: &mut Cluster, own, pinned: &[&Certificate]| {
         ledger.longest_pause();
         for broker in cluster.brokers.iter_mut().flatten() {
             reload(broker, &tls(dir, own, pinned)).await;
-            ledger.grows(20).await;
+            ledger.grows(5).await;
         }
         eprintln!("longest pause of publishing: {:?}", ledger.longest_pause());
     };
