@@ -209,6 +209,27 @@ impl Link {
             self.send(connection, &disconnect);
             tell(connection, Event::Closed(Closure::Unavailable));
         }
+        self.void_abandoned_connects();
+    }
+
+    /// A late connect would take the session from the device's next connection, or clean it. So retransmissions carry a request
+    /// without effect in its place.
+    fn void_abandoned_connects(&mut self) {
+        for batch in &mut self.batches {
+            let (mut rest, mut ops) = (&batch.ops[..], Vec::new());
+            while let Some(op) = Op::take(&mut rest) {
+                match op {
+                    Op::Request(id, Request::Connect(_))
+                        if self.connections.get(&id).is_some_and(|it| !it.is_attached) =>
+                    {
+                        frame::put_request(id, &Request::DropWill, &mut ops);
+                    }
+                    op => op.put(&mut ops),
+                }
+            }
+            self.unanswered_bytes -= batch.ops.len() - ops.len();
+            batch.ops = ops;
+        }
     }
 
     /// Takes a frame from the store, and tells connections their events.

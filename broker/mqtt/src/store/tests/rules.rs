@@ -45,6 +45,25 @@ fn a_session_resumes_elsewhere_within_its_new_window() {
 }
 
 #[test]
+fn a_connect_that_timed_out_leaves_the_next_connection_alone() {
+    let mut world = World::new(Limits::default());
+    world.settle();
+    world.cut = vec![1];
+    let clean = Connect {
+        clean_start: true,
+        ..persistent("device")
+    };
+    let failed = world.open(1, clean);
+    world.wait(7);
+    assert_eq!(world.take(failed), [Event::Closed(Closure::Unavailable)]);
+    let device = world.device("device");
+    world.cut.clear();
+    world.wait(2);
+    assert_eq!(world.take(device), []);
+    assert!(world.connect(1, persistent("device")).1);
+}
+
+#[test]
 fn wills_are_published_once_when_due() {
     let mut world = World::new(Limits::default());
     let watcher = world.device("watcher");
