@@ -8,6 +8,7 @@ mod company;
 mod copying;
 mod damage;
 mod jepsen;
+mod mqtt;
 mod readers;
 mod requests;
 mod scale;

@@ -1,0 +1,309 @@
+//! QoS 2 from one device to another, as packets through the codec, the connection machine and the link, while the brokers with
+//! their session store suffer every fault.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::bus::Outgoing;
+use mqtt::connection::{Feed, Host, Limits, Machine, Routed, Settings, Step};
+use mqtt::frame::{account_subject, edge_subject};
+use mqtt::link::{Link, RETRY_MS};
+use mqtt::session::{Filter, NEVER, Request};
+use serde_json::json;
+use sim::client::Client;
+use sim::nemesis;
+use sim::run::Plan;
+use sim::scenario::{ask, client, play_plan};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+const MESSAGES: u16 = 150;
+const PACE: Duration = Duration::from_millis(100);
+const RAGING: Duration = Duration::from_secs(15);
+/// A device moves to another broker after waiting this long for a packet.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// The first bytes of packets.
+const CONNACK: u8 = 0x20;
+const PUBLISH: u8 = 0x34;
+const PUBLISH_AGAIN: u8 = 0x3c;
+const PUBREC: u8 = 0x50;
+const PUBREL: u8 = 0x62;
+const PUBCOMP: u8 = 0x70;
+const SUBACK: u8 = 0x90;
+
+fn packet(kind: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let body = parts.concat();
+    [&[kind, body.len() as u8], &body[..]].concat()
+}
+
+fn ack(kind: u8, id: u16) -> Vec<u8> {
+    packet(kind, &[&id.to_be_bytes()])
+}
+
+/// A broker with one connection and no NATS subscribers.
+struct Edge {
+    link: Link,
+    connection: u64,
+    written: Vec<u8>,
+}
+
+impl Host for Edge {
+    fn write(&mut self, _: usize, encode: impl FnOnce(&mut Vec<u8>)) {
+        encode(&mut self.written);
+    }
+    fn note_delivery(&mut self, _: &[u8], _: usize) {}
+    fn new_client_id(&mut self) -> String {
+        unreachable!("these devices have ids")
+    }
+    fn request(&mut self, request: &Request<'_>) {
+        assert_eq!(self.link.send(self.connection, request), None);
+    }
+    fn is_congested(&self) -> bool {
+        false
+    }
+    fn map(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+    fn may_publish(&mut self, _: &[u8], _: &[u8]) -> bool {
+        true
+    }
+    fn may_subscribe(&mut self, _: &Filter) -> bool {
+        true
+    }
+    fn may_receive(&self, _: &[u8]) -> bool {
+        true
+    }
+    fn publish(&mut self, _: &Routed<'_>) -> bool {
+        false
+    }
+    fn subscribe(&mut self, _: &Arc<Feed>) {}
+    fn unsubscribe(&mut self, _: &Filter) {}
+}
+
+trait Device {
+    const ID: &[u8; 1];
+    /// Answers a packet.
+    fn take(&mut self, kind: u8, body: &[u8], out: &mut Vec<u8>);
+    /// Called now and then while it is connected.
+    fn act(&mut self, _out: &mut Vec<u8>) {}
+    fn is_finished(&self) -> bool;
+}
+
+/// Connects the device again and again, until it has finished.
+async fn run<D: Device>(device: &mut D, client: &mut Client) {
+    let mut edge = u64::from(D::ID[0]) << 32;
+    while !device.is_finished() {
+        edge += 1;
+        client.turn_away();
+        connect(device, client, edge).await;
+    }
+}
+
+async fn connect<D: Device>(device: &mut D, client: &mut Client, id: u64) {
+    let Some(broker) = client.broker() else {
+        return tokio::time::sleep(PACE).await;
+    };
+    let mut inbox = client.listen(broker, edge_subject(id));
+    let mut link = Link::new(id, u64::from(u32::MAX), 0);
+    let mut edge = Edge {
+        connection: link.new_connection(),
+        link,
+        written: Vec::new(),
+    };
+    let mut machine = Machine::new(Settings {
+        window: 8,
+        resend_ms: 1000,
+        max_expiry_seconds: NEVER,
+        reject_qos2_publish: false,
+        downgrade_qos2_subscribe: false,
+        clock: || 0,
+    });
+    machine.set_limits(Limits {
+        max_payload: 1000,
+        max_subject: 100,
+        max_subscriptions: 1,
+    });
+    let mut input = packet(0x10, &[b"\0\x04MQTT\x04\0\0\0\0\x01", D::ID]);
+    let (started, mut is_connected) = (Instant::now(), false);
+    let (mut heard, mut ticked) = (started, started);
+    while !device.is_finished() && heard.elapsed() < PATIENCE {
+        loop {
+            let (done, step) = machine.receive(&input, &mut edge);
+            input.drain(..done);
+            match step {
+                Step::Login(_) => {}
+                Step::Failed(error) => panic!("{error:?}"),
+                _ => break,
+            }
+        }
+        let now_ms = || started.elapsed().as_millis() as u64;
+        for frame in edge.link.take_frames(now_ms()) {
+            let frame = Outgoing {
+                reply: Some(inbox.subject.clone().into()),
+                ..Outgoing::new(account_subject(""), frame)
+            };
+            client.publish(broker, &frame);
+        }
+        let deadline = Instant::now() + PACE;
+        let frame = inbox.next(deadline).await;
+        if frame.is_none() && Instant::now() < deadline {
+            // The broker has crashed.
+            return;
+        }
+        let mut events = Vec::new();
+        if let Some(frame) = frame {
+            (edge.link).receive(&frame.payload, now_ms(), &mut |_, it| events.push(it));
+        }
+        if ticked.elapsed() >= Duration::from_millis(RETRY_MS) {
+            ticked = Instant::now();
+            edge.link.tick(now_ms(), &mut |_, it| events.push(it));
+        }
+        if (events.into_iter()).any(|event| machine.handle(event, &mut edge).is_err()) {
+            return;
+        }
+        let written = std::mem::take(&mut edge.written);
+        let mut rest = &written[..];
+        while let [kind, length, more @ ..] = rest {
+            let (body, more) = more.split_at(usize::from(*length));
+            (heard, is_connected, rest) = (Instant::now(), true, more);
+            device.take(*kind, body, &mut input);
+        }
+        if is_connected {
+            device.act(&mut input);
+        }
+    }
+}
+
+struct Writer {
+    last: u16,
+    next_at: Instant,
+    /// Packet ids, which are also the payloads, and whether PUBREC has come.
+    in_flight: BTreeMap<u16, bool>,
+}
+
+fn publish(kind: u8, id: u16) -> Vec<u8> {
+    packet(kind, &[b"\0\x01t", &id.to_be_bytes(), &id.to_be_bytes()])
+}
+
+impl Device for Writer {
+    const ID: &[u8; 1] = b"w";
+
+    fn take(&mut self, kind: u8, body: &[u8], out: &mut Vec<u8>) {
+        let id = u16::from_be_bytes([body[0], body[1]]);
+        match kind {
+            CONNACK => {
+                out.extend(
+                    self.in_flight
+                        .iter()
+                        .flat_map(|(id, is_received)| match is_received {
+                            true => ack(PUBREL, *id),
+                            false => publish(PUBLISH_AGAIN, *id),
+                        }),
+                )
+            }
+            PUBREC => {
+                assert_eq!(self.in_flight.insert(id, true), Some(false));
+                out.extend(ack(PUBREL, id));
+            }
+            PUBCOMP => assert_eq!(self.in_flight.remove(&id), Some(true)),
+            _ => panic!("packet {kind:x}"),
+        }
+    }
+
+    fn act(&mut self, out: &mut Vec<u8>) {
+        if self.last < MESSAGES && Instant::now() >= self.next_at {
+            (self.last, self.next_at) = (self.last + 1, Instant::now() + PACE);
+            self.in_flight.insert(self.last, false);
+            out.extend(publish(PUBLISH, self.last));
+        }
+    }
+
+    fn is_finished(&self) -> bool {
+        self.last == MESSAGES && self.in_flight.is_empty()
+    }
+}
+
+struct Reader {
+    is_subscribed: watch::Sender<bool>,
+    unreleased: BTreeSet<u16>,
+    received: Vec<u16>,
+}
+
+impl Device for Reader {
+    const ID: &[u8; 1] = b"r";
+
+    fn take(&mut self, kind: u8, body: &[u8], out: &mut Vec<u8>) {
+        let number = |at: usize| u16::from_be_bytes([body[at], body[at + 1]]);
+        match kind {
+            CONNACK if *self.is_subscribed.borrow() => assert_eq!(body, [1, 0], "session present"),
+            CONNACK => out.extend(packet(0x82, &[b"\0\x01\0\x01t\x02"])),
+            SUBACK => assert!(!self.is_subscribed.send_replace(body[2] == 2)),
+            PUBLISH | PUBLISH_AGAIN => {
+                if self.unreleased.insert(number(3)) {
+                    self.received.push(number(5));
+                }
+                out.extend(ack(PUBREC, number(3)));
+            }
+            PUBREL => {
+                self.unreleased.remove(&number(0));
+                out.extend(ack(PUBCOMP, number(0)));
+            }
+            _ => panic!("packet {kind:x}"),
+        }
+    }
+
+    fn is_finished(&self) -> bool {
+        self.received.last() == Some(&MESSAGES) && self.unreleased.is_empty()
+    }
+}
+
+/// A store without disk space refuses connections and publishes, and these devices do not expect that.
+fn faults() -> Vec<(nemesis::Fault, u64)> {
+    let all = nemesis::ALL.iter().copied();
+    all.filter(|(it, _)| *it != nemesis::Fault::DiskFull)
+        .collect()
+}
+
+#[test]
+fn qos_2_is_delivered_exactly_once_whatever_fails() {
+    let number = |name| std::env::var(name).ok().and_then(|it| it.parse().ok());
+    let first: u64 = number("SIM_FIRST").unwrap_or(1);
+    for seed in first..first + number("SIM_SEEDS").unwrap_or(50).div_ceil(5) {
+        eprintln!("seed {seed}");
+        play_plan(&Plan::new(seed), async |cluster| {
+            cluster.heal().await;
+            let config =
+                json!({"name": "$MQTT_state", "subjects": ["$MQTT.state"], "num_replicas": 3});
+            let mut admin = client(cluster, "admin");
+            while ask(&mut admin, "STREAM.CREATE.$MQTT_state", &config).await["error"].is_object() {
+                tokio::time::sleep(PACE).await;
+            }
+            let mut reader = Reader {
+                is_subscribed: watch::Sender::new(false),
+                unreleased: BTreeSet::new(),
+                received: Vec::new(),
+            };
+            let mut writer = Writer {
+                last: 0,
+                next_at: Instant::now(),
+                in_flight: BTreeMap::new(),
+            };
+            let mut is_subscribed = reader.is_subscribed.subscribe();
+            let (mut reading, mut writing) = (client(cluster, "r"), client(cluster, "w"));
+            let write = async {
+                is_subscribed.wait_for(|it| *it).await.unwrap();
+                run(&mut writer, &mut writing).await;
+            };
+            let rage = async {
+                nemesis::rage(cluster, &faults(), seed, RAGING).await;
+                cluster.heal().await;
+            };
+            let all = async { tokio::join!(biased; run(&mut reader, &mut reading), write, rage) };
+            let outcome = timeout(Duration::from_secs(120), all).await;
+            assert_eq!(reader.received, Vec::from_iter(1..=MESSAGES));
+            assert!(outcome.is_ok(), "an exchange was left unfinished");
+        });
+    }
+}
