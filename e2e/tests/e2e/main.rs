@@ -21,6 +21,7 @@ mod link_config;
 mod messages;
 mod migrate;
 mod moving;
+mod mqtt_failover;
 mod reference;
 mod refusals;
 mod restart;
