@@ -22,6 +22,7 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use routing::{
+    account::Account,
     batch,
     connection::wish,
     link::Link,
@@ -180,6 +181,14 @@ impl Hub {
             is_isolated: established.is_isolated,
         });
         snapshots.collect()
+    }
+
+    /// The JetStream domain of a hub that the account is linked to.
+    pub(crate) fn hub_domain(&self, account: &Account) -> Option<String> {
+        let mut links = account.leaves().into_iter();
+        let link = links.find(|link| link.kind == LinkKind::Hub)?;
+        let table = self.leaves.table.lock();
+        Some(table.links.get(&link.connection.id)?.remote.domain.clone())
     }
 
     pub fn leaf_remotes(&self) -> Vec<LeafRemoteStatus> {

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
+use routing::account::Account;
 use tokio::{
     net::{TcpListener, TcpStream},
     time::timeout,
@@ -59,16 +60,6 @@ impl Default for MqttOptions {
     }
 }
 
-impl MqttOptions {
-    /// The JetStream domain that holds an account's sessions, and whether it is another system's.
-    pub fn store_domain(&self, account: &str) -> (String, bool) {
-        let of_account = self.account_domains.get(account);
-        let named = of_account.filter(|domain| !domain.is_empty());
-        let domain = named.or(self.domain.as_ref()).unwrap_or(&self.own_domain);
-        (domain.clone(), *domain != self.own_domain)
-    }
-}
-
 impl Hub {
     /// The MQTT options for new connections; `None` = MQTT is not served.
     pub fn mqtt(&self) -> Option<Arc<MqttOptions>> {
@@ -78,6 +69,29 @@ impl Hub {
     /// Replaces the MQTT options. Live connections keep what they have.
     pub fn set_mqtt(&self, options: Option<MqttOptions>) {
         self.mqtt.store(options.map(Arc::new));
+    }
+
+    /// The JetStream domain that holds an account's sessions, and whether it is behind a leafnode link. `None` while the link
+    /// that would tell is down.
+    pub(crate) fn mqtt_store(
+        &self,
+        options: &MqttOptions,
+        account: &Account,
+    ) -> Option<(String, bool)> {
+        let of_account = options.account_domains.get(account.name());
+        let named = of_account.filter(|domain| !domain.is_empty());
+        let named = named.or(options.domain.as_ref());
+        let own = &options.own_domain;
+        let is_in_cluster = self.jetstream().is_on || self.routes.have_jetstream();
+        let hub = || self.hub_domain(account);
+        let has_hub = || !self.leafnodes().remotes.is_empty() || hub().is_some();
+        // An account with a `default_js_domain` has no JetStream here.
+        let uses_hub = (!is_in_cluster || of_account.is_some()) && has_hub();
+        match named {
+            Some(named) => Some((named.clone(), uses_hub || named != own)),
+            None if uses_hub => Some((hub()?, true)),
+            None => Some((own.clone(), false)),
+        }
     }
 
     /// Accepts MQTT clients until lame duck mode or shutdown closes the listener.

@@ -166,6 +166,12 @@ impl Routes {
         self.mesh.is_clustered()
     }
 
+    /// Whether a connected server has JetStream.
+    pub fn have_jetstream(&self) -> bool {
+        let table = self.table.lock();
+        table.peers.values().any(|peer| peer.info.has_jetstream)
+    }
+
     /// Every connection to another server.
     pub fn connections(&self) -> Vec<Arc<Connection>> {
         let table = self.table.lock();

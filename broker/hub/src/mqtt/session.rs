@@ -245,7 +245,15 @@ impl Session {
     fn enter(&mut self, login: &Login) -> Result<(), Next> {
         let hub = self.edge.hub.clone();
         let account = hub.account(&login.account);
-        let (domain, is_remote) = self.options.store_domain(account.name());
+        let Some((domain, is_remote)) = hub.mqtt_store(&self.options, &account) else {
+            let detail = "the leafnode link to the session store is down";
+            hub.log_client_error(
+                &self.edge.connection,
+                format_args!("unable to connect: {detail}"),
+            );
+            self.error = Some(Error::new(Reason::ServerUnavailable, detail));
+            return Err(self.close(CloseReason::SessionStoreUnavailable));
+        };
         if !is_remote && !hub.authenticator().has_jetstream(account.name()) {
             let why = format_args!(
                 "unable to connect: JetStream is not enabled for account {:?}; MQTT needs that, or js_domain",

@@ -52,6 +52,7 @@ pub(super) struct PeerInfo {
     pub export: Option<SubjectPermission>,
     /// It understands interest and messages that name a leafnode's site.
     pub knows_sites: bool,
+    pub has_jetstream: bool,
     pub links: Advertisements,
     /// The connections it wants.
     pub pool: Pool,
@@ -124,6 +125,7 @@ impl PeerInfo {
             import: info.import,
             export: info.export,
             knows_sites: info.lnoc,
+            has_jetstream: info.jetstream,
             links: own.links,
             pool: own.pool,
             share: own.share.unwrap_or_default(),
