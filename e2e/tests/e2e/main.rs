@@ -22,6 +22,7 @@ mod messages;
 mod migrate;
 mod moving;
 mod mqtt_failover;
+mod mqtt_listener;
 mod reference;
 mod refusals;
 mod restart;
