@@ -267,6 +267,7 @@ fn faults() -> Vec<(nemesis::Fault, u64)> {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn qos_2_is_delivered_exactly_once_whatever_fails() {
     let number = |name| std::env::var(name).ok().and_then(|it| it.parse().ok());
     let first: u64 = number("SIM_FIRST").unwrap_or(1);
