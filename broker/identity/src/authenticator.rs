@@ -13,6 +13,7 @@ pub mod callout;
 mod claims;
 mod configured;
 mod leafnodes;
+mod passwords;
 mod scope;
 mod time_and_place;
 
@@ -506,7 +507,10 @@ impl Authenticator {
             let decided = candidate.and_then(|candidate| candidate.admit(context));
             return Ok(self.delegate_configured(attempt, decided));
         }
-        let (user, origin) = self.presented_user(&attempt.options.jwt)?;
+        let (user, origin) = match self.password_user(context)? {
+            Some(user) => (user, claims::Origin::Password),
+            None => self.presented_user(&attempt.options.jwt)?,
+        };
         let (login, account) = self.verify_user(&user, origin, context)?;
         Ok(self.delegate_verified(login, origin, account))
     }

@@ -25,7 +25,7 @@ use crate::nkey::{self, KeyPair, Kind};
 
 pub use account::{
     Account, DefaultPermissions, ExternalAuthorization, JetStreamLimits, MessageTrace,
-    OperatorLimits, Revocations, SigningKey, UserScope, WeightedMapping,
+    OperatorLimits, PasswordUser, Revocations, SigningKey, UserScope, WeightedMapping,
 };
 pub use callout::{
     AskingClient, AskingServer, AuthorizationRequest, AuthorizationResponse, PresentedOptions,

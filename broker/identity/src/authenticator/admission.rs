@@ -33,7 +33,7 @@ pub(super) struct Candidate<'a> {
 
 /// How a client proves its identity.
 pub(super) enum Proof<'a> {
-    /// Nothing more is needed: a bearer JWT, a callout response or the `no_auth_user`.
+    /// Nothing more is needed: a bearer JWT, a user's seed, a callout response or the `no_auth_user`.
     Waived,
     /// A password or token; the configured one may be a bcrypt hash.
     Secret {

@@ -17,6 +17,8 @@ pub(super) enum Origin {
     Sentinel,
     /// A callout service, which has authenticated the client itself.
     Callout,
+    /// The account's `password_users`, where the client's password led.
+    Password,
 }
 
 impl Authenticator {
@@ -36,7 +38,11 @@ impl Authenticator {
         }
         let (account, limits) = if self.is_operator_mode() {
             let account = self.trusted_account(account_of(user), origin, context)?;
-            let limits = self.effective_limits(user, &account)?;
+            let limits = match origin {
+                // The operator signed them along with the account.
+                Origin::Password => user.body.limits.clone(),
+                _ => self.effective_limits(user, &account)?,
+            };
             (Some(account), limits)
         } else {
             self.check_configured_issuer(user)?;
@@ -57,7 +63,7 @@ impl Authenticator {
         Ok((UserClaims::decode(sentinel)?, Origin::Sentinel))
     }
 
-    fn trusted_account(
+    pub(super) fn trusted_account(
         &self,
         name: &str,
         origin: Origin,
@@ -157,7 +163,7 @@ fn candidate<'a>(
     let granted = account.map(|account| &account.body.limits);
     let of_account = granted.map_or_else(Limits::default, |it| limits_of(it.payload, it.subs));
     let proof = match (origin, limits.bearer_token) {
-        (Origin::Callout, _) => Proof::Waived,
+        (Origin::Callout | Origin::Password, _) => Proof::Waived,
         (_, false) => Proof::Signature(&user.subject),
         (_, true) if granted.is_some_and(|granted| granted.disallow_bearer) => {
             Proof::Failed(AuthError::BearerToken)
@@ -171,7 +177,7 @@ fn candidate<'a>(
             // nats-server ignores the payload and subscription limits of callout users, so
             // services leave them at zero.
             Origin::Callout => of_account,
-            Origin::Client | Origin::Sentinel => {
+            Origin::Client | Origin::Sentinel | Origin::Password => {
                 limits_of(limits.payload, limits.subs).stricter(of_account)
             }
         },

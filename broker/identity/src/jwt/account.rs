@@ -36,6 +36,23 @@ pub struct Account {
     pub description: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub info_url: String,
+    /// Users that log in with their seed as a password, by public key. nats-server ignores them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub password_users: BTreeMap<String, PasswordUser>,
+}
+
+/// What a user's JWT would say, for a user that presents none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PasswordUser {
+    pub name: String,
+    /// Compared with the account's revocations.
+    #[serde(rename = "iat")]
+    pub issued_at_s: i64,
+    #[serde(rename = "exp", skip_serializing_if = "Option::is_none")]
+    pub expires_at_s: Option<i64>,
+    #[serde(flatten)]
+    pub limits: UserLimits,
 }
 
 /// Permissions for users that have none of their own.

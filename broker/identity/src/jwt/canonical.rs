@@ -6,7 +6,7 @@ use serde::de::Error as _;
 use serde_json::{Error, Map, Value};
 
 /// Fields whose keys are data (public keys, subjects, tiers) and keep their case.
-const MAPS: [&str; 3] = ["revocations", "mappings", "tiered_limits"];
+const MAPS: [&str; 4] = ["revocations", "mappings", "tiered_limits", "password_users"];
 
 /// Parses claims, with field names in lower case and without null fields.
 pub(super) fn parse(json: &[u8]) -> Result<Value, Error> {

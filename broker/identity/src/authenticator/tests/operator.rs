@@ -483,3 +483,73 @@ fn template_values_stay_data() {
     let repeated = login("{{tag(team)}}.{{tag(team)}}", "no", "ann").expect("a login");
     assert!(repeated.can_subscribe(b"red.red", None) && !repeated.can_subscribe(b"red.blue", None));
 }
+
+#[test]
+fn a_password_works_only_in_the_account_that_lists_it() {
+    let mut world = World::new();
+    let (account, user) = (world.account_key.public_key(), world.user_key.public_key());
+    let password = world.user_key.seed();
+    let login = |world: &World, user: &str, pass: &str| {
+        world.login_with(&ConnectOptions {
+            user: user.to_owned(),
+            pass: pass.to_owned(),
+            ..ConnectOptions::default()
+        })
+    };
+    let refusal = |world: &World| login(world, &account, &password).err();
+    assert_eq!(refusal(&world), Some(AuthError::UnknownUser));
+
+    let mut listed = jwt::PasswordUser {
+        name: "sensor".to_owned(),
+        issued_at_s: NOW_S - 5,
+        expires_at_s: Some(NOW_S + 5),
+        limits: UserLimits::unlimited(),
+    };
+    listed.limits.publish.allow = vec!["up.>".to_owned()];
+    let list = |world: &mut World, listed: &jwt::PasswordUser| {
+        let users = &mut world.account.body.password_users;
+        users.insert(user.clone(), listed.clone());
+        let token = world.account.encode(&key(Kind::Operator, 1), NOW_S);
+        world.account = AccountClaims::decode(&token.expect("it encodes")).expect("it decodes");
+    };
+    list(&mut world, &listed);
+    let admitted = login(&world, &account, &password).expect("a login");
+    assert_eq!((&admitted.account, &admitted.user), (&account, &user));
+    assert_eq!(admitted.expires_at_s, Some(NOW_S + 5));
+    assert_eq!(admitted.public_jwt, None);
+    assert!(admitted.permissions.can_publish(b"up.1") && !admitted.permissions.can_publish(b"a"));
+
+    let other = key(Kind::Account, 9).public_key();
+    for (name, pass) in [
+        (&other, &password),
+        (&account, &key(Kind::User, 9).seed()),
+        (&account, &user),
+        // The same 32 bytes as a key of another kind.
+        (&account, &key(Kind::Account, 3).seed()),
+        (&account, &String::new()),
+        (&user, &password),
+    ] {
+        assert!(login(&world, name, pass).is_err(), "{name} {pass}");
+    }
+
+    listed.limits.allowed_connection_types = vec!["MQTT".to_owned()];
+    list(&mut world, &listed);
+    let standard = AuthError::ConnectionKind(ConnectionKind::Standard);
+    assert_eq!(refusal(&world), Some(standard));
+    listed.limits.allowed_connection_types.clear();
+    listed.expires_at_s = Some(NOW_S - 1);
+    list(&mut world, &listed);
+    assert_eq!(refusal(&world), Some(AuthError::UserTime));
+    listed.expires_at_s = None;
+    list(&mut world, &listed);
+    world
+        .account
+        .body
+        .revocations
+        .0
+        .insert("*".to_owned(), NOW_S);
+    assert!(matches!(
+        refusal(&world),
+        Some(AuthError::UserRevoked { .. })
+    ));
+}

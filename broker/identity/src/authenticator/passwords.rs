@@ -1,0 +1,45 @@
+//! Usernames and passwords in operator mode, for clients whose fields are too short for a JWT.
+//!
+//! The username is an account's public key and the password a user's seed. The account's JWT lists the user's claims under the
+//! public key of that seed, so it holds no secret, and a password works only in an account that lists it.
+
+use wire::ConnectOptions;
+
+use super::admission::Context;
+use super::claims::Origin;
+use super::{AuthError, Authenticator};
+use crate::jwt::UserClaims;
+use crate::nkey::{KeyPair, Kind};
+
+impl Authenticator {
+    /// The user whose password the client presents. `None` if its credentials are of another form.
+    pub(super) fn password_user(
+        &self,
+        context: Context<'_>,
+    ) -> Result<Option<UserClaims>, AuthError> {
+        let options = context.attempt.options;
+        let Some(key) = user_key(options) else {
+            return Ok(None);
+        };
+        let account = self.trusted_account(&options.user, Origin::Password, context)?;
+        let listed = account.body.password_users.get(&key);
+        let listed = listed.ok_or(AuthError::UnknownUser)?;
+        let mut user = UserClaims::new(&key);
+        user.issuer.clone_from(&account.subject);
+        user.name.clone_from(&listed.name);
+        user.issued_at_s = listed.issued_at_s;
+        user.expires_at_s = listed.expires_at_s;
+        user.body.limits.clone_from(&listed.limits);
+        Ok(Some(user))
+    }
+}
+
+fn user_key(options: &ConnectOptions) -> Option<String> {
+    // An MQTT password is also offered as a JWT.
+    let has_jwt = !options.jwt.is_empty() && options.jwt != options.pass;
+    if has_jwt || !Kind::Account.is_public_key(&options.user) {
+        return None;
+    }
+    let key = KeyPair::from_seed(&options.pass).ok()?.public_key();
+    Kind::User.is_public_key(&key).then_some(key)
+}
