@@ -650,7 +650,9 @@ spec:
                 description: Hash of the account's desired JWT claims.
                 type: string
               conditions:
-                description: 'Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
+                description: |-
+                  Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`. An Account whose Cluster
+                  stores MQTT sessions also has `MqttAvailable`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -558,7 +558,7 @@ spec:
                 default:
                   client: {}
                   cluster: {}
-                description: Client, route, WebSocket and leafnode listeners.
+                description: Client, route, WebSocket, MQTT and leafnode listeners.
                 properties:
                   client:
                     default: {}
@@ -814,6 +814,210 @@ spec:
                         type: boolean
                       tls:
                         description: 'TLS for leafnode connections. Default: plaintext.'
+                        properties:
+                          dnsNames:
+                            description: |-
+                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef`. `expose.advertise` and
+                              the load balancer addresses are always included.
+                            items:
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^(\*\.)?[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                              type: string
+                            maxItems: 32
+                            type: array
+                          issuerRef:
+                            description: |-
+                              A cert-manager issuer, instead of `secretName`. The operator creates a Certificate for the brokers' DNS names
+                              and addresses, which cert-manager renews. Public CAs do not sign in-cluster names: with those, create the
+                              certificate yourself and set `secretName`.
+                            properties:
+                              group:
+                                default: cert-manager.io
+                                description: API group of the issuer. Set it for external issuers.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              kind:
+                                default: Issuer
+                                description: 'Kind of the issuer: `Issuer` (in the same namespace), `ClusterIssuer`, or the kind of an external issuer.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                type: string
+                              name:
+                                description: Name of the issuer.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                            x-kubernetes-validations:
+                            - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
+                              rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          secretName:
+                            description: |-
+                              Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
+                              `ca.crt`. Brokers reload it without a restart. An invalid certificate is reported, and brokers keep their
+                              current one.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          verify:
+                            default: false
+                            description: |-
+                              Require client certificates signed by `ca.crt` (mutual TLS). The operator presents `tls.crt`, so that
+                              certificate must also be valid for client authentication.
+                            type: boolean
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
+                          rule: has(self.secretName) != has(self.issuerRef)
+                        - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
+                          rule: '!has(self.dnsNames) || has(self.issuerRef)'
+                    type: object
+                  mqtt:
+                    description: |-
+                      MQTT listener, on port 1883, or 8883 with TLS, behind the Service `CLUSTER-mqtt`. It also enables MQTT on the
+                      WebSocket listener, at the path `/mqtt`. Default: disabled.
+                    properties:
+                      ackWait:
+                        description: |-
+                          How long a QoS 1 or 2 delivery to an MQTT 3.1.1 client may stay unacknowledged before it is sent again. Default:
+                          30s.
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      downgradeQos2Subscribe:
+                        description: Grant QoS 1 to subscriptions that ask for QoS 2.
+                        type: boolean
+                      expose:
+                        description: |-
+                          Exposes the Service `CLUSTER-mqtt` outside Kubernetes. MQTT advertises no addresses, so `advertise` only adds a
+                          name to an issued certificate. Default: in-cluster access only.
+                        properties:
+                          advertise:
+                            description: |-
+                              Host and optional port that brokers advertise to clients, usually the load balancer's address, such as
+                              `nats.example:4222`. Default: each broker's in-cluster DNS name; none if `noAdvertise` is set or brokers are
+                              exposed externally, where those names do not resolve.
+                            maxLength: 260
+                            minLength: 1
+                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(:[1-9][0-9]{0,4})?$
+                            type: string
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Service annotations, for example for load balancer and DNS controllers.
+                            maxProperties: 64
+                            type: object
+                          externalTrafficPolicy:
+                            description: |-
+                              The Service's `externalTrafficPolicy`. `Local` preserves client source IPs for brokers and `networkPolicy` rules.
+                              Default: `Cluster`.
+                            enum:
+                            - Cluster
+                            - Local
+                            type: string
+                          loadBalancerClass:
+                            description: |-
+                              The Service's `loadBalancerClass`, such as `service.k8s.aws/nlb`. Immutable while `type` is `LoadBalancer`.
+                              Default: the Kubernetes cluster's default load balancer.
+                            maxLength: 317
+                            minLength: 1
+                            pattern: ^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$
+                            type: string
+                          loadBalancerSourceRanges:
+                            description: 'Client CIDRs that the load balancer accepts, such as `203.0.113.0/24`. Default: all.'
+                            items:
+                              maxLength: 64
+                              pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                              type: string
+                            maxItems: 64
+                            type: array
+                          type:
+                            default: ClusterIP
+                            description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
+                            enum:
+                            - ClusterIP
+                            - NodePort
+                            - LoadBalancer
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them'
+                          rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
+                        - message: externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it
+                          rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+                        - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
+                          rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                      jsDomain:
+                        description: 'The JetStream domain that stores the sessions, such as that of a hub. Default: this cluster stores them.'
+                        maxLength: 64
+                        minLength: 1
+                        pattern: ^[-_A-Za-z0-9]+$
+                        type: string
+                      limits:
+                        description: Limits on sessions, queues and retained messages. They apply to each account separately.
+                        properties:
+                          maxQueuedBytes:
+                            description: 'Maximum size of the messages queued or in flight for one session. Default: 64Mi.'
+                            minimum: 0.0
+                            pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                            x-kubernetes-int-or-string: true
+                          maxQueuedMessages:
+                            description: 'Maximum number of messages queued or in flight for one session. Default: 100000.'
+                            maximum: 4294967295.0
+                            minimum: 1.0
+                            type: integer
+                          maxRetainedMessages:
+                            description: 'Maximum number of retained messages. Default: 100000.'
+                            maximum: 4294967295.0
+                            minimum: 1.0
+                            type: integer
+                          maxSessionSubscriptions:
+                            description: 'Maximum number of subscriptions per session. Default: 1000.'
+                            maximum: 4294967295.0
+                            minimum: 1.0
+                            type: integer
+                          maxSessions:
+                            description: 'Maximum number of sessions, connected or not. Default: 1000000.'
+                            maximum: 4294967295.0
+                            minimum: 1.0
+                            type: integer
+                          maxStateBytes:
+                            description: |-
+                              Maximum memory for an account's sessions, queued and retained messages, on the broker that leads its stream.
+                              Allow for it in `resources`. Default: 512Mi.
+                            minimum: 0.0
+                            pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                            x-kubernetes-int-or-string: true
+                        type: object
+                      maxAckPending:
+                        description: 'Maximum number of unacknowledged QoS 1 and 2 deliveries per connection. Default: 1024.'
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: integer
+                      maxSessionExpiry:
+                        description: |-
+                          Longest time for which a session outlives its connection (`consumer_inactive_threshold`). Default: as the client
+                          asks, which for a persistent MQTT 3.1.1 session is forever.
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      rejectQos2Publish:
+                        description: Disconnect clients that publish with QoS 2.
+                        type: boolean
+                      streamReplicas:
+                        description: |-
+                          Replicas of each account's stream `$MQTT_state`, applied when it is created. Default: 3, or the number of brokers
+                          if that is lower.
+                        maximum: 5.0
+                        minimum: 1.0
+                        type: integer
+                      tls:
+                        description: 'TLS for MQTT connections. Default: plaintext, which also exposes passwords to the network.'
                         properties:
                           dnsNames:
                             description: |-
@@ -1342,6 +1546,94 @@ spec:
                     type: array
                   monitorFrom:
                     description: 'Peers that may connect to the monitoring and metrics port, in addition to the operator. Default: all pods.'
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock. If this field is set then neither of the other fields can be.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: |-
+                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                        podSelector:
+                          description: |-
+                            podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements. The requirements are ANDed.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values. Valid operators are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: values is an array of string values. If the operator is In or NotIn, the values array must be non-empty. If the operator is Exists or DoesNotExist, the values array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value". The requirements are ANDed.
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    type: array
+                  mqttFrom:
+                    description: 'Peers that may connect to the MQTT port. Default: as `clientsFrom`.'
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                       properties:
@@ -1969,7 +2261,7 @@ spec:
                   properties:
                     listener:
                       default: ''
-                      description: 'Listener that presents the certificate: `client`, `cluster`, `websocket`, `leafnode` or `gateway`.'
+                      description: 'Listener that presents the certificate: `client`, `cluster`, `websocket`, `mqtt`, `leafnode` or `gateway`.'
                       type: string
                     notAfter:
                       description: Expiry time of the certificate.
@@ -2063,6 +2355,23 @@ spec:
                     description: Node port of the leafnode listener, if it is exposed.
                     format: int32
                     type: integer
+                  mqtt:
+                    description: MQTT URL inside Kubernetes, if the listener is enabled.
+                    type: string
+                  mqttExternal:
+                    description: MQTT URLs outside Kubernetes, once the load balancer has addresses.
+                    items:
+                      type: string
+                    type: array
+                  mqttNodePort:
+                    description: Node port of the MQTT listener, if it is exposed.
+                    format: int32
+                    type: integer
+                  mqttWebsocket:
+                    description: |-
+                      URL for MQTT over WebSocket inside Kubernetes, if both listeners are enabled. Outside, add `/mqtt` to
+                      `websocketExternal`.
+                    type: string
                   websocket:
                     description: WebSocket URL for clients inside Kubernetes, if the listener is enabled.
                     type: string

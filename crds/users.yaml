@@ -65,12 +65,14 @@ spec:
                 description: |-
                   How clients authenticate. `JWT`: a credentials file with the JWT and its seed (`user.creds`). `NKey`: the Secret
                   holds only the JWT (`user.jwt`), and the client keeps its own seed. `Bearer`: the JWT alone (`user.jwt`), for
-                  clients that cannot sign, such as browsers; anyone who obtains it can use it. Passwords and ServiceAccount
-                  tokens require an auth callout (the Account's `authorization`).
+                  clients that cannot sign, such as browsers; anyone who obtains it can use it. `Password`: a generated
+                  `username` and `password` of under 64 characters each, for MQTT devices, along with `user.creds`. Passwords of your
+                  own and ServiceAccount tokens require an auth callout (the Account's `authorization`).
                 enum:
                 - JWT
                 - NKey
                 - Bearer
+                - Password
                 type: string
               deletionPolicy:
                 default: Delete
@@ -243,15 +245,16 @@ spec:
                 type: string
               rotationOverlap:
                 description: |-
-                  How long the old credentials stay valid after a rotation: when the Secret is deleted, or `expiresAfter` is shortened.
-                  Narrowing permissions and deleting the User revoke at once. Default: `2m`.
+                  How long the old credentials stay valid after a rotation: when the Secret is deleted, `expiresAfter` is shortened, or
+                  a password is renewed. Narrowing permissions and deleting the User revoke at once. Default: `2m`.
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
               secretTemplate:
                 description: |-
                   Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
-                  Kubernetes only. Default: a Secret named after the User.
+                  With `authMethod: Password` it adds `username` and `password`. For `Password` and `Bearer`, an MQTT listener adds
+                  `mqtt-url` and, with TLS, `mqtt-ca.crt`. Kubernetes only. Default: a Secret named after the User.
                 properties:
                   annotations:
                     additionalProperties:
@@ -269,13 +272,18 @@ spec:
                       properties:
                         from:
                           description: |-
-                            Entry to copy: `user.creds` (with `authMethod: JWT`), `user.jwt` (with any other), `url`, or `ca.crt` (only with
-                            TLS).
+                            Entry to copy: `user.creds` (with `authMethod: JWT` or `Password`), `user.jwt` (with any other), `username` or
+                            `password` (with `Password`), `url`, `ca.crt`, `mqtt-url` or `mqtt-ca.crt`. An entry that the Secret lacks is not
+                            copied.
                           enum:
                           - user.creds
                           - user.jwt
                           - url
                           - ca.crt
+                          - username
+                          - password
+                          - mqtt-url
+                          - mqtt-ca.crt
                           type: string
                         key:
                           description: Name of the additional key.
@@ -326,8 +334,10 @@ spec:
               rule: '!has(self.rotateBefore) || has(self.expiresAfter)'
             - message: 'publicKey and authMethod: NKey must be set together'
               rule: has(self.publicKey) == (self.authMethod == 'NKey')
-            - message: 'secretTemplate.extraKeys: from must be user.creds with authMethod: JWT, and user.jwt with any other authMethod'
-              rule: '!has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, extra.from != (self.authMethod == ''JWT'' ? ''user.jwt'' : ''user.creds''))'
+            - message: 'secretTemplate.extraKeys: from must be user.creds with authMethod: JWT or Password, and user.jwt with any other authMethod'
+              rule: '!has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, extra.from != (self.authMethod in [''JWT'', ''Password''] ? ''user.jwt'' : ''user.creds''))'
+            - message: 'secretTemplate.extraKeys: from: username and from: password require authMethod: Password'
+              rule: self.authMethod == 'Password' || !has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, !(extra.from in ['username', 'password']))
             - message: a Secret's type is immutable; also change secretTemplate.name so that a new Secret is created
               rule: '(has(self.secretTemplate) && has(self.secretTemplate.type) ? self.secretTemplate.type : ''Opaque'') == (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.type) ? oldSelf.secretTemplate.type : ''Opaque'') || (has(self.secretTemplate) && has(self.secretTemplate.name) ? self.secretTemplate.name : '''') != (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.name) ? oldSelf.secretTemplate.name : '''')'
           status:
@@ -340,7 +350,9 @@ spec:
                 description: The Cluster that accepts the credentials, as `namespace/name`.
                 type: string
               conditions:
-                description: 'Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
+                description: |-
+                  Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`. An Account whose Cluster
+                  stores MQTT sessions also has `MqttAvailable`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -152,7 +152,7 @@ pub async fn credentials(client: &Client, namespace: &str, secret: &str) -> anyh
 
 type Entries = BTreeMap<String, ByteString>;
 
-async fn entries(client: &Client, namespace: &str, secret: &str) -> anyhow::Result<Entries> {
+pub async fn entries(client: &Client, namespace: &str, secret: &str) -> anyhow::Result<Entries> {
     let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
     Ok(secrets.get(secret).await?.data.unwrap_or_default())
 }

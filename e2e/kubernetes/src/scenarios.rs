@@ -9,6 +9,7 @@ mod isolation;
 mod links;
 mod losses;
 mod monitoring;
+mod mqtt;
 mod placement;
 mod plugin;
 mod pools;
@@ -20,6 +21,7 @@ mod rolls;
 mod routes;
 mod scaling;
 mod secrets;
+mod site;
 mod switches;
 mod tenants;
 mod tls;
@@ -179,6 +181,7 @@ pub const ALL: &[Scenario] = &[
     shown("gateway between regions", |world| {
         Box::pin(links::gateway(world))
     }),
+    shown("MQTT session", |world| Box::pin(mqtt::session(world))),
     needed("nothing acknowledged is lost", |world| {
         Box::pin(uninstall::settle(world))
     }),

@@ -7,6 +7,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use async_nats::connection::State;
 use async_nats::{Client, ConnectErrorKind, ConnectOptions};
+use e2e::mqtt::{Connect, Message, Version};
 use e2e::{free_up_port, until, weir};
 use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
@@ -267,6 +268,7 @@ fn every_example_works_or_says_what_it_needs() {
             "exposed.yaml" | "secure.yaml" => (true, "listeners.client.tls"),
             "edge.yaml" | "standby.yaml" => (true, "ignored outside Kubernetes: leafnodeRemotes"),
             "gateways.yaml" => (true, "ignored outside Kubernetes: gateway"),
+            "mqtt.yaml" => (true, "-t 'commands/1/#'"),
             "hub.yaml" => (true, "ignored outside Kubernetes: listeners.leafnode"),
             "external-servers.yaml" => (false, "needs the Kubernetes operator"),
             _ => (true, "created"),
@@ -300,6 +302,74 @@ async fn without_a_file_there_is_an_account_with_jetstream() {
         jetstream.publish("DEMO", "a".into()).await?.await
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_device_logs_in_as_printed_until_its_password_is_revoked() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let (file, log, port) = (
+        dir.path().join("a.yaml"),
+        dir.path().join("log"),
+        free_up_port(),
+    );
+    let others = document("Account", "a", "jetstreamLimits: {fileStore: 1Gi}")
+        + &document("Account", "b", "")
+        + &document(
+            "User",
+            "stranger",
+            "accountRef: {name: b}, authMethod: Password",
+        );
+    let declare = |method: &str| {
+        let user = document(
+            "User",
+            "device",
+            &format!("accountRef: {{name: a}}, authMethod: {method}"),
+        );
+        let next = file.with_extension("next");
+        std::fs::write(&next, others.clone() + &user).expect("the file is written");
+        std::fs::rename(next, &file).expect("the file is replaced");
+    };
+    declare("Password");
+    let _running = Running::logged(&mut command(&file, dir.path(), port, "1"), &log);
+    printed(&log, "Account/default/b: MQTT needs the stream").await;
+    let said = printed(&log, "mosquitto_sub").await;
+    let (_, flags) = said.split_once("mosquitto_sub").expect("a command");
+    let value = |flag| {
+        flags
+            .split(' ')
+            .skip_while(|word| *word != flag)
+            .nth(1)
+            .expect(flag)
+    };
+    let mqtt_port: u16 = value("-p").parse().expect("a port");
+    let login = |user: &str| {
+        let creds =
+            std::fs::read_to_string(dir.path().join(format!("keys/users/default/{user}.creds")));
+        let creds = creds.expect("credentials");
+        let password = creds.lines().find(|line| line.starts_with("SU"));
+        Connect::new(Version::V5, user).login(value("-u"), password.expect("a seed"))
+    };
+    let device = login("device");
+    let (mut client, _) = until("the device connects", async || {
+        let opened = device.try_open(mqtt_port).await;
+        opened
+            .filter(|(_, answer)| answer.reason == 0)
+            .ok_or("it is refused")
+    })
+    .await;
+    assert_eq!(client.subscribe("a/#", 1).await, 1);
+    assert_eq!(client.publish(Message::new("a/b", "hello", 1)).await, 0);
+    assert_eq!(client.receive().await.text(), "hello");
+    let is_refused = async |connect: &Connect| {
+        let (_, answer) = connect.try_open(mqtt_port).await.expect("a CONNACK");
+        // Bad user name or password, or not authorized.
+        matches!(answer.reason, 0x86 | 0x87)
+    };
+    assert!(is_refused(&login("stranger")).await);
+
+    declare("JWT");
+    client.rest().await;
+    assert!(is_refused(&device).await);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod expose;
 mod links;
+mod mqtt;
 mod pods;
 mod quota;
 mod settings;
@@ -19,6 +20,7 @@ pub use links::{
     Gateway, GatewayRemote, GatewayTls, KeysFrom, LeafnodeListener, LeafnodeRemote,
     LinkCompression, LinkStatus, LinkType,
 };
+pub use mqtt::{MQTT_STREAM, MQTT_STREAM_PREFIX, MqttLimits, MqttListener};
 pub use pods::{
     Amount, NetworkPolicy, PodDisruptionBudget, PodTemplate, Pool, PullPolicy, Resources,
     Retention, Storage, VolumeRetention,
@@ -142,7 +144,7 @@ pub struct ClusterSpec {
          capacity; the default, 90% of the volume, leaves none for the archive"
     ))]
     pub jetstream: JetStream,
-    /// Client, route, WebSocket and leafnode listeners.
+    /// Client, route, WebSocket, MQTT and leafnode listeners.
     #[serde(default)]
     pub listeners: Listeners,
     /// Outbound leafnode connections, each of which joins one Account to an account of another cluster. Changes need no

@@ -18,6 +18,8 @@ pub const SYNCED: &str = "Synced";
 pub const DRIFTED: &str = "Drifted";
 /// Something of that name exists and is not this resource's.
 pub const CONFLICT: &str = "Conflict";
+/// An Account's JetStream limits allow the stream that MQTT sessions need. Absent unless its Cluster stores such sessions.
+pub const MQTT_AVAILABLE: &str = "MqttAvailable";
 
 /// The part of the status that every kind has.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -26,7 +28,8 @@ pub struct SyncStatus {
     /// The `metadata.generation` that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.
+    /// Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`. An Account whose Cluster
+    /// stores MQTT sessions also has `MqttAvailable`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

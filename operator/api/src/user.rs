@@ -53,10 +53,15 @@ const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
     "publicKey and authMethod: NKey must be set together"
 ))]
 #[x_kube(validation = Rule::new(
-    "!has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, extra.from != (self.authMethod == 'JWT' ? 'user.jwt' : 'user.creds'))"
+    "!has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, extra.from != (self.authMethod in ['JWT', 'Password'] ? 'user.jwt' : 'user.creds'))"
 ).message(
-    "secretTemplate.extraKeys: from must be user.creds with authMethod: JWT, and user.jwt with any other \
-     authMethod"
+    "secretTemplate.extraKeys: from must be user.creds with authMethod: JWT or Password, and user.jwt with \
+     any other authMethod"
+))]
+#[x_kube(validation = Rule::new(
+    "self.authMethod == 'Password' || !has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, !(extra.from in ['username', 'password']))"
+).message(
+    "secretTemplate.extraKeys: from: username and from: password require authMethod: Password"
 ))]
 #[x_kube(validation = Rule::new(
     "(has(self.secretTemplate) && has(self.secretTemplate.type) ? self.secretTemplate.type : 'Opaque') == (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.type) ? oldSelf.secretTemplate.type : 'Opaque') || (has(self.secretTemplate) && has(self.secretTemplate.name) ? self.secretTemplate.name : '') != (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.name) ? oldSelf.secretTemplate.name : '')"
@@ -72,8 +77,9 @@ pub struct UserSpec {
     pub account_ref: AccountRef,
     /// How clients authenticate. `JWT`: a credentials file with the JWT and its seed (`user.creds`). `NKey`: the Secret
     /// holds only the JWT (`user.jwt`), and the client keeps its own seed. `Bearer`: the JWT alone (`user.jwt`), for
-    /// clients that cannot sign, such as browsers; anyone who obtains it can use it. Passwords and ServiceAccount
-    /// tokens require an auth callout (the Account's `authorization`).
+    /// clients that cannot sign, such as browsers; anyone who obtains it can use it. `Password`: a generated
+    /// `username` and `password` of under 64 characters each, for MQTT devices, along with `user.creds`. Passwords of your
+    /// own and ServiceAccount tokens require an auth callout (the Account's `authorization`).
     #[serde(default)]
     pub auth_method: AuthMethod,
     /// Public key (`U…`) of the client's own NKey, for `authMethod: NKey`; generate one with `nk -gen user -pubout`.
@@ -82,7 +88,8 @@ pub struct UserSpec {
     #[schemars(length(min = 56, max = 56), regex(pattern = r"^U[A-Z2-7]{55}$"))]
     pub public_key: Option<String>,
     /// Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
-    /// Kubernetes only. Default: a Secret named after the User.
+    /// With `authMethod: Password` it adds `username` and `password`. For `Password` and `Bearer`, an MQTT listener adds
+    /// `mqtt-url` and, with TLS, `mqtt-ca.crt`. Kubernetes only. Default: a Secret named after the User.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_template: Option<SecretTemplate>,
     /// Publish and subscribe permissions. Default: the account's `defaultPermissions`, or unrestricted if it has none.
@@ -97,8 +104,8 @@ pub struct UserSpec {
     /// How long before expiry the credentials are renewed. Default: a third of `expiresAfter`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotate_before: Option<Duration>,
-    /// How long the old credentials stay valid after a rotation: when the Secret is deleted, or `expiresAfter` is shortened.
-    /// Narrowing permissions and deleting the User revoke at once. Default: `2m`.
+    /// How long the old credentials stay valid after a rotation: when the Secret is deleted, `expiresAfter` is shortened, or
+    /// a password is renewed. Narrowing permissions and deleting the User revoke at once. Default: `2m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotation_overlap: Option<Duration>,
     /// Whether deleting the User, or changing `publicKey` or `authMethod`, revokes the credentials already issued.
@@ -118,6 +125,8 @@ pub enum AuthMethod {
     NKey,
     /// With a token alone, `user.jwt`: for clients that can not sign, such as browsers. Whoever sees it can use it.
     Bearer,
+    /// With a username and a password that are short enough for devices.
+    Password,
 }
 
 /// Subjects a user may publish and subscribe to.

@@ -19,6 +19,9 @@ const TARGET_VERSION_MIN: (u32, u32) = (2, 15);
 /// The first version that can back up a memory stream.
 const MEMORY_BACKUP_VERSION: (u32, u32) = (2, 15);
 
+/// Begins the names of the streams in which nats-server and Weir keep MQTT sessions, each in its own format.
+const MQTT_PREFIX: &str = "$MQTT_";
+
 /// What the user has asked for.
 #[derive(Clone, Debug, Default)]
 pub struct Choices {
@@ -43,6 +46,8 @@ pub struct Plan {
     pub(crate) link: Link,
     /// The domain of the mapping that the source needs for a link; `None` if its own domain serves.
     mapped_domain: Option<String>,
+    /// Streams of MQTT sessions, which stay on the source.
+    mqtt_streams: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -126,7 +131,9 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
         let is_in = |names: &[String]| names.iter().any(|name| name == stream.name());
         (choices.streams.is_empty() || is_in(&choices.streams)) && !is_in(&choices.skipped)
     };
-    let mut waiting: Vec<&Stream> = source.streams.iter().filter(is_chosen).collect();
+    let chosen = source.streams.iter().filter(is_chosen);
+    let (mqtt, mut waiting): (Vec<&Stream>, Vec<&Stream>) =
+        chosen.partition(|stream| stream.name().starts_with(MQTT_PREFIX));
     waiting.sort_by_key(|stream| stream.name());
     let mut steps: Vec<Step> = Vec::new();
     while !waiting.is_empty() {
@@ -157,6 +164,7 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
         steps,
         link: link.clone(),
         mapped_domain,
+        mqtt_streams: mqtt.iter().map(|stream| stream.name().to_owned()).collect(),
     })
 }
 

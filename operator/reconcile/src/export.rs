@@ -8,6 +8,7 @@ mod spec;
 #[cfg(test)]
 mod tests;
 
+use api::cluster::MQTT_STREAM_PREFIX;
 use api::{AccountRef, Connection, Kind};
 use serde_json::{Map, Value, json};
 
@@ -70,6 +71,11 @@ pub async fn export(
     let mut names = Names::default();
     let mut found = Vec::new();
     for info in pages(observer, "STREAM.LIST", "streams").await? {
+        // Servers manage the streams of MQTT sessions, and their consumers.
+        let name = info["config"]["name"].as_str().unwrap_or_default();
+        if name.starts_with(MQTT_STREAM_PREFIX) {
+            continue;
+        }
         let stream = worded_stream(export, &info["config"], &mut names);
         let (kind, name) = (stream.kind, stream.found.clone());
         let resource = stream.document["metadata"]["name"].clone();

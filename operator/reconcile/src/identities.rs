@@ -9,6 +9,8 @@ mod former;
 mod imports;
 mod ledger;
 mod ledgers;
+pub(crate) mod mqtt;
+mod passwords;
 mod permissions;
 mod quota;
 mod resolver;
@@ -28,6 +30,7 @@ use crate::status::Verdict;
 
 pub(crate) use former::Looked;
 pub use ledgers::Ledgers;
+pub use passwords::Password;
 
 /// What signing and publishing claims needs.
 #[derive(Clone, Copy)]

@@ -7,12 +7,12 @@ use crate::bootstrap::RootsError;
 use crate::broker::{Broker, Caller};
 use crate::dereference::{DereferenceError, Place, dereference};
 use crate::environment::Environment;
-use crate::identities::{Registry, accounts, usage, users};
+use crate::identities::{Registry, accounts, mqtt, usage, users};
 use crate::observe::{Listings, Observer};
 use crate::owner::OwnerId;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
-use crate::status::{Verdict, sync_status};
+use crate::status::{Verdict, mqtt_condition, sync_status};
 use crate::validate::{Validated, ValidatedAccount, ValidatedAsset, validate};
 
 /// What judging a resource needs.
@@ -42,6 +42,8 @@ struct Judged {
     verdict: Verdict,
     diff: Vec<FieldDiff>,
     status: Status,
+    /// Of an Account whose cluster stores MQTT sessions.
+    mqtt: Option<Result<(), mqtt::Unavailable>>,
 }
 
 impl Judged {
@@ -50,6 +52,7 @@ impl Judged {
             verdict,
             diff: Vec::new(),
             status: Status::User(status),
+            mqtt: None,
         }
     }
 
@@ -58,6 +61,7 @@ impl Judged {
             verdict,
             diff: Vec::new(),
             status: Status::empty(kind),
+            mqtt: None,
         }
     }
 }
@@ -87,6 +91,11 @@ fn outcome(
         before,
         environment.now(),
     );
+    let generation = resource.metadata().generation;
+    let mqtt = judged
+        .mqtt
+        .map(|mqtt| mqtt_condition(mqtt, generation, before, environment.now()));
+    status.sync_mut().conditions.extend(mqtt);
     let outcome = Outcome {
         id: resource.id(),
         status,
@@ -178,10 +187,17 @@ impl Judge<'_> {
             let before = before.and_then(|status| status.usage.as_ref());
             reconciled.status.usage = usage::follow(registry, wanted, before).await;
         }
+        let mqtt = match reconciled.limits.zip(registry.resources.mqtt_replicas()) {
+            Some((limits, replicas)) => {
+                Some(mqtt::check(registry, wanted, &limits, replicas).await)
+            }
+            None => None,
+        };
         Judged {
             verdict: reconciled.verdict,
             diff: reconciled.diff,
             status: Status::Account(reconciled.status),
+            mqtt,
         }
     }
 
@@ -236,6 +252,7 @@ impl Judge<'_> {
             verdict: reconciled.verdict,
             diff: reconciled.diff,
             status: reconciled.status,
+            mqtt: None,
         }
     }
 }

@@ -42,7 +42,7 @@ pub use bootstrap::{Bootstrap, Roots, RootsError, system_creds};
 pub use broker::{Broker, Caller, RequestError, Servers, Tls, call};
 pub use environment::Environment;
 pub use export::{Export, Exported, Target, export};
-pub use identities::Ledgers;
+pub use identities::{Ledgers, Password};
 pub use judge::{Obstacle, held_up};
 pub use keys::{Directory, Entry, KeyStore, KeyStoreError, Secret};
 pub use owner::{APPLIED_KEY, OWNER_KEY, OwnerId};

@@ -30,6 +30,11 @@ pub trait Lookup: Send + Sync {
         false
     }
 
+    /// Replicas of a new stream for MQTT sessions, if the cluster has an MQTT listener and stores its sessions.
+    fn mqtt_replicas(&self) -> Option<u16> {
+        None
+    }
+
     /// Whether the cluster allows Accounts of a namespace.
     fn admits(&self, _namespace: &str) -> bool {
         true
@@ -45,6 +50,8 @@ pub trait Lookup: Send + Sync {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ResourceSet {
     resources: BTreeMap<ResourceId, Resource>,
+    /// See [`Lookup::mqtt_replicas`].
+    pub mqtt_replicas: Option<u16>,
 }
 
 impl ResourceSet {
@@ -90,6 +97,10 @@ impl Lookup for ResourceSet {
     fn find(&self, id: &ResourceId) -> Option<Resource> {
         self.get(id).cloned()
     }
+
+    fn mqtt_replicas(&self) -> Option<u16> {
+        self.mqtt_replicas
+    }
 }
 
 impl FromIterator<Resource> for ResourceSet {
@@ -97,6 +108,7 @@ impl FromIterator<Resource> for ResourceSet {
         let by_id = |resource: Resource| (resource.id(), resource);
         ResourceSet {
             resources: resources.into_iter().map(by_id).collect(),
+            mqtt_replicas: None,
         }
     }
 }

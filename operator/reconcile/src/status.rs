@@ -3,12 +3,13 @@
 #[cfg(test)]
 mod tests;
 
-use api::status::{CONFLICT, DRIFTED, READY, RECONCILING, STALLED, SYNCED};
+use api::status::{CONFLICT, DRIFTED, MQTT_AVAILABLE, READY, RECONCILING, STALLED, SYNCED};
 use api::{FieldDiff, SyncStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::broker::RequestError;
+use crate::identities::mqtt::Unavailable;
 use crate::plan::Blocked;
 use crate::report::Action;
 
@@ -109,6 +110,51 @@ struct Say {
     message: String,
 }
 
+impl Say {
+    fn condition(
+        self,
+        generation: Option<i64>,
+        before: Option<&SyncStatus>,
+        now: Timestamp,
+    ) -> Condition {
+        let mut earlier = before.into_iter().flat_map(|before| &before.conditions);
+        let same = earlier.find(|found| found.type_ == self.type_ && found.status == self.status);
+        Condition {
+            type_: self.type_.to_owned(),
+            status: self.status.to_owned(),
+            reason: self.reason.to_owned(),
+            message: self.message,
+            observed_generation: generation,
+            last_transition_time: same
+                .map_or(Time(now), |found| found.last_transition_time.clone()),
+        }
+    }
+}
+
+/// It does not affect `Ready`: most accounts of a cluster may have no use for MQTT.
+pub(crate) fn mqtt_condition(
+    checked: Result<(), Unavailable>,
+    generation: Option<i64>,
+    before: Option<&SyncStatus>,
+    now: Timestamp,
+) -> Condition {
+    let (status, reason, message) = match checked {
+        Ok(()) => (
+            "True",
+            "LimitsSufficient",
+            "the account's JetStream limits allow MQTT sessions".to_owned(),
+        ),
+        Err(Unavailable { reason, message }) => ("False", reason, message),
+    };
+    let say = Say {
+        type_: MQTT_AVAILABLE,
+        status,
+        reason,
+        message,
+    };
+    say.condition(generation, before, now)
+}
+
 /// The common part of the status, after the one that was reported before.
 pub(crate) fn sync_status(
     verdict: &Verdict,
@@ -123,22 +169,8 @@ pub(crate) fn sync_status(
         && before.is_some_and(|before| {
             before.observed_generation == generation && before.is_true(SYNCED)
         });
-    let earlier = |type_: &str| {
-        let before = before?;
-        before.conditions.iter().find(|found| found.type_ == type_)
-    };
-    let conditions = conditions(verdict).into_iter().map(|say| {
-        let same = earlier(say.type_).filter(|found| found.status == say.status);
-        Condition {
-            type_: say.type_.to_owned(),
-            status: say.status.to_owned(),
-            reason: say.reason.to_owned(),
-            message: say.message,
-            observed_generation: generation,
-            last_transition_time: same
-                .map_or(Time(now), |found| found.last_transition_time.clone()),
-        }
-    });
+    let conditions = conditions(verdict).into_iter();
+    let conditions = conditions.map(|say| say.condition(generation, before, now));
     SyncStatus {
         observed_generation: generation,
         conditions: conditions.collect(),

@@ -16,7 +16,7 @@ use crate::dereference::{AckCeilings, Place, References};
 
 pub(crate) use account::{Exporter, Signing, Turns, ValidatedAccount, export_kind};
 pub(crate) use consumer::complete as complete_consumer;
-pub(crate) use user::{Proof, ValidatedUser, user_limits};
+pub(crate) use user::{Life, Proof, ValidatedUser, user_limits};
 
 /// The shortest age and duplicate window that servers accept.
 const SHORTEST: Duration = Duration::from_nanos(100_000_000);

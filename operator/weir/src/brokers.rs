@@ -25,6 +25,8 @@ pub const SIZES: [u16; 3] = [1, BROKERS, BROKERS_MAX];
 /// Between the client port and the cluster port of one broker, and the monitoring port.
 const CLUSTER_PORT_OFFSET: u16 = 2000;
 const MONITOR_PORT_OFFSET: u16 = 4000;
+/// The same for the MQTT port, by default. Not 1883, where an MQTT broker of the machine may listen.
+const MQTT_PORT_OFFSET: u16 = 50;
 /// How long a broker has for handing over and writing out before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often it is checked that all brokers run.
@@ -54,6 +56,8 @@ pub struct Layout<'a> {
     pub data: &'a Path,
     pub replicas: u16,
     pub first_port: u16,
+    /// Of the first broker, if they serve MQTT.
+    pub mqtt_port: Option<u16>,
     pub settings: Settings,
 }
 
@@ -86,7 +90,35 @@ pub fn check_port(first_port: u16, replicas: u16) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The first MQTT port: that of `--mqtt-port`, where 0 means none, else one derived from a checked `first_port`.
+pub fn mqtt_port(flag: Option<u16>, first_port: u16, replicas: u16) -> anyhow::Result<Option<u16>> {
+    let port = match flag {
+        None => return Ok(Some(first_port + MQTT_PORT_OFFSET)),
+        Some(0) => return Ok(None),
+        Some(port) => port,
+    };
+    let offsets = [0, CLUSTER_PORT_OFFSET, MONITOR_PORT_OFFSET];
+    let is_apart = offsets
+        .iter()
+        .all(|offset| port.abs_diff(first_port + offset) >= replicas);
+    ensure!(
+        is_apart && port.checked_add(replicas - 1).is_some(),
+        "--mqtt-port {port} must begin a range of {replicas} ports apart from the client, route and monitoring ports"
+    );
+    Ok(Some(port))
+}
+
 impl Layout<'_> {
+    pub fn mqtt_urls(&self) -> Vec<String> {
+        let ports = self
+            .mqtt_port
+            .iter()
+            .flat_map(|first| (0..self.replicas).map(move |index| first + index));
+        ports
+            .map(|port| format!("mqtt://127.0.0.1:{port}"))
+            .collect()
+    }
+
     pub fn client_urls(&self) -> Vec<String> {
         self.ports()
             .map(|port| format!("nats://127.0.0.1:{port}"))
@@ -135,6 +167,17 @@ impl Layout<'_> {
             bootstrap.system_account_token,
         );
         text.push_str(&self.settings.server);
+        if let Some(first) = self.mqtt_port {
+            let options = self
+                .settings
+                .mqtt
+                .statements(self.replicas, None)
+                .join("\n");
+            text.push_str(&format!(
+                "mqtt {{\nlisten: \"127.0.0.1:{}\"\n{options}\n}}\n",
+                first + index
+            ));
+        }
         if self.replicas > 1 {
             let routes: Vec<String> = self
                 .ports()
@@ -233,7 +276,7 @@ impl Broker {
         let last = log.lines().last().unwrap_or("its log is empty");
         if self.failures >= MAX_FAILURES {
             bail!(
-                "broker {} keeps exiting ({status}): {last}\nsee {}; if its port is in use, choose another with --port",
+                "broker {} keeps exiting ({status}): {last}\nsee {}; if its port is in use, choose another with --port or --mqtt-port",
                 self.name,
                 self.log.display()
             );
@@ -300,6 +343,22 @@ mod tests {
             (61_534, 3, false),
         ] {
             assert_eq!(check_port(port, replicas).is_ok(), fits, "{port}");
+        }
+    }
+
+    #[test]
+    fn mqtt_ports_exist_and_overlap_no_others() {
+        let port = |flag| mqtt_port(flag, 4222, 3).ok();
+        assert_eq!(port(None), Some(Some(4272)));
+        assert_eq!(port(Some(0)), Some(None));
+        for (first, fits) in [
+            (4219, true),
+            (4220, false),
+            (8224, false),
+            (65_533, true),
+            (65_534, false),
+        ] {
+            assert_eq!(port(Some(first)), fits.then_some(Some(first)), "{first}");
         }
     }
 

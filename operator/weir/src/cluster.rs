@@ -2,19 +2,20 @@
 
 use std::mem::take;
 
-use api::cluster::{JetStream, LogLevel};
+use api::cluster::{JetStream, LogLevel, MqttListener};
 use api::{ClusterSpec, Duration, Quantity};
 use serde_json::{Value, json};
 
 use crate::brokers::SIZES;
 
 /// Fields of which only some parts may apply, so that the ignored parts are named.
-const MIXED: [&str; 6] = [
+const MIXED: [&str; 7] = [
     "jetstream",
     "serverTags",
     "listeners",
     "listeners.client",
     "listeners.cluster",
+    "listeners.mqtt",
     "pools",
 ];
 
@@ -31,6 +32,8 @@ pub struct Settings {
     pub server: String,
     /// For the `jetstream` block.
     pub jetstream: String,
+    /// Without TLS and exposure.
+    pub mqtt: MqttListener,
 }
 
 /// What applies locally, and notes on the rest.
@@ -47,10 +50,11 @@ pub fn localize(name: String, mut spec: ClusterSpec) -> (LocalCluster, Vec<Strin
             "{wanted} replicas become {replicas}: a local cluster has 1, 3 or 5 brokers"
         ));
     }
-    // Both take what they use out of the spec.
+    // These take what they use out of the spec.
     let settings = Settings {
         server: server_settings(&mut spec),
         jetstream: jetstream_settings(&mut spec.jetstream),
+        mqtt: mqtt_settings(&mut spec),
     };
     let defaults: ClusterSpec = serde_json::from_value(json!({})).unwrap_or_default();
     spec.replicas = defaults.replicas;
@@ -104,6 +108,19 @@ fn jetstream_settings(jetstream: &mut JetStream) -> String {
         text += &format!("limits {{\n{limits}}}\n");
     }
     text
+}
+
+fn mqtt_settings(spec: &mut ClusterSpec) -> MqttListener {
+    let mut local = spec.listeners.mqtt.take().unwrap_or_default();
+    let ignored = MqttListener {
+        tls: local.tls.take(),
+        expose: local.expose.take(),
+        // There are no leafnodes that would lead to another domain.
+        js_domain: local.js_domain.take(),
+        ..MqttListener::default()
+    };
+    spec.listeners.mqtt = Some(ignored).filter(|ignored| *ignored != MqttListener::default());
+    local
 }
 
 fn lines<const N: usize>(options: [(&str, Value); N]) -> String {
@@ -174,7 +191,7 @@ mod tests {
         let (cluster, notes) = local(
             "logLevel: Debug, limits: {maxPayload: 2Mi}, storage: {size: 7Gi}, serverTags: {static: [ssd]}, \
              jetstream: {domain: hub, encryption: {secretName: a}, limits: {duplicateWindow: 1s}}, \
-             listeners: {client: {tls: {secretName: a}}}",
+             listeners: {client: {tls: {secretName: a}}, mqtt: {tls: {secretName: a}, maxAckPending: 7}}",
         );
         assert_eq!(
             cluster.settings.server,
@@ -186,7 +203,13 @@ mod tests {
         );
         assert_eq!(
             notes,
-            ["ignored outside Kubernetes: jetstream.encryption, listeners.client.tls, storage"]
+            [
+                "ignored outside Kubernetes: jetstream.encryption, listeners.client.tls, listeners.mqtt.tls, storage"
+            ]
+        );
+        assert_eq!(
+            cluster.settings.mqtt.statements(5, None),
+            ["max_ack_pending: 7", "stream_replicas: 3"]
         );
     }
 }

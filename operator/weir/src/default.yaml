@@ -16,3 +16,12 @@ metadata:
 spec:
   accountRef:
     name: default
+---
+apiVersion: weir.dev/v1alpha1
+kind: User
+metadata:
+  name: device
+spec:
+  accountRef:
+    name: default
+  authMethod: Password

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use api::status::MQTT_AVAILABLE;
 use api::user::AuthMethod;
-use api::{Resource, ResourceId};
-use reconcile::{Directory, Entry, KeyStore, Outcome, Report, ResourceSet};
+use api::{Resource, ResourceId, User};
+use reconcile::{Directory, Entry, KeyStore, Outcome, Report, ResourceSet, Status, account_id};
 
 use crate::brokers::Layout;
 use crate::watch::REMOVAL_DELAY;
@@ -27,7 +28,7 @@ pub fn welcome(
     layout: &Layout<'_>,
     keys: &Directory,
     system: &Path,
-    set: &ResourceSet,
+    (set, report): (&ResourceSet, &Report),
     is_default: bool,
 ) -> String {
     let servers = layout.client_urls().join(",");
@@ -37,6 +38,10 @@ pub fn welcome(
         if layout.replicas == 1 { "" } else { "s" },
         layout.monitor_url(),
     );
+    let mqtt = layout.mqtt_urls();
+    if !mqtt.is_empty() {
+        text.push_str(&format!("  mqtt         {}\n", mqtt.join(",")));
+    }
     let users = set.iter().filter_map(|resource| match resource {
         Resource::User(user) => Some((resource.id(), user.spec.auth_method)),
         _ => None,
@@ -65,7 +70,81 @@ pub fn welcome(
                 .map(|command| format!("{} {command}\n", nats(creds))),
         );
     }
-    text + &nats(&system.display().to_string()) + " server list\n"
+    text += &(nats(&system.display().to_string()) + " server list\n");
+    let mut devices = devices(set);
+    let login = devices.find_map(|(id, user)| mqtt_login(id, user, keys, report));
+    if let Some((port, (login, filter))) = layout.mqtt_port.zip(login) {
+        text += &format!("    mosquitto_sub -h 127.0.0.1 -p {port} {login} -t {filter} -v\n");
+    }
+    text
+}
+
+/// The Users that MQTT clients can log in as.
+fn devices(set: &ResourceSet) -> impl Iterator<Item = (ResourceId, &User)> {
+    set.iter().filter_map(|resource| match resource {
+        Resource::User(user)
+            if matches!(
+                user.spec.auth_method,
+                AuthMethod::Password | AuthMethod::Bearer
+            ) =>
+        {
+            Some((resource.id(), &**user))
+        }
+        _ => None,
+    })
+}
+
+/// Flags with a User's credentials, which read the password from its file, and a topic filter that it may subscribe to.
+fn mqtt_login(
+    id: ResourceId,
+    user: &User,
+    keys: &Directory,
+    report: &Report,
+) -> Option<(String, String)> {
+    let outcome = report.outcomes.iter().find(|outcome| outcome.id == id)?;
+    let Status::User(status) = &outcome.status else {
+        return None;
+    };
+    let file = shell_word(&keys.place(&entry(id, user.spec.auth_method)));
+    let reader = match user.spec.auth_method {
+        AuthMethod::Password => "grep ^SU",
+        _ => "cat",
+    };
+    let login = format!(
+        "-u {} -P \"$({reader} {file})\"",
+        status.account_key.as_ref()?
+    );
+    let permissions = user.spec.permissions.as_ref();
+    let allowed = permissions.and_then(|it| it.subscribe.as_ref()?.allow.as_ref()?.last());
+    let subject = allowed
+        .and_then(|rule| rule.split(' ').next())
+        .unwrap_or(">");
+    let levels: Vec<&str> = subject
+        .split('.')
+        .map(|token| match token {
+            "*" => "+",
+            ">" => "#",
+            token => token,
+        })
+        .collect();
+    Some((login, shell_word(&levels.join("/"))))
+}
+
+/// Why MQTT does not work in Accounts that have a User with a password.
+pub fn mqtt_notes(set: &ResourceSet, report: &Report) -> Vec<String> {
+    let has_device = |account: &ResourceId| {
+        devices(set).any(|(id, user)| {
+            user.spec.auth_method == AuthMethod::Password
+                && account_id(&id.namespace, &user.spec.account_ref) == *account
+        })
+    };
+    let notes = report.outcomes.iter().filter_map(|outcome| {
+        let mut conditions = outcome.sync().conditions.iter();
+        let found =
+            conditions.find(|found| found.type_ == MQTT_AVAILABLE && found.status == "False")?;
+        has_device(&outcome.id).then(|| format!("{}: {}", outcome.id, found.message))
+    });
+    notes.collect()
 }
 
 /// Quotes a path for a command that is pasted into a shell.
@@ -99,7 +178,7 @@ fn entry(user: ResourceId, method: AuthMethod) -> Entry {
         namespace, name, ..
     } = user;
     match method {
-        AuthMethod::Jwt => Entry::UserCreds { namespace, name },
+        AuthMethod::Jwt | AuthMethod::Password => Entry::UserCreds { namespace, name },
         AuthMethod::NKey | AuthMethod::Bearer => Entry::UserToken { namespace, name },
     }
 }

@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Args, Clone)]
 pub struct Options {
-    /// Manifests in YAML or JSON: files, directories, or - for stdin. Default: one account with JetStream and one user.
+    /// Manifests in YAML or JSON: files, directories, or - for stdin. Default: one account with JetStream, a NATS user and an MQTT user.
     #[arg(value_name = "PATH")]
     files: Vec<PathBuf>,
     /// Same as PATH, as in `kubectl apply -f`.
@@ -52,6 +52,9 @@ pub struct Options {
     /// Client port of the first broker; the others use the next ports. Routes use each port + 2000, monitoring + 4000.
     #[arg(long, default_value_t = 4222)]
     port: u16,
+    /// MQTT port of the first broker; the others use the next ports. 0 disables MQTT. Default: the client port + 50.
+    #[arg(long, value_name = "PORT")]
+    mqtt_port: Option<u16>,
     /// Reconcile once, stop the brokers and exit; the exit status is non-zero if a resource fails.
     #[arg(long)]
     once: bool,
@@ -88,6 +91,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         eprintln!("note: using {replicas} replicas instead of the Cluster's {declared}: {reason}");
     }
     brokers::check_port(options.port, replicas)?;
+    let mqtt_port = brokers::mqtt_port(options.mqtt_port, options.port, replicas)?;
     std::fs::create_dir_all(&options.data)
         .with_context(|| format!("cannot create data directory {}", options.data.display()))?;
     let data = options.data.canonicalize()?;
@@ -98,6 +102,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         data: &data,
         replicas,
         first_port: options.port,
+        mqtt_port,
         settings: cluster.clone().unwrap_or_default().settings,
     };
     let roots = roots(&keys, &layout, &environment).await?;
@@ -186,7 +191,12 @@ impl Session {
         let mut welcomed = false;
         let mut pause = RETRY_MIN;
         let mut told = String::new();
+        let mqtt = layout
+            .mqtt_port
+            .and(layout.settings.mqtt.local_replicas(layout.replicas, None));
+        let mut noted = Vec::new();
         loop {
+            self.manifests.set.mqtt_replicas = mqtt;
             let report = self.reconciler.reconcile(&self.manifests.set).await;
             print(notice::changes(&report))?;
             for outcome in report.outcomes.iter().filter(|outcome| outcome.is_gone) {
@@ -200,11 +210,17 @@ impl Session {
             if do_answer && is_worth_telling && !welcomed {
                 welcomed = true;
                 let set = &self.manifests.set;
-                print(notice::welcome(layout, keys, &self.system, set, self.is_default) + "\n")?;
+                print(
+                    notice::welcome(layout, keys, &self.system, (set, &report), self.is_default)
+                        + "\n",
+                )?;
                 if !self.once {
                     print("Press Ctrl-C to stop; data is kept.\n")?;
                 }
             }
+            let notes = notice::mqtt_notes(&self.manifests.set, &report);
+            eprint!("{}", notice::notes(&notes, &noted));
+            noted = notes;
             if self.once
                 && let Some(outcome) = self.ended(&report, may_pass, began)
             {
@@ -286,6 +302,7 @@ mod tests {
             data: data.path(),
             replicas: 1,
             first_port: 4222,
+            mqtt_port: None,
             settings: Default::default(),
         };
         let environment = Environment::system();

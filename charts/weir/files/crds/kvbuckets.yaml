@@ -349,7 +349,9 @@ spec:
                 minimum: 0.0
                 type: integer
               conditions:
-                description: 'Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`.'
+                description: |-
+                  Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`. An Account whose Cluster
+                  stores MQTT sessions also has `MqttAvailable`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -6,23 +6,14 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use async_nats::jetstream::{self, message::PublishMessage};
 use futures::StreamExt;
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use serde_json::{Value, json};
 
 use super::Outcome;
-use super::install::helm_install;
-use crate::objects::{CLUSTER, Kind, LATER, Objects, SOON, STREAM, USER, wait};
-use crate::programs::kubectl;
-use crate::publishing;
+use super::site::Site;
+use crate::objects::{CLUSTER, LATER, SOON, STREAM, USER, wait};
 use crate::world::{World, identities};
 
 const LINKS: &str = "LinksConnected";
-
-/// Examples in a namespace of their own.
-struct Site<'a> {
-    world: &'a World,
-    namespace: &'static str,
-}
 
 pub async fn edge(world: &mut World) -> anyhow::Result<Outcome> {
     let site = Site::new(world, "edge", &["hub", "edge"]).await?;
@@ -112,7 +103,12 @@ pub async fn gateway(world: &mut World) -> anyhow::Result<Outcome> {
     }
     site.crosses_regions().await?;
 
-    site.gateway_certificate().await?;
+    // One Secret for both regions.
+    let hosts = ["east", "west"].map(|region| {
+        let brokers = format!("*.{region}-servers.{}.svc", site.namespace);
+        [format!("{region}-gateway"), brokers]
+    });
+    site.certificate("gateway-tls", hosts.concat()).await?;
     let tls = json!({"gateway": {"tls": {"secretName": "gateway-tls"}}});
     for region in ["east", "west"] {
         site.change(region, tls.clone()).await?;
@@ -131,50 +127,10 @@ pub async fn gateway(world: &mut World) -> anyhow::Result<Outcome> {
     ))
 }
 
-impl<'a> Site<'a> {
-    async fn new(
-        world: &'a World,
-        namespace: &'static str,
-        examples: &[&str],
-    ) -> anyhow::Result<Site<'a>> {
-        // For all namespaces, whatever was shown before.
-        helm_install(world, &[]).await?;
-        kubectl(&["create", "namespace", namespace]).await?;
-        let site = Site { world, namespace };
-        for example in examples {
-            let file = world.path(&format!("examples/{example}.yaml"));
-            site.kubectl(&["apply", "-f", &file]).await?;
-        }
-        for kind in [CLUSTER, USER, STREAM] {
-            for name in site.objects(kind).names().await? {
-                site.objects(kind).ready(LATER, &name).await;
-            }
-        }
-        Ok(site)
-    }
-
-    fn objects(&self, kind: Kind) -> Objects {
-        Objects::new(&self.world.client, kind, self.namespace)
-    }
-
-    async fn kubectl(&self, arguments: &[&str]) -> anyhow::Result<String> {
-        kubectl(&[arguments, &["--namespace", self.namespace]].concat()).await
-    }
-
-    async fn change(&self, cluster: &str, spec: Value) -> anyhow::Result<()> {
-        let clusters = self.objects(CLUSTER);
-        clusters.patch(cluster, json!({ "spec": spec })).await
-    }
-
+impl Site<'_> {
     async fn linked(&self, cluster: &str) {
         let clusters = self.objects(CLUSTER);
         clusters.says(SOON, cluster, LINKS, "Connected").await;
-    }
-
-    async fn connect(&self, cluster: &str, user: &str) -> async_nats::Client {
-        let client = &self.world.client;
-        let connecting = async || publishing::connect(client, self.namespace, cluster, user).await;
-        wait(SOON, &format!("{user} connects to {cluster}"), connecting).await
     }
 
     async fn crosses_regions(&self) -> anyhow::Result<()> {
@@ -191,39 +147,6 @@ impl<'a> Site<'a> {
             .await;
         }
         Ok(())
-    }
-
-    /// One Secret for both regions.
-    async fn gateway_certificate(&self) -> anyhow::Result<()> {
-        let mut authority = CertificateParams::new(Vec::new())?;
-        authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let name = &mut authority.distinguished_name;
-        name.push(rcgen::DnType::CommonName, "gateways");
-        let (authority_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
-        let root = authority.self_signed(&authority_key)?;
-        let hosts = ["east", "west"].map(|region| {
-            let brokers = format!("*.{region}-servers.{}.svc", self.namespace);
-            [format!("{region}-gateway"), brokers]
-        });
-        let issuer = Issuer::new(authority, authority_key);
-        let certificate = CertificateParams::new(hosts.concat())?.signed_by(&key, &issuer)?;
-        self.kubectl(&[
-            "create",
-            "secret",
-            "generic",
-            "gateway-tls",
-            &format!("--from-literal=ca.crt={}", root.pem()),
-            &format!("--from-literal=tls.crt={}", certificate.pem()),
-            &format!("--from-literal=tls.key={}", key.serialize_pem()),
-        ])
-        .await
-        .map(drop)
-    }
-
-    async fn remove(self) -> anyhow::Result<()> {
-        kubectl(&["delete", "namespace", self.namespace, "--wait=false"])
-            .await
-            .map(drop)
     }
 }
 

@@ -193,6 +193,10 @@ pub struct NetworkPolicy {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub monitor_from: Vec<NetworkPolicyPeer>,
+    /// Peers that may connect to the MQTT port. Default: as `clientsFrom`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub mqtt_from: Vec<NetworkPolicyPeer>,
     /// Peers that may connect to the leafnode port. Default: all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
@@ -261,6 +265,7 @@ impl Default for NetworkPolicy {
             enabled: true,
             clients_from: Vec::new(),
             monitor_from: Vec::new(),
+            mqtt_from: Vec::new(),
             leafnodes_from: Vec::new(),
             gateways_from: Vec::new(),
         }

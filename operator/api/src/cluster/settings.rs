@@ -6,7 +6,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ClientTls, Expose, LeafnodeListener, RouteTls};
+use super::{ClientTls, Expose, LeafnodeListener, MqttListener, RouteTls};
 use crate::{Duration, Quantity, quantity};
 
 /// Tags of servers, by which streams are placed.
@@ -165,6 +165,10 @@ pub struct Listeners {
     /// WebSocket listener, for clients such as browsers, on port 8080. Default: disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub websocket: Option<WebSocketListener>,
+    /// MQTT listener, on port 1883, or 8883 with TLS, behind the Service `CLUSTER-mqtt`. It also enables MQTT on the
+    /// WebSocket listener, at the path `/mqtt`. Default: disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mqtt: Option<MqttListener>,
     /// Leafnode listener, on port 7422. It accepts only Users whose `limits.allowedConnectionTypes` lists `LEAFNODE`.
     /// Default: disabled.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -138,6 +138,19 @@ pub struct Endpoints {
     /// Node port of the WebSocket listener, if it is exposed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub websocket_node_port: Option<i32>,
+    /// MQTT URL inside Kubernetes, if the listener is enabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mqtt: Option<String>,
+    /// MQTT URLs outside Kubernetes, once the load balancer has addresses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub mqtt_external: Vec<String>,
+    /// Node port of the MQTT listener, if it is exposed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mqtt_node_port: Option<i32>,
+    /// URL for MQTT over WebSocket inside Kubernetes, if both listeners are enabled. Outside, add `/mqtt` to
+    /// `websocketExternal`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mqtt_websocket: Option<String>,
     /// Leafnode URL inside Kubernetes, if the listener is enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leafnode: Option<String>,
@@ -162,7 +175,7 @@ pub struct Endpoints {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CertificateStatus {
-    /// Listener that presents the certificate: `client`, `cluster`, `websocket`, `leafnode` or `gateway`.
+    /// Listener that presents the certificate: `client`, `cluster`, `websocket`, `mqtt`, `leafnode` or `gateway`.
     pub listener: String,
     /// Name of the Secret that holds the certificate.
     pub secret_name: String,

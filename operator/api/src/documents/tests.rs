@@ -316,7 +316,10 @@ fn rules_are_judged_as_api_servers_do() {
     let key = format!("U{}", "A".repeat(55));
     of_user("authMethod: NKey", "must be set together");
     of_user(&format!("publicKey: {key}"), "must be set together");
-    of_user("authMethod: Password", "is not one of JWT, NKey, Bearer");
+    of_user(
+        "authMethod: Token",
+        "is not one of JWT, NKey, Bearer, Password",
+    );
     of_user("limits: {timeZone: Europe/Berlin}", "allowedTimes");
     of_user(
         "limits: {allowedTimes: [{start: '8', end: '9'}]}",

@@ -53,8 +53,9 @@ pub struct ExtraKey {
     /// Name of the additional key.
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[-._a-zA-Z0-9]+$"))]
     pub key: String,
-    /// Entry to copy: `user.creds` (with `authMethod: JWT`), `user.jwt` (with any other), `url`, or `ca.crt` (only with
-    /// TLS).
+    /// Entry to copy: `user.creds` (with `authMethod: JWT` or `Password`), `user.jwt` (with any other), `username` or
+    /// `password` (with `Password`), `url`, `ca.crt`, `mqtt-url` or `mqtt-ca.crt`. An entry that the Secret lacks is not
+    /// copied.
     pub from: SecretEntry,
 }
 
@@ -73,4 +74,16 @@ pub enum SecretEntry {
     /// Who signs the servers' certificates; not there without TLS.
     #[serde(rename = "ca.crt")]
     Authorities,
+    /// With `authMethod: Password`.
+    #[serde(rename = "username")]
+    Username,
+    /// With `authMethod: Password`.
+    #[serde(rename = "password")]
+    Password,
+    /// Where MQTT clients connect.
+    #[serde(rename = "mqtt-url")]
+    MqttUrl,
+    /// Who signs the MQTT listener's certificate.
+    #[serde(rename = "mqtt-ca.crt")]
+    MqttAuthorities,
 }

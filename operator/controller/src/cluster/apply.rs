@@ -28,6 +28,7 @@ pub struct Applied {
     pub stateful_sets: Vec<StatefulSet>,
     pub client_service: Service,
     pub websocket_service: Option<Service>,
+    pub mqtt_service: Option<Service>,
     pub leafnode_service: Option<Service>,
     pub gateway_service: Option<Service>,
     /// What somebody had changed or deleted, in sentences.
@@ -87,6 +88,7 @@ pub async fn apply(
         route_ca,
         client_service,
         websocket_service,
+        mqtt_service,
         leafnode_service,
         gateway_service,
         servers_service,
@@ -117,6 +119,7 @@ pub async fn apply(
     let websocket_service = to
         .service(websocket_service, names::websocket_service)
         .await?;
+    let mqtt_service = to.service(mqtt_service, names::mqtt_service).await?;
     let leafnode_service = to
         .service(leafnode_service, names::leafnode_service)
         .await?;
@@ -141,6 +144,7 @@ pub async fn apply(
         stateful_sets: applied,
         client_service,
         websocket_service,
+        mqtt_service,
         leafnode_service,
         gateway_service,
         repaired: to.repaired,

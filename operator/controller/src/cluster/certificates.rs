@@ -35,6 +35,7 @@ pub enum Listener {
     Client,
     Cluster,
     WebSocket,
+    Mqtt,
     Leafnode,
     Gateway,
 }
@@ -188,10 +189,11 @@ fn usable<'a>(
 }
 
 impl Listener {
-    pub const ALL: [Listener; 5] = [
+    pub const ALL: [Listener; 6] = [
         Listener::Client,
         Listener::Cluster,
         Listener::WebSocket,
+        Listener::Mqtt,
         Listener::Leafnode,
         Listener::Gateway,
     ];
@@ -202,6 +204,7 @@ impl Listener {
             Listener::Client => "listeners.client.tls",
             Listener::Cluster => "listeners.cluster.tls",
             Listener::WebSocket => "listeners.websocket.tls",
+            Listener::Mqtt => "listeners.mqtt.tls",
             Listener::Leafnode => "listeners.leafnode.tls",
             Listener::Gateway => "gateway.tls",
         }
@@ -213,6 +216,7 @@ impl Listener {
             Listener::Client => "client",
             Listener::Cluster => "cluster",
             Listener::WebSocket => "websocket",
+            Listener::Mqtt => "mqtt",
             Listener::Leafnode => "leafnode",
             Listener::Gateway => "gateway",
         }
@@ -224,6 +228,7 @@ impl Listener {
             Listener::Client => Some(names::CLIENT_TLS_PATH),
             Listener::Cluster => None,
             Listener::WebSocket => Some(names::WEBSOCKET_TLS_PATH),
+            Listener::Mqtt => Some(names::MQTT_TLS_PATH),
             Listener::Leafnode => Some(names::LEAFNODE_TLS_PATH),
             Listener::Gateway => Some(names::GATEWAY_TLS_PATH),
         }
@@ -237,7 +242,7 @@ impl Listener {
         let named = match self {
             Listener::Cluster => spec.listeners.cluster.tls.as_ref()?.secret_name.as_ref(),
             Listener::Gateway => spec.gateway.as_ref()?.tls.as_ref()?.secret_name.as_ref(),
-            Listener::Client | Listener::WebSocket | Listener::Leafnode => {
+            Listener::Client | Listener::WebSocket | Listener::Mqtt | Listener::Leafnode => {
                 self.of_clients(spec)?.secret_name.as_ref()
             }
         };
@@ -253,7 +258,7 @@ impl Listener {
         match self {
             Listener::Cluster => spec.listeners.cluster.tls.as_ref()?.issuer_ref.as_ref(),
             Listener::Gateway => spec.gateway.as_ref()?.tls.as_ref()?.issuer_ref.as_ref(),
-            Listener::Client | Listener::WebSocket | Listener::Leafnode => {
+            Listener::Client | Listener::WebSocket | Listener::Mqtt | Listener::Leafnode => {
                 self.of_clients(spec)?.issuer_ref.as_ref()
             }
         }
@@ -264,6 +269,7 @@ impl Listener {
         match self {
             Listener::Client => listeners.client.tls.as_ref(),
             Listener::Cluster | Listener::Gateway => None,
+            Listener::Mqtt => listeners.mqtt.as_ref()?.tls.as_ref(),
             Listener::Leafnode => listeners.leafnode.as_ref()?.tls.as_ref(),
             Listener::WebSocket => listeners.websocket.as_ref()?.tls.as_ref(),
         }

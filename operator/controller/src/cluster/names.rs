@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use api::cluster::MqttListener;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 pub const CLIENT_PORT: i32 = 4222;
 pub const CLUSTER_PORT: i32 = 6222;
 pub const MONITOR_PORT: i32 = 8222;
 pub const WEBSOCKET_PORT: i32 = 8080;
+pub const MQTT_PORT: i32 = 1883;
+pub const MQTT_TLS_PORT: i32 = 8883;
 pub const LEAFNODE_PORT: i32 = 7422;
 pub const GATEWAY_PORT: i32 = 7222;
 
@@ -35,6 +38,7 @@ pub const DATA_PATH: &str = "/data";
 pub const CONFIG_PATH: &str = "/etc/weir/config";
 pub const CLIENT_TLS_PATH: &str = "/etc/weir/tls/client";
 pub const WEBSOCKET_TLS_PATH: &str = "/etc/weir/tls/websocket";
+pub const MQTT_TLS_PATH: &str = "/etc/weir/tls/mqtt";
 pub const LEAFNODE_TLS_PATH: &str = "/etc/weir/tls/leafnode";
 pub const GATEWAY_TLS_PATH: &str = "/etc/weir/tls/gateway";
 /// Begins the names of the leafnode remotes' files in the configuration Secret.
@@ -108,6 +112,26 @@ pub fn servers_service(cluster: &str) -> String {
 /// Of the Service for clients that speak WebSocket, if they have one of their own.
 pub fn websocket_service(cluster: &str) -> String {
     format!("{cluster}-websocket")
+}
+
+pub fn mqtt_service(cluster: &str) -> String {
+    format!("{cluster}-mqtt")
+}
+
+pub fn mqtt_port(listener: &MqttListener) -> i32 {
+    match listener.tls {
+        Some(_) => MQTT_TLS_PORT,
+        None => MQTT_PORT,
+    }
+}
+
+pub fn mqtt_url(listener: &MqttListener, host: &str) -> String {
+    let scheme = if listener.tls.is_some() {
+        "mqtts"
+    } else {
+        "mqtt"
+    };
+    format!("{scheme}://{host}:{}", mqtt_port(listener))
 }
 
 pub fn leafnode_service(cluster: &str) -> String {

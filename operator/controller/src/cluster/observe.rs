@@ -98,6 +98,8 @@ struct Varz {
     #[serde(default)]
     websocket: Certificate,
     #[serde(default)]
+    mqtt: Certificate,
+    #[serde(default)]
     leaf: Certificate,
     #[serde(default)]
     gateway: Certificate,
@@ -229,6 +231,7 @@ impl Varz {
             (Listener::Client, &self.client),
             (Listener::Cluster, &self.cluster),
             (Listener::WebSocket, &self.websocket),
+            (Listener::Mqtt, &self.mqtt),
             (Listener::Leafnode, &self.leaf),
             (Listener::Gateway, &self.gateway),
         ];

@@ -9,7 +9,9 @@ use std::path::Path;
 
 use api::cluster::ClusterSpec;
 use serde_json::{Map, Value};
-use settings::options::{Authorization, HandshakeFirst, LeafAuthorization, Options, Tls};
+use settings::options::{
+    Authorization, HandshakeFirst, LeafAuthorization, ListenerAuthorization, Mqtt, Options, Tls,
+};
 use settings::{Problems, Source, unserved};
 
 use super::certificates::Listener;
@@ -238,6 +240,22 @@ const DECIDED: &[Decided] = &[
             let tls = certificates(websocket.tls.as_ref());
             let flags = (websocket.no_tls, websocket.compression);
             format!("{place:?} {origins:?} {tls} {flags:?}")
+        },
+    ),
+    (
+        "the listener, authorization and limits of mqtt",
+        "use the fields of listeners.mqtt",
+        |options| {
+            let mqtt = Mqtt {
+                tls: None,
+                authorization: ListenerAuthorization {
+                    timeout: None,
+                    ..options.mqtt.authorization.clone()
+                },
+                js_api_timeout: None,
+                ..options.mqtt.clone()
+            };
+            format!("{mqtt:?} {}", certificates(options.mqtt.tls.as_ref()))
         },
     ),
     (

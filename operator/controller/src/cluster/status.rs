@@ -59,9 +59,11 @@ impl Situation<'_> {
                 .rollout
                 .as_ref()
                 .map(|_| &self.route_tls.desired),
-            Listener::Client | Listener::WebSocket | Listener::Leafnode | Listener::Gateway => {
-                self.valid.certificates.of(listener)
-            }
+            Listener::Client
+            | Listener::WebSocket
+            | Listener::Mqtt
+            | Listener::Leafnode
+            | Listener::Gateway => self.valid.certificates.of(listener),
         }
     }
 }

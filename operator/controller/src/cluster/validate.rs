@@ -114,6 +114,11 @@ pub enum Invalid {
          most 24h"
     )]
     NoWindow(String),
+    #[error(
+        "listeners.mqtt.streamReplicas is {replicas}, but the cluster would have {brokers} brokers; lower it, or \
+         add brokers"
+    )]
+    MqttReplicas { replicas: u16, brokers: u16 },
     #[error("duplicate pool name {0}; pool names must be unique")]
     SamePool(String),
     #[error(
@@ -135,6 +140,7 @@ impl Invalid {
             Invalid::NoAmount { .. }
             | Invalid::NoWindow(_)
             | Invalid::TooMany(_)
+            | Invalid::MqttReplicas { .. }
             | Invalid::SamePool(_) => "InvalidSpec",
             Invalid::Settings(_) | Invalid::Config(_) => "InvalidConfig",
             Invalid::PoolInUse(_) => "PoolInUse",
@@ -163,6 +169,7 @@ pub fn validate(
     let spec = &cluster.spec;
     let name = cluster.name_any();
     let pools = pools(spec, &name, found)?;
+    check_mqtt(spec, pools.iter().map(|pool| pool.replicas).sum())?;
     let sources = Sources {
         secrets: &found.tls,
         issuance: &found.issuance,
@@ -192,6 +199,15 @@ pub fn validate(
         node_labels: found.labels_by_server(),
         name,
     })
+}
+
+fn check_mqtt(spec: &ClusterSpec, brokers: u16) -> Result<(), Invalid> {
+    let domain = spec.jetstream.domain.as_deref();
+    let mqtt = spec.listeners.mqtt.as_ref();
+    match mqtt.and_then(|mqtt| mqtt.local_replicas(brokers, domain)) {
+        Some(replicas) if replicas > brokers => Err(Invalid::MqttReplicas { replicas, brokers }),
+        _ => Ok(()),
+    }
 }
 
 fn storage_keys(spec: &ClusterSpec, found: &Found) -> Result<Option<StorageKeys>, Invalid> {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use api::User;
-use api::user::{SecretEntry, SecretTemplate};
+use api::user::{AuthMethod, SecretEntry, SecretTemplate};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use k8s_openapi::ByteString;
@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource, ResourceExt};
 use parking_lot::Mutex;
-use reconcile::{Entry, KeyStore, KeyStoreError, Secret};
+use reconcile::{Entry, KeyStore, KeyStoreError, Password, Secret};
 use serde_json::json;
 
 use super::ownership::{entries, is_key_entry};
@@ -28,6 +28,10 @@ const CREDS_KEY: &str = "user.creds";
 const TOKEN_KEY: &str = "user.jwt";
 const URL_KEY: &str = "url";
 const CA_KEY: &str = "ca.crt";
+const USERNAME_KEY: &str = "username";
+const PASSWORD_KEY: &str = "password";
+const MQTT_URL_KEY: &str = "mqtt-url";
+const MQTT_CA_KEY: &str = "mqtt-ca.crt";
 const DEFAULT_TYPE: &str = "Opaque";
 /// Names the User in a Secret into which an earlier release also wrote keys. It replaces the owner reference, by which
 /// Kubernetes would delete the keys along with the User.
@@ -42,6 +46,9 @@ pub struct Surroundings {
     pub url: String,
     /// Who signs the servers' certificates, in PEM.
     pub authorities: Option<String>,
+    pub mqtt_url: Option<String>,
+    /// Who signs the MQTT listener's certificate, in PEM.
+    pub mqtt_authorities: Option<String>,
 }
 
 /// Keeps the credentials of one User in its Secret, and leaves everything else to another store.
@@ -57,6 +64,7 @@ struct Plan {
     namespace: String,
     name: String,
     template: SecretTemplate,
+    method: AuthMethod,
     surroundings: Surroundings,
     owner: OwnerReference,
 }
@@ -217,7 +225,17 @@ impl UserSecret<'_> {
 /// Whether a Secret has keys that are no copies made by `extraKeys`.
 fn holds_keys(secret: &core::Secret) -> bool {
     let value = |name: &str| secret.data.as_ref()?.get(name);
-    let own = [CREDS_KEY, TOKEN_KEY, URL_KEY, CA_KEY].map(value);
+    let own = [
+        CREDS_KEY,
+        TOKEN_KEY,
+        URL_KEY,
+        CA_KEY,
+        USERNAME_KEY,
+        PASSWORD_KEY,
+        MQTT_URL_KEY,
+        MQTT_CA_KEY,
+    ]
+    .map(value);
     entries(secret).any(|name| is_key_entry(name) && !own.contains(&value(name)))
 }
 
@@ -228,6 +246,7 @@ impl Plan {
             namespace: user.namespace().unwrap_or_default(),
             name: template.name.clone().unwrap_or_else(|| user.name_any()),
             template,
+            method: user.spec.auth_method,
             surroundings: surroundings.clone(),
             // What the API server has, has an id.
             owner: user.owner_ref(&()).unwrap_or_default(),
@@ -247,6 +266,9 @@ impl Plan {
 
     fn build(&self, key: &'static str, credentials: ByteString) -> core::Secret {
         let bytes = |text: &str| ByteString(text.as_bytes().to_vec());
+        let password = std::str::from_utf8(&credentials.0)
+            .ok()
+            .and_then(Password::of);
         let mut data = BTreeMap::from([
             (key.to_owned(), credentials),
             (URL_KEY.to_owned(), bytes(&self.surroundings.url)),
@@ -254,8 +276,24 @@ impl Plan {
         if let Some(authorities) = &self.surroundings.authorities {
             data.insert(CA_KEY.to_owned(), bytes(authorities));
         }
+        if let Some(Password { username, password }) = password {
+            data.insert(USERNAME_KEY.to_owned(), bytes(&username));
+            data.insert(PASSWORD_KEY.to_owned(), bytes(password.expose()));
+        }
+        // MQTT clients cannot sign a nonce, as the other methods require.
+        if matches!(self.method, AuthMethod::Password | AuthMethod::Bearer) {
+            let Surroundings {
+                mqtt_url,
+                mqtt_authorities,
+                ..
+            } = &self.surroundings;
+            for (key, text) in [(MQTT_URL_KEY, mqtt_url), (MQTT_CA_KEY, mqtt_authorities)] {
+                data.extend(text.as_deref().map(|text| (key.to_owned(), bytes(text))));
+            }
+        }
+        let entries = data.clone();
         for extra in &self.template.extra_keys {
-            if let Some(entry) = data.get(key_of(extra.from)).cloned() {
+            if let Some(entry) = entries.get(key_of(extra.from)).cloned() {
                 data.insert(extra.key.clone(), entry);
             }
         }
@@ -284,6 +322,10 @@ fn key_of(entry: SecretEntry) -> &'static str {
         SecretEntry::Token => TOKEN_KEY,
         SecretEntry::Url => URL_KEY,
         SecretEntry::Authorities => CA_KEY,
+        SecretEntry::Username => USERNAME_KEY,
+        SecretEntry::Password => PASSWORD_KEY,
+        SecretEntry::MqttUrl => MQTT_URL_KEY,
+        SecretEntry::MqttAuthorities => MQTT_CA_KEY,
     }
 }
 

@@ -1,11 +1,13 @@
 //! What topology needs to know about Clusters: where their brokers are, and whether they stay.
 
-use api::cluster::NamespaceQuota;
+use api::cluster::{MqttListener, NamespaceQuota};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::jiff::Timestamp;
 use kube::Resource as _;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use serde_json::Value;
+
+use crate::cluster::names;
 
 /// A Cluster, read only as far as it matters here.
 pub type ClusterObject = DynamicObject;
@@ -21,6 +23,9 @@ pub struct ClusterView {
     pub encrypts: bool,
     /// Whether clients must show certificates.
     pub verifies: bool,
+    mqtt: Option<MqttListener>,
+    /// Replicas of the accounts' MQTT streams, if it stores such streams.
+    pub mqtt_replicas: Option<u16>,
     pub is_hibernated: bool,
     /// Whether it is, or was created to be, part of a super-cluster.
     pub shares_accounts: bool,
@@ -46,11 +51,21 @@ impl ClusterView {
         let tls = &spec["listeners"]["client"]["tls"];
         let allowed = spec["allowedNamespaces"].as_array().into_iter().flatten();
         let created = object.metadata.creation_timestamp.as_ref();
+        // The Cluster itself reports a listener that cannot be read.
+        let mqtt = serde_json::from_value::<MqttListener>(spec["listeners"]["mqtt"].clone()).ok();
+        let pools = spec["pools"].as_array().into_iter().flatten().chain([spec]);
+        let brokers: u64 = pools.filter_map(|pool| pool["replicas"].as_u64()).sum();
+        let brokers = u16::try_from(brokers).unwrap_or(u16::MAX);
+        let domain = spec["jetstream"]["domain"].as_str();
         ClusterView {
             namespace: object.metadata.namespace.clone().unwrap_or_default(),
             name: object.metadata.name.clone().unwrap_or_default(),
             encrypts: tls.is_object(),
             verifies: tls["verify"] == true,
+            mqtt_replicas: mqtt
+                .as_ref()
+                .and_then(|mqtt| mqtt.local_replicas(brokers, domain)),
+            mqtt,
             is_hibernated: spec["hibernated"] == true,
             shares_accounts: spec["gateway"].is_object() || spec["keysFrom"].is_object(),
             is_deleted: object.metadata.deletion_timestamp.is_some()
@@ -83,6 +98,16 @@ impl ClusterView {
         let default = named("*").filter(|_| namespace != self.namespace);
         // The Cluster itself reports a quota that cannot be read.
         serde_json::from_value(named(namespace).or(default)?.clone()).ok()
+    }
+
+    /// Where MQTT clients of this Kubernetes cluster connect, if they may.
+    pub fn mqtt_url(&self) -> Option<String> {
+        let host = format!("{}.{}.svc", names::mqtt_service(&self.name), self.namespace);
+        Some(names::mqtt_url(self.mqtt.as_ref()?, &host))
+    }
+
+    pub fn encrypts_mqtt(&self) -> bool {
+        self.mqtt.as_ref().is_some_and(|mqtt| mqtt.tls.is_some())
     }
 
     /// Where clients of this Kubernetes cluster connect: the Service of the brokers.

@@ -1,6 +1,6 @@
 //! Servers that resources are brought to: those of Clusters, and those that a resource names itself.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -59,6 +59,7 @@ struct Materials {
     surroundings: Surroundings,
     /// How the operator's connections are encrypted.
     tls: Option<Tls>,
+    has_mqtt_certificate: bool,
     seeds: [reconcile::Secret; 2],
 }
 
@@ -84,6 +85,8 @@ impl Sites {
         if let Some(known) = &known
             && known.looked.lock().elapsed() < LOOK_AGAIN
             && known.surroundings.url == cluster.url()
+            && known.surroundings.mqtt_url == cluster.mqtt_url()
+            && (known.made_of.has_mqtt_certificate || !cluster.encrypts_mqtt())
         {
             return Ok(Arc::clone(known));
         }
@@ -162,18 +165,29 @@ impl Sites {
             let found = found.map_err(|error| not_yet("KeyStoreNotReady", &error))?;
             seeds.push(found.ok_or_else(|| no_keys(cluster))?);
         }
+        let mut shown = match cluster.encrypts || cluster.encrypts_mqtt() {
+            true => self.certificates(cluster).await?,
+            false => BTreeMap::new(),
+        };
         let tls = match cluster.encrypts {
-            true => self
-                .certificates(cluster)
-                .await?
-                .to_connect(cluster.verifies),
+            true => {
+                let client = shown.remove(&Listener::Client);
+                client
+                    .ok_or_else(|| no_certificates(cluster))?
+                    .to_connect(cluster.verifies)
+            }
             false => None,
         };
+        // Revocations must not wait for the MQTT certificate.
+        let mqtt = shown.remove(&Listener::Mqtt).map(|mqtt| mqtt.authority);
         let [operator, system] = <[_; 2]>::try_from(seeds).map_err(|_| no_keys(cluster))?;
         Ok(Materials {
+            has_mqtt_certificate: mqtt.is_some(),
             surroundings: Surroundings {
                 url: cluster.url(),
                 authorities: tls.as_ref().map(|tls| tls.authorities.clone()),
+                mqtt_url: cluster.mqtt_url(),
+                mqtt_authorities: mqtt.filter(|authority| !authority.is_empty()),
             },
             tls,
             seeds: [operator, system],
@@ -247,19 +261,15 @@ impl Sites {
     }
 
     /// Those that the brokers show to clients: what people named may not be in order.
-    async fn certificates(&self, cluster: &ClusterView) -> Result<TlsSecret, Obstacle> {
+    async fn certificates(
+        &self,
+        cluster: &ClusterView,
+    ) -> Result<BTreeMap<Listener, TlsSecret>, Obstacle> {
         let name = names::certificates_secret(&cluster.name);
         let api: Api<Secret> = Api::namespaced(self.client.clone(), &cluster.namespace);
         let found = api.get_opt(&name).await;
         let found = found.map_err(|error| not_yet("SecretNotReadable", &chain(&error)))?;
-        let mut kept = found.as_ref().map(Certificates::kept).unwrap_or_default();
-        kept.remove(&Listener::Client).ok_or_else(|| {
-            let message = format!(
-                "brokers of Cluster {}/{} have no certificates yet",
-                cluster.namespace, cluster.name
-            );
-            not_yet("ClusterNotReady", &message)
-        })
+        Ok(found.as_ref().map(Certificates::kept).unwrap_or_default())
     }
 
     async fn tls(&self, namespace: &str, secret: &str) -> Result<Tls, Obstacle> {
@@ -298,6 +308,14 @@ impl Sites {
 }
 
 /// Who starts the brokers makes their keys, once.
+fn no_certificates(cluster: &ClusterView) -> Obstacle {
+    let message = format!(
+        "brokers of Cluster {} have no certificates yet",
+        cluster.id()
+    );
+    not_yet("ClusterNotReady", &message)
+}
+
 fn no_keys(cluster: &ClusterView) -> Obstacle {
     let message = format!(
         "the keys Secret of Cluster {}/{} is missing or incomplete",

@@ -50,6 +50,10 @@ impl Lookup for Tenancy<'_> {
         self.latest().shares_accounts
     }
 
+    fn mqtt_replicas(&self) -> Option<u16> {
+        self.latest().mqtt_replicas
+    }
+
     fn admits(&self, namespace: &str) -> bool {
         self.latest().allows(namespace)
     }

@@ -192,3 +192,18 @@ fn replicas_need_a_cluster_and_names_must_exist() {
     choices.skipped = vec!["TYPO".to_owned()];
     assert!(plan(&survey, &choices).is_err());
 }
+
+#[test]
+fn the_streams_of_mqtt_sessions_stay_behind_with_a_note() {
+    let streams = |names: &[&str]| names.iter().map(|name| stream(name, json!({}))).collect();
+    let survey = survey(
+        streams(&["$MQTT_msgs", "$MQTT_state", "A"]),
+        streams(&["$MQTT_state"]),
+    );
+    assert_eq!(by_default(&survey), "A:Live");
+    let text = plan(&survey, &Choices::default()).unwrap().to_string();
+    assert!(
+        text.starts_with("Skipping $MQTT_msgs, $MQTT_state: "),
+        "{text}"
+    );
+}

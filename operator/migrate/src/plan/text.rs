@@ -8,6 +8,13 @@ use super::{Method, Plan};
 
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if !self.mqtt_streams.is_empty() {
+            writeln!(
+                f,
+                "Skipping {}: MQTT sessions, queued and retained messages are not migrated.\n",
+                self.mqtt_streams.join(", ")
+            )?;
+        }
         if self.steps.is_empty() {
             return writeln!(f, "No streams to migrate.");
         }

@@ -212,3 +212,11 @@ fn what_a_resource_can_not_say_is_told() {
     let found = exported(vec![odd], Vec::new());
     assert_eq!(found[0].lost, ["placement"]);
 }
+
+#[test]
+fn the_streams_of_mqtt_sessions_are_left_out() {
+    let streams = ["$MQTT_state", "$MQTT_msgs", "MQTT"].map(|name| plain(name, json!({})));
+    let found = exported(streams.to_vec(), Vec::new());
+    let names: Vec<&str> = found.iter().map(|one| one.found.as_str()).collect();
+    assert_eq!(names, ["MQTT"]);
+}

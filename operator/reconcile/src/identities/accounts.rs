@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::cluster::NamespaceQuota;
 use api::{AccountStatus, DeletionPolicy, FieldDiff, ResourceId};
-use identity::jwt::{AccountClaims, Generic, GenericClaims, Import};
+use identity::jwt::{AccountClaims, Generic, GenericClaims, Import, OperatorLimits};
 use identity::nkey::{KeyPair, Kind};
 use serde_json::json;
 
@@ -26,6 +26,8 @@ pub(crate) struct Reconciled {
     pub(crate) verdict: Verdict,
     pub(crate) diff: Vec<FieldDiff>,
     pub(crate) status: AccountStatus,
+    /// The limits that the brokers hold.
+    pub(crate) limits: Option<OperatorLimits>,
 }
 
 impl Reconciled {
@@ -35,6 +37,7 @@ impl Reconciled {
             verdict,
             diff: Vec::new(),
             status: AccountStatus::default(),
+            limits: None,
         }
     }
 }
@@ -107,6 +110,9 @@ async fn try_reconcile(
     for earlier in earlier.kept.iter().chain(served) {
         open.ledger.revocations.absorb(earlier);
     }
+    if let Some(served) = served {
+        open.ledger.passwords.absorb(served);
+    }
     access::review_account(
         registry.resources,
         &open.key,
@@ -116,6 +122,7 @@ async fn try_reconcile(
     registry.commit(&mut open).await?;
     let is_suspended = access::is_suspended(registry.resources, &open.ledger);
     open.ledger.revocations.write(&mut claims, is_suspended);
+    open.ledger.passwords.write(&mut claims);
     claims.body.signing_keys = ring.claims();
     let mut without_key = None;
     if let Some(said) = &wanted.authorization {
@@ -131,6 +138,7 @@ async fn try_reconcile(
     let signer = ring.signer(known_to_servers);
     Ok(Reconciled {
         verdict: refusal.unwrap_or_else(|| judged_by_authorization(verdict, without_key)),
+        limits: known_to_servers.map(|claims| claims.body.limits.clone()),
         diff,
         status: AccountStatus {
             public_key: Some(key.public_key()),

@@ -69,6 +69,7 @@ async fn sweep_account(registry: Registry<'_>, key: &str) -> Result<Option<Strin
     review(registry, &mut open).await?;
     let mut claims = served.clone();
     let is_suspended = access::is_suspended(registry.resources, &open.ledger);
+    open.ledger.passwords.write(&mut claims);
     open.ledger.revocations.write(&mut claims, is_suspended);
     let refused = match is_suspended {
         true => claims.body.imports.clone(),
@@ -103,7 +104,7 @@ async fn sweep_quota(registry: Registry<'_>, namespace: &str) -> Result<(), Erro
     Ok(())
 }
 
-/// Delivers a ledger's revocations.
+/// Delivers a ledger's revocations and passwords.
 pub(super) async fn deliver(registry: Registry<'_>, open: &mut OpenLedger) -> Result<(), Error> {
     amend(registry, open, |_| {}).await
 }
@@ -120,8 +121,10 @@ async fn amend(
         for claims in &served {
             open.ledger.revocations.absorb(claims);
         }
+        open.ledger.passwords.absorb(newest);
         registry.commit(open).await?;
         let mut claims = newest.clone();
+        open.ledger.passwords.write(&mut claims);
         let is_suspended = access::is_suspended(registry.resources, &open.ledger);
         open.ledger.revocations.write(&mut claims, is_suspended);
         change(&mut claims);

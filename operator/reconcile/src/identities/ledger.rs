@@ -8,6 +8,7 @@ use api::{Kind, ResourceId};
 use identity::jwt::UserClaims;
 use serde::{Deserialize, Serialize};
 
+use super::passwords::PasswordList;
 use super::permissions::fingerprint;
 use super::quota::Amounts;
 use super::revocations::{RevocationList, last_end, later_end};
@@ -31,6 +32,8 @@ pub(super) struct Ledger {
     pub(super) revocations: RevocationList,
     /// Usage that exceeds the account's limits. It counts against the namespace's quota in their place.
     pub(super) overuse: Amounts,
+    #[serde(skip_serializing_if = "PasswordList::is_empty")]
+    pub(super) passwords: PasswordList,
 }
 
 /// A User that has or had credentials.
@@ -138,14 +141,14 @@ impl Ledger {
         let sizes = self.holders.iter().map(|(name, holder)| {
             name.len() + HOLDER_BYTES + GRANT_BYTES * holder.grants.len().max(1)
         });
-        sizes.sum::<usize>() >= MAX_HOLDER_BYTES
+        sizes.sum::<usize>() + self.passwords.bytes() >= MAX_HOLDER_BYTES
     }
 
     pub(super) fn holder(&mut self, user: &ResourceId) -> &mut Holder {
         self.holders.entry(name_of(user)).or_default()
     }
 
-    fn grants(&self, user: &ResourceId) -> &[Grant] {
+    pub(super) fn grants(&self, user: &ResourceId) -> &[Grant] {
         let holder = self.holders.get(&name_of(user));
         holder.map_or(&[], |holder| &holder.grants)
     }
@@ -254,6 +257,7 @@ impl Ledger {
     }
 
     pub(super) fn mark_delivered(&mut self) {
+        self.passwords.pending = false;
         for holder in self.holders.values_mut() {
             holder.pending = false;
         }

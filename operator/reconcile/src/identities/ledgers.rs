@@ -77,6 +77,12 @@ impl Registry<'_> {
     /// Makes changes durable, if there are any.
     pub(super) async fn commit(&self, open: &mut OpenLedger) -> Result<(), RootsError> {
         open.ledger.revocations.compact(self.now_s());
+        let Ledger {
+            passwords,
+            revocations,
+            ..
+        } = &mut open.ledger;
+        passwords.prune(revocations, self.now_s());
         if open.ledger != *open.saved {
             let text = Secret::new(open.ledger.encode());
             self.store.save(&entry(&open.key), &text).await?;

@@ -5,6 +5,7 @@ use api::{ResourceId, User};
 use identity::jwt::UserClaims;
 
 use super::ledger::{Grant, Ledger};
+use super::passwords::is_password;
 use super::permissions::{fingerprint, includes};
 use crate::validate::user_limits;
 
@@ -52,6 +53,23 @@ pub(super) fn track(
     }
     if let Some(token) = token {
         ledger.record(id, Grant::of(token));
+    }
+}
+
+/// Gives up the current key where a new token for it would not do, because its seed is, or would become, a password.
+pub(super) fn replace_password(
+    ledger: &mut Ledger,
+    (id, user): (&ResourceId, &User),
+    stored: Stored<'_>,
+    now_s: i64,
+) {
+    let (Stored::Token(token), Some(_)) = (stored, ledger.current(id)) else {
+        return;
+    };
+    if is_password(token) != (user.spec.auth_method == AuthMethod::Password) {
+        ledger.release(id, now_s);
+    } else if is_password(token) && ledger.is_superseded(id, token) {
+        ledger.revoke(id, now_s);
     }
 }
 

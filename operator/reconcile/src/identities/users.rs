@@ -14,6 +14,7 @@ use k8s_openapi::jiff::Timestamp;
 use super::accounts::UserSigner;
 use super::ledger::Grant;
 use super::ledgers::OpenLedger;
+use super::passwords::{self, is_password};
 use super::rotation::{self, Stored};
 use super::{Error, Registry, access, accounts, enforce, revocations};
 use crate::bootstrap::RootsError;
@@ -22,7 +23,7 @@ use crate::keys::{Entry, KeyStoreError, Secret};
 use crate::report::Action;
 use crate::set::account_id;
 use crate::status::Verdict;
-use crate::validate::{Proof, ValidatedUser};
+use crate::validate::{Life, Proof, ValidatedUser};
 
 /// What clients hold.
 #[derive(Clone)]
@@ -93,6 +94,14 @@ async fn try_reconcile(
             format!("the brokers have not confirmed that the old credentials are revoked: {error}");
         return Ok((Verdict::retrying("RevocationPending", &message), status));
     }
+    if can_issue
+        && user.spec.auth_method == AuthMethod::Password
+        && open.ledger.passwords.pending
+        && let Err(error) = enforce::deliver(registry, &mut open).await
+    {
+        let message = format!("the brokers have not confirmed the password: {error}");
+        return Ok((Verdict::retrying("PasswordPending", &message), status));
+    }
     Ok(match is_deleted {
         true => plain(remove(registry, id).await),
         false => (verdict, status),
@@ -145,6 +154,7 @@ fn review(
     };
     access::review_account(registry.resources, key, ledger, now_s);
     rotation::track(ledger, user, stored, now_s);
+    rotation::replace_password(ledger, user, stored, now_s);
     let is_current = ledger.current(user.0).is_some();
     rotation::restrict(ledger, user, stored, now_s);
     let is_admitted = access::review_user(registry.resources, key, ledger, user, now_s);
@@ -175,16 +185,55 @@ async fn provide(
             Judgement::Issue(action) => action,
             Judgement::Valid if !is_current || kept.claims().is_some_and(is_due) => Action::Renewed,
             Judgement::Valid => {
+                if let Some(token) = kept.claims().filter(is_password) {
+                    if !has_room(open, &wanted.id, &token) {
+                        return Ok(too_many_passwords(wanted));
+                    }
+                    open.ledger.passwords.insert(&token);
+                    registry.commit(open).await?;
+                }
                 return Ok((Verdict::Synced, status(registry, open, &wanted.id, kept)));
             }
         },
     };
-    let kept = kept.filter(|_| is_current);
+    let mut kept = kept.filter(|_| is_current);
+    if wanted.proof == Proof::Password {
+        let token = kept.as_ref().and_then(Credentials::claims);
+        // A password that is issued again would outlive its expiry, so it is replaced.
+        let keeps = token.filter(|token| wanted.life.is_none_or(|life| lasts(token, life, now_s)));
+        let key = keeps.as_ref().map_or("", |token| &token.subject);
+        if !has_room(open, &wanted.id, &claims_of(wanted, &signer, key, now_s)) {
+            return Ok(too_many_passwords(wanted));
+        }
+        if keeps.is_none() && kept.take().is_some() {
+            open.ledger.retire(&wanted.id, now_s, wanted.overlap_s);
+        }
+    }
     let issued = issue(registry, open, wanted, &signer, kept.as_ref()).await?;
     Ok((
         Verdict::Changed(action),
         status(registry, open, &wanted.id, &issued),
     ))
+}
+
+/// Whether a token expires within the life that its User asks for, and is not yet due for renewal.
+fn lasts(token: &UserClaims, life: Life, now_s: i64) -> bool {
+    let left_s = token.expires_at_s.map(|end_s| end_s - now_s);
+    left_s.is_some_and(|left_s| left_s > life.renew_before_s && left_s <= life.expires_after_s)
+}
+
+fn has_room(open: &OpenLedger, id: &ResourceId, token: &UserClaims) -> bool {
+    let grants = open.ledger.grants(id).iter();
+    let keys: Vec<&str> = grants.map(|grant| grant.key.as_str()).collect();
+    open.ledger.passwords.has_room(token, &keys)
+}
+
+fn too_many_passwords(wanted: &ValidatedUser) -> (Verdict, UserStatus) {
+    let message = format!(
+        "the password list of {} is full; delete Users, or use authMethod: Bearer or another Account",
+        wanted.account.id
+    );
+    plain(Verdict::stalled("TooManyUsers", &message))
 }
 
 /// Records stored credentials in the ledger of the account that they name, if that ledger is new.
@@ -206,7 +255,7 @@ pub(crate) async fn adopt(registry: Registry<'_>, id: &ResourceId) -> Result<(),
     registry.commit(&mut open).await
 }
 
-fn account_of(token: &UserClaims) -> &str {
+pub(super) fn account_of(token: &UserClaims) -> &str {
     match token.body.issuer_account.as_str() {
         "" => &token.issuer,
         account => account,
@@ -297,7 +346,7 @@ async fn issue(
     let former = kept.and_then(Credentials::user);
     let is_bearer = kept.is_some_and(|kept| kept.proves(&Proof::Bearer));
     let (user, key) = match &wanted.proof {
-        Proof::Key => {
+        Proof::Key | Proof::Password => {
             let key = kept.and_then(|kept| kept.key.clone()).unwrap_or_else(make);
             (key.public_key(), Some(key))
         }
@@ -318,6 +367,12 @@ async fn issue(
     // A key that comes back at once is not taken for the one that was revoked.
     let issued_s = revoked_s.map_or(now_s, |until_s| now_s.max(until_s.saturating_add(1)));
     let mut claims = claims_of(wanted, signer, &user, now_s);
+    if wanted.proof == Proof::Password {
+        claims.tags.push(passwords::TAG.to_owned());
+        // A change of permissions or of the signing key does not prolong a password.
+        let end_s = same.and_then(|same| same.claims()?.expires_at_s);
+        claims.expires_at_s = claims.expires_at_s.map(|new_s| end_s.unwrap_or(new_s));
+    }
     let earlier_end_s = match (same, &wanted.proof) {
         (Some(same), _) => same.last_end(),
         // The key may have had tokens that nobody here knows of.
@@ -334,6 +389,9 @@ async fn issue(
     // After a crash here, the next reconciliation records what it finds stored.
     claims.issued_at_s = issued_s;
     open.ledger.record(&wanted.id, Grant::of(&claims));
+    if is_password(&claims) {
+        open.ledger.passwords.insert(&claims);
+    }
     registry.commit(open).await?;
     Ok(issued)
 }
@@ -379,11 +437,14 @@ impl Credentials {
     /// Whether clients can prove with this what they should.
     fn proves(&self, proof: &Proof) -> bool {
         let token = match self.key {
+            Some(_) if self.claims().as_ref().is_some_and(is_password) => {
+                return *proof == Proof::Password;
+            }
             Some(_) => return *proof == Proof::Key,
             None => self.claims(),
         };
         token.is_some_and(|claims| match proof {
-            Proof::Key => false,
+            Proof::Key | Proof::Password => false,
             Proof::OwnKey(user) => claims.subject == *user,
             Proof::Bearer => claims.body.limits.bearer_token,
         })
@@ -398,7 +459,7 @@ async fn kept(
 ) -> Result<Option<Credentials>, RootsError> {
     let [creds, token] = stored(registry, id).await?;
     Ok(match user.spec.auth_method {
-        AuthMethod::Jwt => creds.or(token),
+        AuthMethod::Jwt | AuthMethod::Password => creds.or(token),
         AuthMethod::NKey | AuthMethod::Bearer => token.or(creds),
     })
 }

@@ -2,6 +2,7 @@
 
 mod broker;
 mod keys;
+mod passwords;
 mod revocation;
 mod tenancy;
 
@@ -490,4 +491,35 @@ fn only_named<'a>(report: &'a Report, name: &str) -> &'a Outcome {
     let mut outcomes = report.outcomes.iter();
     let found = outcomes.find(|outcome| outcome.id.name == name);
     found.expect("an outcome")
+}
+
+#[test]
+fn an_account_says_whether_mqtt_can_work_and_is_ready_either_way() {
+    let world = World::new();
+    let condition = |spec: &str, replicas| {
+        let mut set = read(&document("Account", "a/shop", spec));
+        set.mqtt_replicas = replicas;
+        let report = world.pass(&set);
+        assert!(report.is_synced(), "{report:?}");
+        let mut conditions = only(&report, Kind::Account).sync().conditions.iter();
+        let found = conditions.find(|found| found.type_ == api::status::MQTT_AVAILABLE);
+        found.map(|found| format!("{} {}", found.status, found.reason))
+    };
+    assert_eq!(condition("", None), None);
+    assert_eq!(
+        condition("", Some(3)).as_deref(),
+        Some("False JetStreamDisabled")
+    );
+    let enabled = condition("jetstreamLimits: {fileStore: 1Gi}", Some(3));
+    assert_eq!(enabled.as_deref(), Some("True LimitsSufficient"));
+}
+
+#[test]
+fn no_stream_resource_manages_mqtt_sessions() {
+    let stream = "accountRef: {name: shop}, name: $MQTT_state, adoptionPolicy: Always";
+    let set = read(&(document("Account", "a/shop", "") + &document("Stream", "a/state", stream)));
+    assert_eq!(
+        reason(only(&World::new().pass(&set), Kind::Stream)),
+        "Invalid"
+    );
 }

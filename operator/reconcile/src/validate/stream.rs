@@ -1,5 +1,6 @@
 //! Streams.
 
+use api::cluster::MQTT_STREAM;
 use api::stream::{
     Compression, DiscardPolicy, External, PersistMode, Placement, Republish, Retention, Storage,
     StreamSource, SubjectTransform,
@@ -15,6 +16,12 @@ use crate::config::{Config, STREAM_FIELDS};
 use crate::dereference::{AckCeilings, References};
 
 pub(super) fn validate(stream: &Stream, to: References) -> Result<ValidatedAsset, Invalid> {
+    if stream.stream_name() == MQTT_STREAM {
+        return Err(invalid(
+            "name",
+            "is reserved for the brokers' MQTT sessions; choose another",
+        ));
+    }
     let resource = Resource::Stream(Box::new(stream.clone()));
     Ok(ValidatedAsset {
         id: resource.id(),

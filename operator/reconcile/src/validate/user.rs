@@ -21,6 +21,7 @@ pub(crate) struct ValidatedUser {
     pub(crate) proof: Proof,
     pub(crate) claims: jwt::User,
     pub(crate) life: Option<Life>,
+    pub(crate) overlap_s: i64,
 }
 
 /// What clients prove with that they are the user, beside its claims.
@@ -32,6 +33,8 @@ pub(crate) enum Proof {
     OwnKey(String),
     /// Nothing.
     Bearer,
+    /// The seed of a key that is made here, as a password.
+    Password,
 }
 
 /// How long credentials are valid and when they are renewed.
@@ -57,6 +60,7 @@ pub(super) fn validate(user: &User, to: References) -> Result<ValidatedUser, Inv
         proof,
         claims,
         life: life(spec.expires_after, spec.rotate_before)?,
+        overlap_s: spec.rotation_overlap_s(),
     })
 }
 
@@ -82,6 +86,7 @@ pub(crate) fn user_limits(spec: &UserSpec) -> jwt::UserLimits {
 fn proof(spec: &UserSpec) -> Result<Proof, Invalid> {
     match (spec.auth_method, &spec.public_key) {
         (AuthMethod::Jwt, _) => Ok(Proof::Key),
+        (AuthMethod::Password, _) => Ok(Proof::Password),
         (AuthMethod::Bearer, _) => Ok(Proof::Bearer),
         (AuthMethod::NKey, Some(key)) if Kind::User.is_public_key(key) => {
             Ok(Proof::OwnKey(key.clone()))

@@ -177,6 +177,7 @@ fn write(
         write_tls(out, "", certificates, more.take(&["tls"]))?;
     }
     write_websocket(out, cluster, &host, &mut more)?;
+    write_mqtt(out, cluster, &mut more)?;
     links::write_leafnodes(out, cluster, &mut more)?;
     links::write_gateway(out, cluster, &host, &mut more)?;
     write_jetstream(out, cluster, pool, &mut more)?;
@@ -300,6 +301,23 @@ fn write_websocket(
         writeln!(out, "  compression: true")?;
     }
     write_more(out, "  ", more.take(&["websocket"]))?;
+    writeln!(out, "}}")
+}
+
+fn write_mqtt(out: &mut String, cluster: &ValidCluster, more: &mut Overrides) -> fmt::Result {
+    let Some(mqtt) = &cluster.spec.listeners.mqtt else {
+        return Ok(());
+    };
+    writeln!(out, "mqtt {{")?;
+    writeln!(out, "  listen: \"0.0.0.0:{}\"", names::mqtt_port(mqtt))?;
+    if let Some(tls) = &mqtt.tls {
+        let certificates = client_certificates(tls, names::MQTT_TLS_PATH);
+        write_tls(out, "  ", certificates, more.take(&["mqtt", "tls"]))?;
+    }
+    let brokers = cluster.pools.iter().map(|pool| pool.replicas).sum();
+    let domain = cluster.spec.jetstream.domain.as_deref();
+    write_more(out, "  ", mqtt.statements(brokers, domain))?;
+    write_more(out, "  ", more.take(&["mqtt"]))?;
     writeln!(out, "}}")
 }
 

@@ -58,6 +58,7 @@ fn hosts(cluster: &ValidCluster, listener: Listener) -> BTreeSet<String> {
     );
     let listeners = &cluster.spec.listeners;
     let websocket = listeners.websocket.as_ref();
+    let mqtt = listeners.mqtt.as_ref();
     let leafnode = listeners.leafnode.as_ref();
     let gateway = cluster.spec.gateway.as_ref();
     let (service, dns_names, expose, external) = match listener {
@@ -73,6 +74,12 @@ fn hosts(cluster: &ValidCluster, listener: Listener) -> BTreeSet<String> {
             websocket.and_then(|websocket| Some(&websocket.tls.as_ref()?.dns_names)),
             websocket.and_then(|websocket| websocket.expose.as_ref()),
             &cluster.endpoints.websocket_external,
+        ),
+        Listener::Mqtt => (
+            names::mqtt_service(&cluster.name),
+            mqtt.and_then(|mqtt| Some(&mqtt.tls.as_ref()?.dns_names)),
+            mqtt.and_then(|mqtt| mqtt.expose.as_ref()),
+            &cluster.endpoints.mqtt_external,
         ),
         Listener::Leafnode => (
             names::leafnode_service(&cluster.name),

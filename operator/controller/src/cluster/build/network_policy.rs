@@ -42,6 +42,10 @@ pub fn network_policy(cluster: &ValidCluster) -> NetworkPolicy {
         rules.push(rule(names::WEBSOCKET_PORT, clients));
     }
     let peers = |from: &[NetworkPolicyPeer]| (!from.is_empty()).then(|| from.to_vec());
+    if let Some(mqtt) = &cluster.spec.listeners.mqtt {
+        let from = peers(&said.mqtt_from).or_else(|| peers(&said.clients_from));
+        rules.push(rule(names::mqtt_port(mqtt), from));
+    }
     if cluster.spec.listeners.leafnode.is_some() {
         rules.push(rule(names::LEAFNODE_PORT, peers(&said.leafnodes_from)));
     }

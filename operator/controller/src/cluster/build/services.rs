@@ -1,4 +1,4 @@
-//! One Service for clients, one each for the WebSocket, leafnode and gateway listeners that need their own, and one
+//! One Service for clients, one each for the WebSocket, MQTT, leafnode and gateway listeners that need their own, and one
 //! that gives each server a name.
 
 use api::cluster::{Expose, ServiceType, TrafficPolicy};
@@ -34,6 +34,27 @@ pub fn leafnode(cluster: &ValidCluster) -> Option<Service> {
     let ports = vec![port("leafnode", names::LEAFNODE_PORT)];
     let name = names::leafnode_service(&cluster.name);
     Some(exposed(cluster, &name, ports, &expose.unwrap_or_default()))
+}
+
+pub fn mqtt(cluster: &ValidCluster) -> Option<Service> {
+    let listener = cluster.spec.listeners.mqtt.as_ref()?;
+    // IANA's service names, which `appProtocol` takes without a prefix.
+    let protocol = if listener.tls.is_some() {
+        "secure-mqtt"
+    } else {
+        "mqtt"
+    };
+    let ports = vec![ServicePort {
+        app_protocol: Some(protocol.to_owned()),
+        ..port("mqtt", names::mqtt_port(listener))
+    }];
+    let expose = listener.expose.clone().unwrap_or_default();
+    Some(exposed(
+        cluster,
+        &names::mqtt_service(&cluster.name),
+        ports,
+        &expose,
+    ))
 }
 
 pub fn gateway(cluster: &ValidCluster) -> Option<Service> {

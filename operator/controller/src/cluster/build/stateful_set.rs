@@ -230,6 +230,9 @@ fn ports(cluster: &ValidCluster) -> Vec<ContainerPort> {
     if cluster.spec.listeners.websocket.is_some() {
         ports.push(port("websocket", names::WEBSOCKET_PORT));
     }
+    if let Some(mqtt) = &cluster.spec.listeners.mqtt {
+        ports.push(port("mqtt", names::mqtt_port(mqtt)));
+    }
     if cluster.spec.listeners.leafnode.is_some() {
         ports.push(port("leafnode", names::LEAFNODE_PORT));
     }

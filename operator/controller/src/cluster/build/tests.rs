@@ -4,6 +4,7 @@
 mod certificates;
 mod config;
 mod listeners;
+mod mqtt;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

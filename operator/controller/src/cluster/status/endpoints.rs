@@ -31,6 +31,13 @@ pub fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
         Listener::Gateway,
         names::GATEWAY_PORT,
     );
+    let mqtt = valid.spec.listeners.mqtt.as_ref();
+    let of_mqtt = applied.mqtt_service.as_ref();
+    let mqtt_host = valid.service_host(&names::mqtt_service(&valid.name));
+    let mqtt_external = mqtt.map(|mqtt| external(of_mqtt, |host| names::mqtt_url(mqtt, host)));
+    let mqtt_websocket = mqtt
+        .and(websocket.as_ref())
+        .map(|url| format!("{url}/mqtt"));
     Endpoints {
         client: valid.client_url(),
         client_external: external(Some(clients), |host| valid.client_url_at(host)),
@@ -38,6 +45,10 @@ pub fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
         websocket,
         websocket_external: external(of_websocket, |host| valid.websocket_url_at(host)),
         websocket_node_port: node_port(of_websocket, names::WEBSOCKET_PORT),
+        mqtt: mqtt.map(|mqtt| names::mqtt_url(mqtt, &mqtt_host)),
+        mqtt_external: mqtt_external.unwrap_or_default(),
+        mqtt_node_port: mqtt.and_then(|mqtt| node_port(of_mqtt, names::mqtt_port(mqtt))),
+        mqtt_websocket,
         leafnode,
         leafnode_external,
         leafnode_node_port,
@@ -99,6 +110,9 @@ mod tests {
         Applied {
             stateful_sets: Vec::new(),
             client_service: with_status(objects.client_service, ingress.clone()),
+            mqtt_service: objects
+                .mqtt_service
+                .map(|service| with_status(service, ingress.clone())),
             websocket_service: websocket.map(|service| with_status(service, ingress)),
             leafnode_service: None,
             gateway_service: None,
@@ -122,6 +136,22 @@ mod tests {
         assert_eq!(endpoints.websocket.as_deref(), Some(websocket));
         assert_eq!(endpoints.websocket_external.len(), 3);
         assert_eq!(endpoints.websocket_node_port, Some(30_080));
+    }
+
+    #[test]
+    fn mqtt_urls_follow_tls_and_the_websocket_listener() {
+        let applied = applied("mqtt", json!([{"hostname": "lb.example"}]));
+        let found = endpoints(&valid("mqtt"), &applied);
+        assert_eq!(
+            found.mqtt.as_deref(),
+            Some("mqtts://shop-mqtt.sales.svc:8883")
+        );
+        assert_eq!(found.mqtt_external, ["mqtts://lb.example:8883"]);
+        assert_eq!(found.mqtt_node_port, Some(30_883));
+        let websocket = "ws://shop.sales.svc:8080/mqtt";
+        assert_eq!(found.mqtt_websocket.as_deref(), Some(websocket));
+        let without = endpoints(&valid("everything"), &applied);
+        assert_eq!((without.mqtt, without.mqtt_websocket), (None, None));
     }
 
     #[test]

@@ -17,6 +17,8 @@ fn surroundings() -> Surroundings {
     Surroundings {
         url: "nats://weir.shop.svc:4222".to_owned(),
         authorities: None,
+        mqtt_url: Some("mqtt://weir-mqtt.shop.svc:1883".to_owned()),
+        mqtt_authorities: None,
     }
 }
 
@@ -138,6 +140,48 @@ async fn a_secret_follows_its_template() {
     assert_eq!(secret["metadata"]["labels"].get("team"), None);
     assert_eq!(secret["data"].get("NATS_URL"), None);
     assert_eq!(secret["data"]["user.creds"], "Y3JlZHM=");
+}
+
+#[tokio::test]
+async fn only_a_user_for_devices_gets_what_they_need() {
+    use identity::nkey::{KeyPair, Kind};
+
+    let account = KeyPair::from_entropy(Kind::Account, [1; 32]);
+    let key = KeyPair::from_entropy(Kind::User, [2; 32]);
+    let data = async |spec: &str, tags: &[&str]| {
+        let mut claims = identity::jwt::UserClaims::new(&key.public_key());
+        claims.tags = tags.iter().map(|tag| (*tag).to_owned()).collect();
+        let jwt = claims.encode(&account, 0).expect("it is signed");
+        let creds = identity::Creds {
+            jwt,
+            key: key.clone(),
+        }
+        .to_text();
+        let kubernetes = Kubernetes::default();
+        save(&kubernetes, &web(spec), &creds)
+            .await
+            .expect("it is saved");
+        kubernetes.get(WEB).expect("it exists")["data"].take()
+    };
+    let plain = data("", &[]).await;
+    assert!(
+        plain
+            .as_object()
+            .expect("entries")
+            .keys()
+            .eq(["url", "user.creds"]),
+        "{plain}"
+    );
+    let spec = "authMethod: Password\nsecretTemplate: {extraKeys: [{key: PASS, from: password}]}";
+    let device = data(spec, &["weir-password"]).await;
+    let encoded = |text: String| json!(k8s_openapi::ByteString(text.into_bytes()));
+    assert_eq!(device["username"], encoded(account.public_key()));
+    assert_eq!(device["password"], encoded(key.seed()));
+    assert_eq!(device["PASS"], device["password"]);
+    assert_eq!(
+        device["mqtt-url"],
+        encoded(surroundings().mqtt_url.expect("a URL"))
+    );
 }
 
 #[tokio::test]

@@ -42,11 +42,11 @@ impl World {
         self.pass(set)
     }
 
-    fn lose(&self, folder: &str) {
+    pub(super) fn lose(&self, folder: &str) {
         std::fs::remove_dir_all(self.folder.path().join(folder)).expect("it was there");
     }
 
-    fn wait(&self, seconds: i64) {
+    pub(super) fn wait(&self, seconds: i64) {
         self.clock.fetch_add(seconds, Ordering::Relaxed);
     }
 

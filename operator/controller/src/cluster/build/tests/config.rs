@@ -138,7 +138,7 @@ fn what_brokers_could_not_use_or_the_operator_needs_is_refused() {
             "the operator configures the routes",
         ),
         ("{ws: {port: 1, no_tls: true}}", "listeners.websocket"),
-        ("{mqtt: {port: 1883}}", "not supported"),
+        ("{mqtt: {port: 1883}}", "listeners.mqtt"),
         ("{include: other.conf}", "include"),
     ] {
         let refused = check("minimal", added).expect_err(added);
@@ -206,13 +206,14 @@ fn brokers_start_with_the_clusters_of_the_examples() {
     let mut found = found();
     for secret in [
         "secure-tls",
+        "fleet-mqtt-tls",
         "exposed-client-issued",
         "exposed-websocket-issued",
     ] {
         found.tls.insert(secret.to_owned(), certificate(secret));
     }
     for name in [
-        "cluster", "secure", "exposed", "hub", "edge", "standby", "gateways",
+        "cluster", "secure", "exposed", "hub", "edge", "standby", "gateways", "mqtt",
     ] {
         let text = std::fs::read_to_string(examples.join(format!("{name}.yaml")));
         let text = text.expect("it can be read");

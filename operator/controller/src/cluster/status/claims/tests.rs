@@ -104,6 +104,7 @@ impl World {
             stateful_sets: self.stateful_sets.clone(),
             client_service: objects.client_service,
             websocket_service: None,
+            mqtt_service: None,
             leafnode_service: None,
             gateway_service: None,
             repaired: Vec::new(),

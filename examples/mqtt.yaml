@@ -1,0 +1,78 @@
+# MQTT devices that log in with a username and a password, and a NATS application that stores what they publish.
+# docs/mqtt.md uses this example. Locally: weir up examples/mqtt.yaml
+#
+# On Kubernetes, first create a Secret with a certificate for the names that devices connect to:
+#
+#   kubectl create secret generic fleet-mqtt-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
+#   kubectl apply -f examples/mqtt.yaml
+#   kubectl get secret sensor-1 -o jsonpath='{.data.password}' | base64 -d     # also username, mqtt-url, mqtt-ca.crt
+apiVersion: weir.dev/v1alpha1
+kind: Cluster
+metadata:
+  name: fleet
+spec:
+  replicas: 3
+  storage:
+    size: 2Gi
+  listeners:
+    mqtt:
+      tls:
+        secretName: fleet-mqtt-tls
+      # For devices outside Kubernetes, add:
+      # expose: {type: LoadBalancer}
+      # Discard the session and queue of a device that stays away for longer.
+      maxSessionExpiry: 7d
+      limits:
+        maxQueuedMessages: 1000
+        # Memory for each account's sessions, queues and retained messages.
+        maxStateBytes: 64Mi
+---
+apiVersion: weir.dev/v1alpha1
+kind: Account
+metadata:
+  name: plant
+spec:
+  clusterRef:
+    name: fleet
+  # MQTT sessions are stored in the stream $MQTT_state, which counts against these limits.
+  jetstreamLimits:
+    fileStore: 3Gi
+---
+apiVersion: weir.dev/v1alpha1
+kind: User
+metadata:
+  name: sensor-1
+spec:
+  accountRef:
+    name: plant
+  authMethod: Password
+  # Permissions name subjects: the topic sensors/1/temperature is the subject sensors.1.temperature.
+  permissions:
+    publish:
+      allow: ["sensors.1.>"]
+    subscribe:
+      # The filter commands/1/# also matches commands/1.
+      allow: ["commands.1", "commands.1.>"]
+  limits:
+    allowedConnectionTypes: [MQTT, MQTT_WS]
+---
+apiVersion: weir.dev/v1alpha1
+kind: User
+metadata:
+  name: control-room
+spec:
+  accountRef:
+    name: plant
+---
+apiVersion: weir.dev/v1alpha1
+kind: Stream
+metadata:
+  name: readings
+spec:
+  accountRef:
+    name: plant
+  name: READINGS
+  subjects: ["sensors.>"]
+  replicas: 3
+  limits:
+    maxAge: 1d

@@ -1,0 +1,158 @@
+//! Whether an account's JetStream limits allow the stream in which brokers keep its MQTT sessions.
+
+use api::cluster::MQTT_STREAM;
+use identity::jwt::{JetStreamLimits, OperatorLimits};
+use serde_json::Value;
+
+use super::{Registry, accounts};
+use crate::broker::{Caller, call};
+use crate::validate::ValidatedAccount;
+
+/// Why MQTT clients of an account are refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Unavailable {
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
+}
+
+/// What the brokers have, as far as they told.
+#[derive(Clone, Copy, Default)]
+struct Found {
+    /// Replicas of the session stream, if it exists.
+    replicas: Option<u64>,
+    info: Option<Counts>,
+}
+
+/// Of the account, or of the tier in question.
+#[derive(Clone, Copy)]
+struct Counts {
+    streams: i64,
+    storage: i64,
+}
+
+/// Checks the limits that an account was granted. A new stream would have `replicas`.
+pub(crate) async fn check(
+    registry: Registry<'_>,
+    wanted: &ValidatedAccount,
+    limits: &OperatorLimits,
+    replicas: u16,
+) -> Result<(), Unavailable> {
+    let mut found = Found::default();
+    if has_jetstream(limits)
+        && let Ok(Some(key)) = accounts::key(registry, &wanted.place).await
+    {
+        let caller = Caller::Account(Box::new(key));
+        let ask = async |subject: &str| call(registry.broker, &caller, subject, &Value::Null).await;
+        let stream = ask(&format!("$JS.API.STREAM.INFO.{MQTT_STREAM}")).await;
+        found.replicas = stream
+            .ok()
+            .and_then(|info| info["config"]["num_replicas"].as_u64());
+        found.info = ask("$JS.API.INFO").await.ok().and_then(|info| {
+            let used = match limits.tiered_limits.is_empty() {
+                true => &info,
+                false => &info["tiers"][tier_name(found, replicas)],
+            };
+            Some(Counts {
+                streams: used["streams"].as_i64()?,
+                storage: used["storage"].as_i64()?,
+            })
+        });
+    }
+    judge(limits, replicas, found)
+}
+
+fn has_jetstream(limits: &OperatorLimits) -> bool {
+    limits.jetstream.is_enabled() || !limits.tiered_limits.is_empty()
+}
+
+fn tier_name(found: Found, replicas: u16) -> String {
+    format!("R{}", found.replicas.unwrap_or(replicas.into()))
+}
+
+fn judge(limits: &OperatorLimits, replicas: u16, found: Found) -> Result<(), Unavailable> {
+    let refuse = |reason, problem: &str| {
+        let message = format!("MQTT needs the stream {MQTT_STREAM}, but {problem}");
+        Err(Unavailable { reason, message })
+    };
+    if !has_jetstream(limits) {
+        return refuse(
+            "JetStreamDisabled",
+            "the account has no JetStream; set jetstreamLimits.fileStore",
+        );
+    }
+    let name = tier_name(found, replicas);
+    let tier: &JetStreamLimits = match limits.tiered_limits.get(&name) {
+        Some(tier) => tier,
+        None if limits.tiered_limits.is_empty() => &limits.jetstream,
+        None => {
+            return refuse(
+                "TierMissing",
+                &format!("jetstreamTiers has no tier {name}; add it"),
+            );
+        }
+    };
+    let reaches = |used: fn(Counts) -> i64, limit: i64| {
+        limit > 0 && found.info.is_some_and(|counts| used(counts) >= limit)
+    };
+    if tier.disk_storage == 0 {
+        refuse(
+            "NoFileStorage",
+            "the account has no file storage; set fileStore",
+        )
+    } else if reaches(|counts| counts.storage, tier.disk_storage) {
+        refuse(
+            "StorageFull",
+            "the account's file storage is full; raise fileStore",
+        )
+    } else if found.replicas.is_some() {
+        Ok(())
+    } else if tier.max_bytes_required {
+        refuse(
+            "MaxBytesRequired",
+            "it has no size limit; turn maxBytesRequired off",
+        )
+    } else if reaches(|counts| counts.streams, tier.streams) {
+        refuse(
+            "StreamLimitReached",
+            "the account may have no more streams; raise streams",
+        )
+    } else {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_limit_that_prevents_the_stream_is_named() {
+        let reason = |limits: Value, replicas| {
+            let limits = serde_json::from_value(limits).expect("limits");
+            let info = Some(Counts {
+                streams: 2,
+                storage: 50,
+            });
+            let judged = judge(&limits, 3, Found { replicas, info });
+            judged.err().map_or("", |unavailable| unavailable.reason)
+        };
+        let tiers = json!({"tiered_limits": {"R1": {"disk_storage": 99}}});
+        let required = json!({"disk_storage": 99, "max_bytes_required": true});
+        let full = json!({"disk_storage": 99, "streams": 2});
+        // Without the stream, and once it exists with one replica.
+        for (limits, before, after) in [
+            (json!({}), "JetStreamDisabled", "JetStreamDisabled"),
+            (json!({"mem_storage": 9}), "NoFileStorage", "NoFileStorage"),
+            (json!({"disk_storage": 50}), "StorageFull", "StorageFull"),
+            (json!({"disk_storage": 99, "streams": -1}), "", ""),
+            (tiers, "TierMissing", ""),
+            (required, "MaxBytesRequired", ""),
+            (full, "StreamLimitReached", ""),
+        ] {
+            assert_eq!(reason(limits.clone(), None), before, "{limits}");
+            assert_eq!(reason(limits.clone(), Some(1)), after, "{limits}");
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Users that log in with a username and a password. Pure.
+//!
+//! Such a user has ordinary credentials. Its password is their seed, and the account's JWT lists their claims, since the client
+//! presents none. An entry leaves that list only when it is revoked or has expired, so the revocation list alone decides.
+
+use std::collections::BTreeMap;
+
+use identity::Creds;
+use identity::jwt::{AccountClaims, PasswordUser, UserClaims};
+use serde::{Deserialize, Serialize};
+
+use super::revocations::{CLOCK_SKEW_S, RevocationList};
+use super::users::account_of;
+use crate::keys::Secret;
+
+/// Marks the token of a user whose seed is used as a password.
+pub(super) const TAG: &str = "weir-password";
+/// Encoded size of an account's list beyond which it takes no further User.
+const MAX_BYTES: usize = 256 * 1024;
+/// The same for Users that it has, whose rotations overlap. With a full revocation list, the account's JWT stays below the
+/// default maximum payload.
+const MAX_BYTES_WITH_OVERLAPS: usize = 320 * 1024;
+/// A public key as JSON, with its punctuation.
+const KEY_BYTES: usize = 60;
+
+/// What a client puts into its username and password fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Password {
+    pub username: String,
+    pub password: Secret,
+}
+
+impl Password {
+    /// From the text of a credentials file, if it is that of a User with `authMethod: Password`.
+    pub fn of(creds: &str) -> Option<Password> {
+        let Creds { jwt, key } = Creds::parse(creds).ok()?;
+        let token = UserClaims::decode(&jwt).ok().filter(is_password)?;
+        Some(Password {
+            username: account_of(&token).to_owned(),
+            password: Secret::new(key.seed()),
+        })
+    }
+}
+
+pub(super) fn is_password(token: &UserClaims) -> bool {
+    token.tags.iter().any(|tag| tag == TAG)
+}
+
+/// An account's password users.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct PasswordList {
+    /// By public key.
+    users: BTreeMap<String, PasswordUser>,
+    /// Whether the brokers have yet to confirm an entry.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) pending: bool,
+}
+
+impl PasswordList {
+    pub(super) fn is_empty(&self) -> bool {
+        self.users.is_empty() && !self.pending
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.users.values().map(bytes).sum()
+    }
+
+    /// Whether a token's entry fits. `earlier` are the keys that its User already has.
+    pub(super) fn has_room(&self, token: &UserClaims, earlier: &[&str]) -> bool {
+        let limit = match earlier.iter().any(|key| self.users.contains_key(*key)) {
+            true => MAX_BYTES_WITH_OVERLAPS,
+            false => MAX_BYTES,
+        };
+        let replaced = self.users.get(&token.subject).map_or(0, bytes);
+        self.bytes() - replaced + bytes(&entry(token)) <= limit
+    }
+
+    /// Lists a token that was signed here and says what its User does.
+    pub(super) fn insert(&mut self, token: &UserClaims) {
+        let entry = entry(token);
+        if self.users.get(&token.subject) != Some(&entry) {
+            self.users.insert(token.subject.clone(), entry);
+            self.pending = true;
+        }
+    }
+
+    /// Takes over what only the brokers have, as after the loss of a ledger. Never pass claims that a tenant could have written.
+    pub(super) fn absorb(&mut self, served: &AccountClaims) {
+        for (key, user) in &served.body.password_users {
+            self.users
+                .entry(key.clone())
+                .or_insert_with(|| user.clone());
+        }
+    }
+
+    /// Drops the entries that admit nobody any more.
+    pub(super) fn prune(&mut self, revocations: &RevocationList, now_s: i64) {
+        self.users.retain(|key, user| {
+            let is_over = |end_s: i64| now_s > end_s.saturating_add(CLOCK_SKEW_S);
+            revocations.cutoff(key) < Some(user.issued_at_s)
+                && !user.expires_at_s.is_some_and(is_over)
+        });
+    }
+
+    pub(super) fn write(&self, claims: &mut AccountClaims) {
+        claims.body.password_users.clone_from(&self.users);
+    }
+}
+
+fn entry(token: &UserClaims) -> PasswordUser {
+    PasswordUser {
+        name: token.name.clone(),
+        issued_at_s: token.issued_at_s,
+        expires_at_s: token.expires_at_s,
+        limits: token.body.limits.clone(),
+    }
+}
+
+fn bytes(user: &PasswordUser) -> usize {
+    // Claims are plain data, which always becomes JSON.
+    KEY_BYTES + serde_json::to_vec(user).unwrap_or_default().len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_list_takes_rotations_but_no_new_user() {
+        let token = |number: usize| UserClaims::new(&format!("U{number:055}"));
+        let mut list = PasswordList::default();
+        let each = bytes(&entry(&token(0)));
+        let count = MAX_BYTES / each;
+        for number in 0..count {
+            list.insert(&token(number));
+        }
+        assert!(!list.has_room(&token(count), &[]));
+        assert!(list.has_room(&token(count), &[&token(0).subject]));
+        let mut revocations = RevocationList::default();
+        revocations.revoke(&token(0).subject, 0, None);
+        list.prune(&revocations, 0);
+        assert!(list.has_room(&token(count), &[]));
+    }
+}
