@@ -96,6 +96,15 @@ groups:
           summary: Broker {{ $labels.pod }} has no gateway link to cluster {{ $labels.gateway }}
           description: Messages published on this broker do not reach that cluster. /gatewayz on its monitoring port shows the last error.
           runbook_url: docs/troubleshooting.md#weirgatewaydown
+      - alert: WeirMqttLimitReached
+        expr: |
+          sum by (namespace, cluster, account) (increase(weir_mqtt_refused_total[10m])) > 0
+          or sum by (namespace, cluster, account) (increase(weir_mqtt_dropped_messages_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: MQTT requests of account {{ $labels.account }} were refused, or its messages dropped
+          description: The account reached an MQTT limit. weir_mqtt_refused_total and weir_mqtt_dropped_messages_total show which.
+          runbook_url: docs/troubleshooting.md#weirmqttlimitreached
   - name: weir-operator
     rules:
       - alert: WeirOperatorAbsent

@@ -123,3 +123,21 @@ tests:
               summary: The disk of broker c-0 is full
               description: The broker cannot acknowledge writes. Expand its PVC; writes resume automatically.
               runbook_url: docs/troubleshooting.md#weirdiskfull
+  - name: MQTT refusals and drops alert once for each account, until they stop
+    interval: 1m
+    input_series:
+      - {series: 'weir_mqtt_refused_total{pod="c-0", account="a", kind="publish"}', values: "0 1x20"}
+      - {series: 'weir_mqtt_dropped_messages_total{pod="c-0", account="a"}', values: "0 1x20"}
+      - {series: 'weir_mqtt_refused_total{pod="c-0", account="b", kind="publish"}', values: "0x20"}
+      - {series: 'weir_mqtt_dropped_messages_total{pod="c-0", account="b"}', values: "0+1x20"}
+      - {series: 'weir_mqtt_dropped_messages_total{pod="c-0", account="c"}', values: "7x20"}
+    promql_expr_test:
+      - expr: 'count by (account) (ALERTS{alertstate="firing", alertname="WeirMqttLimitReached"})'
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{account="a"}', value: 1}
+          - {labels: '{account="b"}', value: 1}
+      - expr: 'count by (account) (ALERTS{alertstate="firing", alertname="WeirMqttLimitReached"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{account="b"}', value: 1}
