@@ -154,6 +154,8 @@ pub struct Machine {
     /// The reason codes so far of the oldest unacknowledged SUBSCRIBE or UNSUBSCRIBE.
     reasons: Vec<Reason>,
     unanswered_qos0: usize,
+    /// When the store last answered a QoS 0 publish, while that is recent.
+    answered_qos0_ms: Option<u64>,
     /// QoS 2 publishes of a 5.0 client that it has not released.
     unreleased: AHashSet<u16>,
     received: Received,
@@ -188,6 +190,7 @@ impl Machine {
             pending: VecDeque::new(),
             reasons: Vec::new(),
             unanswered_qos0: 0,
+            answered_qos0_ms: None,
             unreleased: AHashSet::new(),
             received: Received::default(),
         }

@@ -11,6 +11,8 @@ use crate::{properties, sparkplug, topic};
 pub(super) const TOO_LARGE: Error = Error::new(Reason::PacketTooLarge, "maximum payload exceeded");
 /// What [`wire::mqtt::StoreQueue::stamp`] adds to a header block, at most.
 const STAMP_BYTES: usize = 32;
+/// Time for a stored QoS 0 message to reach its subscribers, after the store has answered its publisher.
+const ORDER_MS: u64 = 1000;
 /// A longer message leaves no buffer behind.
 const KEEP_BYTES: usize = 64 * 1024;
 
@@ -60,7 +62,8 @@ impl NatsCopy {
 impl Machine {
     /// A QoS 0 message follows its predecessors through the store, so that it cannot overtake them.
     pub(super) fn is_stored(&self, publish: &Publish<'_>) -> bool {
-        publish.qos > QoS::AtMostOnce || publish.retain || self.unanswered_qos0 > 0
+        let follows = self.unanswered_qos0 > 0 || self.answered_qos0_ms.is_some();
+        publish.qos > QoS::AtMostOnce || publish.retain || follows
     }
 
     pub(super) fn publish(
@@ -79,6 +82,7 @@ impl Machine {
             self.refuse(publish, host);
             return Ok(());
         }
+        (self.answered_qos0_ms).take_if(|at| (self.settings.clock)().abs_diff(*at) >= ORDER_MS);
         if self.is_stored(publish) {
             self.store_publish(publish, buffers, host)?;
         } else {

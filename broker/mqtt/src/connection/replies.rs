@@ -90,7 +90,10 @@ impl Machine {
     ) -> Result<(), Error> {
         let is_refused = outcome == Outcome::QuotaExceeded;
         match pending {
-            Pending::AtMostOnce => self.unanswered_qos0 -= 1,
+            Pending::AtMostOnce => {
+                self.unanswered_qos0 -= 1;
+                self.answered_qos0_ms = Some((self.settings.clock)());
+            }
             Pending::AtLeastOnce {
                 packet_id,
                 is_routed,

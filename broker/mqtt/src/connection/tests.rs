@@ -337,8 +337,12 @@ fn qos_0_does_not_overtake_a_retained_message() {
     device.answer(Outcome::Done);
     device.answer(Outcome::Done);
     device.publish(0, "third", 0);
-    assert_eq!(device.requests(), ["Publish first", "Publish second"]);
-    assert_eq!(device.host.routed, ["first", "second", "third"]);
+    device.answer(Outcome::Done);
+    device.machine.settings.clock = || 2000;
+    device.publish(0, "later", 0);
+    let stored = ["Publish first", "Publish second", "Publish third"];
+    assert_eq!(device.requests(), stored);
+    assert_eq!(device.host.routed, ["first", "second", "third", "later"]);
 }
 
 #[test]
