@@ -16,6 +16,7 @@ pub mod headers;
 pub mod leaf;
 pub mod log;
 pub mod mapping;
+pub mod mqtt;
 pub mod peer_frames;
 pub mod peer_hello;
 pub mod peer_rpc;
@@ -35,7 +36,7 @@ pub mod upgrade;
 pub type Check = fn(&[u8]);
 
 /// Every target by the name of its program and of its folder in `corpus/`.
-pub const TARGETS: [(&str, Check); 22] = [
+pub const TARGETS: [(&str, Check); 23] = [
     ("api", api::check),
     ("backup", backup::check),
     ("client", client::check),
@@ -45,6 +46,7 @@ pub const TARGETS: [(&str, Check); 22] = [
     ("leaf", leaf::check),
     ("log", log::check),
     ("mapping", mapping::check),
+    ("mqtt", mqtt::check),
     ("peer_frames", peer_frames::check),
     ("peer_hello", peer_hello::check),
     ("peer_rpc", peer_rpc::check),
