@@ -16,9 +16,9 @@ pub use packets::{
 };
 
 /// A TCP connection, or one with TLS on it.
-pub trait Link: AsyncRead + AsyncWrite + Unpin + Send {}
+pub trait Link: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Link for T {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Link for T {}
 
 pub struct Client {
     pub version: Version,

@@ -21,6 +21,7 @@ mod link_config;
 mod messages;
 mod migrate;
 mod moving;
+mod mqtt_conformance;
 mod mqtt_failover;
 mod mqtt_listener;
 mod reference;
