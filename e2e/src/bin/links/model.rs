@@ -53,9 +53,14 @@ impl Topology {
             compression: ["off", "s2_auto", "s2_fast"].choose(rng).unwrap(),
         };
         let mut clusters: Vec<Cluster> = (0..core + leaves).map(cluster).collect();
-        // nats-server 2.15.2 does not withdraw a closed gateway's interest from its leafnodes.
-        for index in 0..core {
-            if core > 1 && clusters.iter().any(|it| it.hub == Some(index)) {
+        // nats-server 2.15.2 does not withdraw a closed gateway's interest from its leafnodes, and in the middle of a chain a
+        // cluster of it duplicates messages.
+        for index in 0..clusters.len() {
+            let is_affected = match clusters[index].hub {
+                None => core > 1,
+                Some(_) => clusters[index].size > 1,
+            };
+            if is_affected && clusters.iter().any(|it| it.hub == Some(index)) {
                 clusters[index].kind = kinds[0];
             }
         }
