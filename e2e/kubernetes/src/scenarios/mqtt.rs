@@ -99,6 +99,8 @@ pub async fn session(world: &mut World) -> anyhow::Result<Outcome> {
     })
     .await;
 
+    // A client that is dropped while disconnected keeps reconnecting.
+    drop((control, state));
     site.objects(USER).delete("sensor-1").await?;
     client.rest().await;
     site.objects(USER).gone("sensor-1").await;

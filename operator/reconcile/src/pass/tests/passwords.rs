@@ -9,6 +9,8 @@ use crate::Password;
 
 const PASSWORD: &str = "authMethod: Password";
 
+type Cause = fn(&World);
+
 fn resources(account: &str, user: &str) -> ResourceSet {
     let user = format!("accountRef: {{name: shop}}, {user}");
     read(&(document("Account", "a/shop", account) + &document("User", "a/web", &user)))
@@ -105,7 +107,7 @@ fn a_password_is_short_and_outlives_everything_but_its_revocation() {
 #[test]
 fn a_rotated_password_works_until_the_overlap_ends() {
     let expiring = format!("{PASSWORD}, expiresAfter: 3h");
-    let rotations: [(&str, &str, fn(&World)); 3] = [
+    let rotations: [(&str, &str, Cause); 3] = [
         (PASSWORD, PASSWORD, |world| world.lose("users")),
         (PASSWORD, &expiring, |_| {}),
         (&expiring, &expiring, |world| world.wait(2 * 3600)),
