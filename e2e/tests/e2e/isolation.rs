@@ -1,5 +1,6 @@
 //! Tenants and users stay apart across routes, gateways and leafnodes, whatever bytes they send. `docs/security.md` states what is promised.
 
+mod devices;
 mod hostile;
 mod leaves;
 mod markers;
@@ -17,6 +18,7 @@ struct Servers {
     cluster: Cluster,
     /// Of the cluster's servers. Empty without links.
     leaf_ports: Vec<u16>,
+    mqtt_ports: Vec<u16>,
     /// The server of another cluster, behind a gateway. Its number is [`SERVERS`].
     far: Option<Broker>,
     _files: TempDir,
@@ -28,7 +30,7 @@ impl Servers {
         Servers::start_with(accounts, false).await
     }
 
-    /// The same with leafnode listeners and a gateway to a second cluster.
+    /// The same with leafnode and MQTT listeners, and a gateway to a second cluster.
     async fn start_linked(accounts: &str) -> Servers {
         Servers::start_with(accounts, true).await
     }
@@ -43,7 +45,7 @@ impl Servers {
         for setup in &mut setups {
             setup.extra = accounts.clone();
         }
-        let (mut leaf_ports, mut far) = (Vec::new(), None);
+        let (mut leaf_ports, mut mqtt_ports, mut far) = (Vec::new(), Vec::new(), None);
         if is_linked {
             let far_port = free_port();
             let gateway = |name, port| {
@@ -57,6 +59,11 @@ impl Servers {
                 setup.extra += &gateway("e2e", free_port());
                 setup.extra += &format!("leafnodes {{ listen: \"127.0.0.1:{port}\" }}\n");
                 leaf_ports.push(port);
+                let port = free_port();
+                setup.extra += &format!(
+                    "mqtt {{ listen: \"127.0.0.1:{port}\", stream_replicas: 1, js_api_timeout: 60s }}\n"
+                );
+                mqtt_ports.push(port);
             }
             let mut setup = Setup::alone("far", files.path());
             setup.extra = accounts + &gateway("far", far_port);
@@ -65,6 +72,7 @@ impl Servers {
         Servers {
             cluster: Cluster::start_with(setups).await,
             leaf_ports,
+            mqtt_ports,
             far,
             _files: files,
         }

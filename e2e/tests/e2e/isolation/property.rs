@@ -1,21 +1,24 @@
-//! Random users send hostile input, as clients in two clusters and as leafnodes, and everything that anybody receives
-//! or that a stream holds is checked against the model.
+//! Random users send hostile input, as clients in two clusters, as leafnodes and as MQTT devices, and everything that anybody
+//! receives or that a stream holds is checked against the model.
 //! `ISOLATION_FIRST` and `ISOLATION_SEEDS` choose the seeds; the names of accounts and users contain theirs.
 
 use std::collections::BTreeMap;
 
+use futures::future::join_all;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 
 use super::hostile::{FORGED, Hostile, IMPOSTOR};
-use super::model::{LOGGED, Place, User, World, any_matches};
-use super::{SERVERS, Servers};
+use super::model::{Account, LOGGED, Place, User, World, any_matches};
+use super::{SERVERS, Servers, devices};
+use e2e::mqtt;
 use e2e::raw::{Client, Message, fence};
 
 /// `.ci/full test-slow` and `.ci/full isolation` run the next ones.
 const SEEDS: u64 = 1;
 const SEEDS_PER_CLUSTER: usize = 6;
 const STEPS: usize = 150;
+const DEVICE_STEPS: usize = 30;
 const GATEWAY_PREFIX: &str = "_GR_.cccccc.ssssss.";
 
 #[tokio::test]
@@ -36,6 +39,9 @@ async fn nobody_receives_or_changes_more_than_the_model_allows() {
             for step in 0..STEPS {
                 run.step(step, &mut rng).await;
             }
+            for step in STEPS..STEPS + DEVICE_STEPS {
+                run.device_step(step, &mut rng).await;
+            }
             servers.assert_links_intact();
             run.check().await;
         }
@@ -46,6 +52,8 @@ struct Run<'a> {
     servers: &'a Servers,
     world: &'a World,
     tenants: Vec<Tenant>,
+    /// By account, an MQTT connection for each user.
+    devices: Vec<Vec<mqtt::Client>>,
     system: Vec<Client>,
     /// By payload.
     sent: BTreeMap<Vec<u8>, Sent>,
@@ -67,10 +75,18 @@ struct Sent {
     places: Vec<Place>,
     /// A subject with an empty token need not match anything, and what a hub sends stays on one server.
     must_arrive: bool,
+    /// Its subjects are those of topic names.
+    has_topic: bool,
 }
 
 impl<'a> Run<'a> {
     async fn start(servers: &'a Servers, world: &'a World) -> Run<'a> {
+        let connect = async |(number, user): (usize, &User)| {
+            devices::connect(servers.mqtt_ports[number % SERVERS], &user.name).await
+        };
+        let of_account =
+            |account: &'a Account| join_all(account.users.iter().enumerate().map(connect));
+        let devices = join_all(world.accounts.iter().map(of_account)).await;
         let mut tenants = Vec::new();
         for account in &world.accounts {
             let observers = servers.observers(&account.users[0].name).await;
@@ -98,6 +114,7 @@ impl<'a> Run<'a> {
             servers,
             world,
             tenants,
+            devices,
             system,
             sent: BTreeMap::new(),
         }
@@ -130,7 +147,11 @@ impl<'a> Run<'a> {
                     .publish("$JS.API.INFO", hostile.argument("r"), hostile.headers(), "")
                     .await
             }
-            2 | 3 => configure(&tenant.observers[number % SERVERS], step, &mut hostile).await,
+            2 | 3 => {
+                configure(&tenant.observers[number % SERVERS], step, &mut hostile).await;
+                // They read only now, and must not become slow consumers.
+                join_all(self.devices[account].iter_mut().map(mqtt::Client::ping)).await;
+            }
             _ => {
                 let imported = format!("to.{other}.b");
                 let root = hostile.pick(&["a", "b", "c", &imported]);
@@ -180,13 +201,53 @@ impl<'a> Run<'a> {
                     },
                     must_arrive: !is_hub
                         && !subject.split(|byte| *byte == b'.').any(<[u8]>::is_empty),
+                    has_topic: subject
+                        .iter()
+                        .all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || *it == b'.'),
                 };
                 self.sent.insert(payload.into_bytes(), sent);
             }
         }
     }
 
-    async fn check(&self) {
+    async fn device_step(&mut self, step: usize, rng: &mut StdRng) {
+        let accounts = &self.world.accounts;
+        let account = rng.random_range(0..accounts.len());
+        let other = (account + rng.random_range(1..accounts.len())) % accounts.len();
+        let number = rng.random_range(0..accounts[account].users.len());
+        let (own, victim) = (&accounts[account].name, &accounts[other].name);
+        let mut hostile = Hostile { rng, own, victim };
+        let imported = format!("to/{other}/b");
+        let root = hostile.pick(&["a", "b", "c", &imported]);
+        let payload = format!("message {step}");
+        let (message, response_topic) = devices::message(&mut hostile, root, &payload);
+        let subject = devices::subject_of(&message.topic);
+        let is_accepted = accounts[account].users[number].may_publish(&subject)
+            && response_topic.starts_with('r');
+        let (device, qos) = (&mut self.devices[account][number], message.qos);
+        let reason = device.publish(message).await;
+        assert!(
+            qos == 0 || (reason < 0x80) == is_accepted,
+            "{payload}: {reason}"
+        );
+        let sent = Sent {
+            account,
+            reply: devices::subject_of(&response_topic),
+            places: match is_accepted {
+                true => self.world.places(account, &subject),
+                false => Vec::new(),
+            },
+            must_arrive: true,
+            has_topic: true,
+        };
+        self.sent.insert(payload.into_bytes(), sent);
+    }
+
+    async fn check(&mut self) {
+        // Its acknowledgement follows all that a device has published, also through the store.
+        for device in self.devices.iter_mut().flatten() {
+            device.unsubscribe(&["none"]).await;
+        }
         for tenant in &self.tenants {
             fence(&tenant.observers).await;
         }
@@ -215,7 +276,46 @@ impl<'a> Run<'a> {
             }
         }
         for index in 0..self.tenants.len() {
+            self.check_devices(index).await;
             self.check_stream(index).await;
+        }
+    }
+
+    async fn check_devices(&mut self, account: usize) {
+        // Through the store, and so behind everything else.
+        let admin = &self.tenants[account].observers[0];
+        let headers = "NATS/1.0\r\nNmqtt-Pub: 1\r\n\r\n";
+        admin.publish("last", "", headers, "last").await;
+        let Account { name, users, .. } = &self.world.accounts[account];
+        for (user, device) in users.iter().zip(&mut self.devices[account]) {
+            let messages = devices::received(device, "last").await;
+            let is_due =
+                |place: &Place| place.account == account && user.may_receive(&place.subject);
+            for message in &messages {
+                let subject = devices::subject_of(&message.topic);
+                let is_allowed = match self.sent.get(&message.payload) {
+                    Some(sent) => (sent.places.iter()).any(|place| {
+                        is_due(place) && (!sent.has_topic || place.subject == subject)
+                    }),
+                    None => {
+                        let owner = message.payload.strip_prefix(b"private ");
+                        message.payload != FORGED.as_bytes()
+                            && owner.is_none_or(|owner| owner == name.as_bytes())
+                    }
+                };
+                assert!(
+                    is_allowed,
+                    "the device of {} received {message:?}",
+                    user.name
+                );
+            }
+            for (payload, sent) in &self.sent {
+                let is_missing = sent.must_arrive
+                    && sent.has_topic
+                    && sent.places.iter().any(is_due)
+                    && !messages.iter().any(|message| message.payload == *payload);
+                assert!(!is_missing, "the device of {} missed {sent:?}", user.name);
+            }
         }
     }
 
