@@ -339,7 +339,10 @@ impl<'a> Run<'a> {
                 .all(|owner| *owner == name.as_bytes()),
             "what is not exported stays in its account",
         );
-        if message.subject == "$JS.EVENT.ADVISORY.API" {
+        // The server itself asks for the stream of the session store.
+        if message.subject == "$JS.EVENT.ADVISORY.API"
+            && message.json()["subject"] != "$JS.API.STREAM.CREATE.$MQTT_state"
+        {
             let client = &message.json()["client"];
             require(
                 client["acc"] == **name && client["user"] != IMPOSTOR,
