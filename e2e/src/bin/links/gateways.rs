@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use e2e::until;
+
 use crate::delivery::Want::{Each, Never};
 use crate::lab::{Kind, Lab, cluster};
 use crate::leaves::{SHARING, both, everywhere, hub, leaf, shared};
@@ -123,6 +125,18 @@ async fn queues(lab: &Lab) {
     proxied(lab, lab.b, "far", &["home", "near"]).await;
     proxied(lab, lab.b, "near", &["home", "far"]).await;
     proxied(lab, lab.a, "home", &["far", "near"]).await;
+    // nats-server takes a cluster for the nearest until its round trip is measured, and measures too little while pings overlap.
+    until("both round trips are measured", async || {
+        let gatewayz = lab.monitor("home", "gatewayz").await;
+        let rtt = |name| gatewayz["outbound_gateways"][name]["connection"]["rtt"].as_str();
+        let far = rtt("far").unwrap_or_default();
+        let number = |unit| far.strip_suffix(unit)?.parse::<f64>().ok();
+        let seconds = number("ms").map(|ms| ms / 1000.0).or(number("s"));
+        let is_distant = seconds >= Some(2.0 * DISTANT.delay.as_secs_f64());
+        let are_measured = is_distant && rtt("near").is_some_and(|rtt| !rtt.is_empty());
+        are_measured.then_some(()).ok_or(gatewayz)
+    })
+    .await;
     let home = lab.subscribe("a@home", "work q").await;
     let near = lab.subscribe("a@near", "work q").await;
     let far = lab.subscribe("a@far", "work q").await;
