@@ -13,7 +13,7 @@ use mqtt::limits::STREAM;
 use mqtt::session::Filter;
 use mqtt::store::{Round, Store, TICK_MS};
 use tokio::time::{Instant, sleep, sleep_until};
-use wire::mqtt::StoreQueue;
+use wire::mqtt::{STATE, StoreQueue};
 
 use self::inbox::{Frames, Inbox, Messages};
 use self::journal::{Failure, Journal};
@@ -30,7 +30,9 @@ const TICK: Duration = Duration::from_millis(TICK_MS);
 /// Never ends. Does nothing for other streams.
 pub(super) async fn run(replica: &Arc<Replica>, leadership: &Leadership, role_count: u64) {
     let (account, stream) = replica.key();
-    if stream != STREAM || replica.config().mirror.is_some() {
+    // A mirror of that name, or a user's own stream, is left alone.
+    let is_journal = || replica.config().subjects.iter().any(|it| it == STATE);
+    if stream != STREAM || !is_journal() {
         return std::future::pending().await;
     }
     let mut pause = RESTART_PAUSE;
