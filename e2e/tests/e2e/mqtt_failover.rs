@@ -1,12 +1,13 @@
-//! MQTT sessions in a cluster whose brokers are killed.
+//! MQTT sessions on brokers that are killed.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use async_nats::jetstream::stream::{Config, SubjectTransform};
 use e2e::mqtt::{
     Client, Connect, Message, PUBCOMP, PUBREC, PUBREL, Packet, Version::V5, Version::V311, ack,
 };
-use e2e::{Cluster, free_port, until};
+use e2e::{Broker, Cluster, Setup, free_port, until};
 use tempfile::TempDir;
 
 const STREAM: &str = "$MQTT_state";
@@ -167,4 +168,34 @@ async fn sessions_move_between_brokers_and_outlive_them() {
     assert_eq!(device.receive().await.text(), "queued");
     device.subscribe("state", 1).await;
     assert_eq!(device.receive().await.text(), "kept");
+}
+
+#[tokio::test]
+async fn a_journal_in_a_newer_format_is_refused_and_left_alone() {
+    let (files, port) = (tempfile::tempdir().unwrap(), free_port());
+    let broker = Broker::start(Setup {
+        extra: format!("mqtt {{ listen: \"127.0.0.1:{port}\", js_api_timeout: 100ms }}"),
+        ..Setup::alone("one", files.path())
+    })
+    .await;
+    // Clients cannot publish to the journal's subject, but a stream can be told to store under it.
+    let config = Config {
+        subjects: vec!["$MQTT.state".into(), "future".into()],
+        subject_transform: Some(SubjectTransform {
+            source: "future".into(),
+            destination: "$MQTT.state".into(),
+        }),
+        ..e2e::stream_config(STREAM, 1)
+    };
+    let context = async_nats::jetstream::new(broker.client().await);
+    e2e::create_stream(&context, &config).await;
+    let format_2 = context.publish("future", "\x02".into()).await.unwrap();
+    format_2.await.unwrap();
+
+    let broker = Broker::start(broker.kill().await).await;
+    broker.logs("format 2, which needs a newer release").await;
+    let (_, answer) = Connect::new(V5, "device").try_open(port).await.unwrap();
+    assert_eq!(answer.reason, 0x88, "server unavailable");
+    let context = async_nats::jetstream::new(broker.client().await);
+    assert_eq!(e2e::read_stream(&context, STREAM).await.messages.len(), 1);
 }
