@@ -130,7 +130,7 @@ pub struct Env {
     pub random: Random,
     /// Which formats and commands may be written; maintained by the engine.
     pub level: ActiveLevel,
-    /// Set as soon as the server has one; see [`Env::system_account`].
+    /// Set before the engine starts, if the server has one; see [`Env::system_account`].
     pub system: OnceLock<String>,
 }
 

@@ -110,7 +110,8 @@ impl JetStream {
             memory: sizing.engine(),
             random: Random::new(rand::random()),
             level,
-            system: Default::default(),
+            // Before any stream leads: session stores and the targets of moves listen there.
+            system: crate::accounts::system_account(options).into(),
             archive: archive.transpose().context("jetstream archive")?,
         };
         let (engine, start) = Engine::new(env)?;
