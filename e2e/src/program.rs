@@ -32,7 +32,8 @@ pub fn weir_operator() -> &'static Path {
     })
 }
 
-fn build(program: &str) -> PathBuf {
+/// Builds a program of this workspace with the profile of this test.
+pub fn build(program: &str) -> PathBuf {
     // target/<profile>/<program> or target/<profile>/deps/<test>
     let own = std::env::current_exe().expect("this process has a program");
     let mut dirs = own.ancestors().skip(1).filter(|dir| !dir.ends_with("deps"));

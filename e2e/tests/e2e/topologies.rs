@@ -7,7 +7,7 @@ use e2e::weir_server;
 #[test]
 #[ignore = "slow: .ci/full test-slow"]
 fn every_subscriber_and_one_member_of_each_group_get_each_message_after_faults() {
-    let status = Command::new(env!("CARGO_BIN_EXE_links"))
+    let status = Command::new(e2e::build_program("links"))
         .args(["random", "weir", "1", "3"])
         .env("WEIR_SERVER", weir_server())
         .status();

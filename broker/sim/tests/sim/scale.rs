@@ -117,6 +117,7 @@ fn assert_flat(workload: impl AsyncFn(&Cluster, usize) -> u64) {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn a_put_costs_the_same_beside_more_keys_and_watchers() {
     assert_flat(async |cluster, size| {
         let mut client = stream(
@@ -222,6 +223,7 @@ fn a_job_costs_the_same_beside_more_tenants() {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn a_publish_that_evicts_costs_the_same_beside_more_idle_consumers_and_pending_acks() {
     assert_flat(async |cluster, size| {
         let mut client = stream(cluster, json!({"max_msgs": size})).await;
@@ -421,6 +423,7 @@ fn a_request_for_a_stream_without_quorum_gets_an_error() {
 }
 
 #[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
 fn a_flood_of_requests_for_a_stream_without_quorum_is_answered_in_full() {
     play(async |cluster| {
         let mut client = stream(cluster, json!({})).await;

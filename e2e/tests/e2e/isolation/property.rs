@@ -22,6 +22,7 @@ const DEVICE_STEPS: usize = 30;
 const GATEWAY_PREFIX: &str = "_GR_.cccccc.ssssss.";
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn nobody_receives_or_changes_more_than_the_model_allows() {
     let setting = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
     let first: u64 = setting("ISOLATION_FIRST", 1);

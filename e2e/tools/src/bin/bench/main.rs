@@ -1,6 +1,6 @@
 //! The main benchmarks, side by side: the same work on two servers in turn, with the ratio.
 //!
-//! `cargo run --release -p e2e --bin bench -- nats-server target/release/weir-server [ROUNDS] [PART_OF_NAME ...]`
+//! `cargo run --release -p e2e-tools --bin bench -- nats-server target/release/weir-server [ROUNDS] [PART_OF_NAME ...]`
 //!
 //! `bench growth DIRECTORY SERVER ...` plots how rate and memory go while a stream grows.
 //!
