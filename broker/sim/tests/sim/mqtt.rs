@@ -16,7 +16,7 @@ use sim::nemesis;
 use sim::run::Plan;
 use sim::scenario::{ask, client, play_plan};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 const MESSAGES: u16 = 150;
 const PACE: Duration = Duration::from_millis(100);
@@ -299,12 +299,20 @@ fn qos_2_is_delivered_exactly_once_whatever_fails() {
             };
             let rage = async {
                 nemesis::rage(cluster, &faults(), seed, RAGING).await;
-                cluster.heal().await;
+                // An injected sync failure may strike late, and its broker must be restarted.
+                for _ in 0..120 {
+                    cluster.heal().await;
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
             };
-            let all = async { tokio::join!(biased; run(&mut reader, &mut reading), write, rage) };
-            let outcome = timeout(Duration::from_secs(120), all).await;
+            let exchange = async { tokio::join!(biased; run(&mut reader, &mut reading), write) };
+            let is_finished = tokio::select! {
+                biased;
+                _ = exchange => true,
+                () = rage => false,
+            };
             assert_eq!(reader.received, Vec::from_iter(1..=MESSAGES));
-            assert!(outcome.is_ok(), "an exchange was left unfinished");
+            assert!(is_finished, "an exchange was left unfinished");
         });
     }
 }
