@@ -185,7 +185,7 @@ pub enum Outcome {
 pub struct Delivery {
     /// QoS and retain flag are those to send.
     pub message: Message<Bytes>,
-    /// 0 for QoS 0, which is not settled.
+    /// With QoS 0 it is not sent. If it is not 0 then, the connection settles the delivery once it is written.
     pub packet_id: u16,
     pub duplicate: bool,
     /// Of the matching subscriptions.

@@ -234,9 +234,15 @@ impl Store {
         self.record.0.len() + self.output_bytes >= ROUND_BYTES
     }
 
-    /// Whether new sessions, subscriptions and messages are refused.
+    /// Whether nothing more is retained, or queued for a disconnected session.
     fn is_full(&self) -> bool {
         self.is_starved || self.stats.state_bytes >= self.limits.max_state_bytes as u64
+    }
+
+    /// Whether everything that needs memory is refused. Until then, devices that are online can work beside full offline queues.
+    fn is_overdrawn(&self) -> bool {
+        let limit = self.limits.max_state_bytes as u64;
+        self.is_starved || self.stats.state_bytes >= limit.saturating_add(limit / 8)
     }
 
     fn charge(&mut self, bytes: usize) {

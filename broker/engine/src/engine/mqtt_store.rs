@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mqtt::frame;
-use mqtt::limits::STREAM;
+use mqtt::limits::{STREAM, Stats};
 use mqtt::session::Filter;
 use mqtt::store::{Round, Store, TICK_MS};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -25,6 +25,8 @@ use crate::replica::Replica;
 /// Pause before a store whose journal failed starts over.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RESTART_PAUSE: Duration = Duration::from_secs(30);
+/// Least time between two warnings about an account's limits.
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// Never ends. Does nothing for other streams.
@@ -60,7 +62,7 @@ async fn serve(
     let mut store = crate::blocking::run(true, || Store::new(id, state, limits, now_ms()));
     let mut port = Port::open(replica, id);
     let memory = Holding::new(&env.memory.state);
-    let mut inputs = VecDeque::new();
+    let (mut inputs, mut warner) = (VecDeque::new(), Warner::default());
     let mut next_tick = Instant::now() + TICK;
     loop {
         if inputs.is_empty() {
@@ -78,6 +80,7 @@ async fn serve(
         journal.append(&mut round).await?;
         port.send(round, &mut store);
         let stats = store.stats();
+        warner.check(&port.account, &stats);
         memory.set(stats.state_bytes);
         *leadership.mqtt_stats.lock() = Some(stats);
         if !inputs.is_empty() || store.has_work() {
@@ -90,6 +93,40 @@ async fn serve(
             biased;
             () = port.inbox.filled() => {}
             () = sleep_until(next_tick), if !store.is_dormant() => {}
+        }
+    }
+}
+
+/// Logs that a store has refused or dropped something.
+#[derive(Default)]
+struct Warner {
+    told: [u64; 5],
+    at: Option<Instant>,
+}
+
+impl Warner {
+    fn check(&mut self, account: &str, stats: &Stats) {
+        let counts = [
+            (stats.refused_sessions, "max_sessions or max_state_bytes"),
+            (
+                stats.refused_subscriptions,
+                "max_session_subscriptions or max_state_bytes",
+            ),
+            (
+                stats.refused_publishes,
+                "max_state_bytes or the account's file storage",
+            ),
+            (stats.refused_retained, "max_retained_messages"),
+            (
+                stats.dropped_messages,
+                "max_queued_messages or max_queued_bytes",
+            ),
+        ];
+        for ((total, limit), told) in counts.into_iter().zip(&mut self.told) {
+            if total > *told && self.at.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
+                tracing::warn!(account, limit, count = total - *told, "MQTT limit reached");
+                (*told, self.at) = (total, Some(Instant::now()));
+            }
         }
     }
 }

@@ -187,7 +187,7 @@ impl Machine {
                     host.write(size, |out| publish.encode(out, self.format.version));
                 },
             );
-        if !is_sent && message.qos != QoS::AtMostOnce {
+        if delivery.packet_id != 0 && (!is_sent || message.qos == QoS::AtMostOnce) {
             host.request(&Request::Settle(delivery.packet_id));
         }
     }

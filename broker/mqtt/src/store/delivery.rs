@@ -36,6 +36,21 @@ impl Store {
         self.ready.insert(key);
     }
 
+    /// The connection is gone. No other may be sent its QoS 0 flights again.
+    pub(super) fn end_delivery(&mut self, key: SessionKey) {
+        self.paces.remove(&key);
+        let flights = self
+            .state
+            .sessions
+            .get(&key)
+            .into_iter()
+            .flat_map(|it| &it.flights);
+        let once = flights.filter(|it| it.entry.qos == QoS::AtMostOnce);
+        for number in once.map(|it| it.number).collect::<Vec<_>>() {
+            self.alter(key, Alteration::Settle(number));
+        }
+    }
+
     pub(super) fn note_received(&mut self, key: SessionKey, packet_id: u16) -> Outcome {
         match self.acknowledged(key, packet_id) {
             Some((number, QoS::ExactlyOnce)) => {
@@ -136,11 +151,8 @@ impl Store {
         if self.is_expired(entry) {
             return self.drop_expired_head(key);
         }
-        if entry.qos == QoS::AtMostOnce {
-            self.send_unqueued(key, &entry.clone());
-            self.alter(key, Alteration::Dequeue);
-            return true;
-        }
+        // The edge itself settles QoS 0, once it is written. So the device's window does not apply, but its socket does.
+        let is_open = is_open || entry.qos == QoS::AtMostOnce && pushed < MAX_BURST;
         if !is_open || session.flight_bytes >= WINDOW_BYTES || !session.has_packet_id() {
             return false;
         }
@@ -183,6 +195,10 @@ impl Store {
         else {
             return;
         };
+        let is_once = entry.qos == QoS::AtMostOnce;
+        if is_once && cause == Cause::Overdue {
+            return;
+        }
         let number = if cause == Cause::Overdue { 0 } else { number };
         if is_received {
             let release = Push::Release {
@@ -192,7 +208,13 @@ impl Store {
             };
             return self.push(owner.edge, &release);
         }
-        self.push_entry(owner, entry, number, packet_id, cause != Cause::New);
+        self.push_entry(
+            owner,
+            entry,
+            number,
+            packet_id,
+            cause != Cause::New && !is_once,
+        );
     }
 
     /// Sends a QoS 0 message, if the device is connected.

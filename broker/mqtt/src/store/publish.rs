@@ -24,6 +24,8 @@ pub(super) struct Recipient {
     pub retain: bool,
     pub identifiers: Vec<u32>,
     pub share: Option<Arc<Filter>>,
+    /// It is sent a retained message because it has just subscribed.
+    pub is_new_subscriber: bool,
 }
 
 impl Recipient {
@@ -34,6 +36,7 @@ impl Recipient {
             retain: retain && options.retain_as_published,
             identifiers: Vec::from_iter(Some(options.identifier).filter(|it| *it != 0)),
             share: None,
+            is_new_subscriber: false,
         }
     }
 }
@@ -72,6 +75,7 @@ impl Store {
         if is_exactly_once && self.holds(key, packet_id) {
             return Outcome::Duplicate;
         }
+        let dropped = self.stats.dropped_messages;
         let Ok(sessions) = self.publish(message, Some(key)) else {
             return Outcome::QuotaExceeded;
         };
@@ -79,7 +83,7 @@ impl Store {
             self.alter(key, Alteration::Hold(packet_id));
         }
         match sessions {
-            0 => Outcome::NoSubscribers,
+            0 if self.stats.dropped_messages == dropped => Outcome::NoSubscribers,
             _ => Outcome::Done,
         }
     }
@@ -105,9 +109,12 @@ impl Store {
     ) -> Result<usize, Refused> {
         let recipients = self.recipients(message, from);
         let wants_retaining = is_retained(message, from) && !message.payload.is_empty();
-        let needs_space = wants_retaining || recipients.iter().any(|it| it.qos > QoS::AtMostOnce);
+        let mut queued = recipients.iter().filter(|it| it.qos > QoS::AtMostOnce);
+        let lacks_space = self.is_full()
+            && (wants_retaining
+                || queued.any(|it| self.is_overdrawn() || self.owner(it.session).is_none()));
         let is_acknowledged = message.qos > QoS::AtMostOnce;
-        if message.size() > MAX_MESSAGE_BYTES || is_acknowledged && needs_space && self.is_full() {
+        if message.size() > MAX_MESSAGE_BYTES || is_acknowledged && lacks_space {
             self.stats.refused_publishes += 1;
             return Err(Refused);
         }
@@ -230,17 +237,24 @@ impl Store {
 
     /// False if the session's queue is full.
     pub(super) fn enqueue(&mut self, id: MessageId, recipient: Recipient) -> bool {
-        let key = recipient.session;
+        let (key, is_new_subscriber) = (recipient.session, recipient.is_new_subscriber);
         let Some(entry) = self.entry(id, recipient) else {
             return false;
         };
-        let limits = self.limits;
-        // One message's fan-out may pass the store's limit, but not by much.
-        let is_overdrawn = self.stats.state_bytes / 9 >= limits.max_state_bytes as u64 / 8;
+        let (limits, is_overdrawn) = (self.limits, self.is_overdrawn());
+        // What a new subscription is sent is in memory anyway. It has a limit of its own, and displaces no live message.
         let is_full = |session: &Session| {
-            session.queue.len() + session.flights.len() >= limits.max_queued_messages
-                || session.queued_bytes >= limits.max_queued_bytes
-                || is_overdrawn && entry.retain
+            let (count, bytes) = match entry.retain {
+                true => session.retained,
+                false => (
+                    session.queue.len() + session.flights.len() - session.retained.0,
+                    session.queued_bytes - session.retained.1,
+                ),
+            };
+            match is_new_subscriber {
+                true => count >= limits.max_retained_messages.saturating_mul(2) || is_overdrawn,
+                false => count >= limits.max_queued_messages || bytes >= limits.max_queued_bytes,
+            }
         };
         while self.state.sessions.get(&key).is_none_or(|it| is_full(it)) {
             if !self.drop_expired_head(key) {

@@ -86,6 +86,7 @@ impl Store {
             if let Some(qos) = stored.and_then(|it| Some(unpack(&it.packed)?.qos)) {
                 let recipient = Recipient {
                     retain: true,
+                    is_new_subscriber: true,
                     ..Recipient::new(key, &options, qos, true)
                 };
                 self.enqueue(id, recipient);

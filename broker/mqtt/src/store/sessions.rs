@@ -77,7 +77,7 @@ impl Store {
     }
 
     fn create_session(&mut self, client_id: &[u8]) -> Option<SessionKey> {
-        if self.is_full() || self.state.sessions.len() >= self.limits.max_sessions {
+        if self.is_overdrawn() || self.state.sessions.len() >= self.limits.max_sessions {
             return None;
         }
         self.last_session += 1;
@@ -142,7 +142,7 @@ impl Store {
 
     pub(super) fn detach(&mut self, key: SessionKey, publish_will: bool, expiry: Option<u32>) {
         let now_ms = self.now_ms;
-        self.paces.remove(&key);
+        self.end_delivery(key);
         self.update_status(key, |status| {
             status.owner = None;
             status.detached_ms = now_ms;

@@ -53,6 +53,8 @@ pub(super) struct Session {
     /// Message bytes of the queue and the flights, and of the flights alone.
     pub queued_bytes: usize,
     pub flight_bytes: usize,
+    /// Entries with the retain flag, and their bytes.
+    pub retained: (usize, usize),
 }
 binary!(struct Session { client_id, status, subscriptions, unreleased, queue, flights, sent } ..Session::default());
 
@@ -281,12 +283,12 @@ impl Session {
             Alteration::Hold(packet_id) => drop(self.unreleased.insert(packet_id)),
             Alteration::Release(packet_id) => drop(self.unreleased.remove(&packet_id)),
             Alteration::Enqueue(entry) => {
-                self.queued_bytes += entry.size as usize;
+                self.count(&entry, usize::wrapping_add);
                 self.queue.push_back(entry);
             }
             Alteration::Dequeue => {
                 let entry = self.queue.pop_front()?;
-                self.queued_bytes -= entry.size as usize;
+                self.count(&entry, usize::wrapping_sub);
                 return Some(entry);
             }
             Alteration::Send => {
@@ -305,7 +307,7 @@ impl Session {
             }
             Alteration::Settle(number) => {
                 let entry = self.flights.remove(self.position(number)?)?.entry;
-                self.queued_bytes -= entry.size as usize;
+                self.count(&entry, usize::wrapping_sub);
                 self.flight_bytes -= entry.size as usize;
                 return Some(entry);
             }
@@ -323,7 +325,17 @@ impl Session {
         flights.chain(&self.queue)
     }
 
+    fn count(&mut self, entry: &Entry, step: fn(usize, usize) -> usize) {
+        let size = entry.size as usize;
+        self.queued_bytes = step(self.queued_bytes, size);
+        if entry.retain {
+            self.retained = (step(self.retained.0, 1), step(self.retained.1, size));
+        }
+    }
+
     pub fn recount(&mut self) {
+        let retained = self.entries().filter(|entry| entry.retain);
+        self.retained = retained.fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.size as usize));
         self.queued_bytes = self.entries().map(|entry| entry.size as usize).sum();
         self.flight_bytes = self.flights.iter().map(|it| it.entry.size as usize).sum();
     }

@@ -102,7 +102,7 @@ impl Store {
             return Outcome::Detached;
         };
         let is_new = session.find(&filter).is_err();
-        let is_allowed = !self.is_full()
+        let is_allowed = !self.is_overdrawn()
             && session.subscriptions.len() < self.limits.max_session_subscriptions
             && filter.subject.len() + filter.share.len() <= MAX_FILTER_BYTES
             && subject::is_valid_subscribe(&filter.subject);

@@ -194,6 +194,47 @@ fn limits_refuse_and_count() {
 }
 
 #[test]
+fn retained_messages_beyond_a_queue_are_paced_and_displace_nothing() {
+    let mut world = World::new(Limits {
+        max_queued_messages: 2,
+        max_queued_bytes: 1 << 20,
+        ..Limits::default()
+    });
+    let (reader, writer) = (world.device("reader"), world.device("writer"));
+    let large = "x".repeat(1 << 20);
+    for number in 0..10 {
+        world.publish(writer, retained(&format!("r.{number}"), &large));
+    }
+    world.subscribe(reader, "live", AtLeastOnce);
+    world.subscribe(reader, "r.*", AtMostOnce);
+    world.publish(writer, message("live", "live"));
+    assert_eq!(world.events[&reader].len(), 4, "the window's bytes");
+    let received = world.drain(reader);
+    assert_eq!((received.len(), &*received[10]), (11, "live"));
+
+    world.subscribe(reader, "r.0", AtMostOnce);
+    let again = world.device("reader");
+    assert_eq!(world.take(again), [], "at most once");
+    world.check_replay();
+}
+
+#[test]
+fn full_offline_queues_leave_connected_devices_working() {
+    let mut world = World::new(Limits {
+        max_state_bytes: 100_000,
+        ..Limits::default()
+    });
+    let (away, writer) = (world.device("away"), world.device("writer"));
+    world.subscribe(away, "away", AtLeastOnce);
+    world.disconnect(away, false);
+    while world.publish(writer, message("away", &"x".repeat(5000))) == Outcome::Done {}
+    let reader = world.device("reader");
+    world.subscribe(reader, "live", AtLeastOnce);
+    assert_eq!(world.publish(writer, message("live", "1")), Outcome::Done);
+    assert_eq!(world.drain(reader), ["1"]);
+}
+
+#[test]
 fn only_the_unacknowledged_is_resent_and_packet_ids_wrap() {
     let mut world = World::new(Limits::default());
     let impatient = Connect {
