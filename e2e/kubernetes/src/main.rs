@@ -31,7 +31,7 @@ use clap::Parser;
 use futures::FutureExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 
-use scenarios::{Outcome, Scenario};
+use scenarios::{Outcome, Scenario, Suite};
 use world::World;
 
 /// Shows Weir on the Kubernetes cluster of the current kubeconfig.
@@ -58,6 +58,9 @@ pub struct Options {
     /// Where to leave what explains a failure.
     #[arg(long, value_name = "PATH", default_value = "target/kubernetes-e2e")]
     evidence: PathBuf,
+    /// Which list of scenarios to run.
+    #[arg(long, value_enum, default_value = "operation")]
+    suite: Suite,
     /// Only the scenarios with these words in their names, and those all others need.
     #[arg(value_name = "WORD")]
     only: Vec<String>,
@@ -92,7 +95,7 @@ async fn main() -> ExitCode {
 /// Shows what is wanted; how many scenarios failed.
 async fn show_all(options: &Options, world: &mut World) -> Result<usize, &'static str> {
     let (mut passed, mut failed) = (0, 0);
-    for scenario in scenarios::ALL {
+    for scenario in options.suite.scenarios() {
         if !scenario.is_wanted(&options.only) {
             continue;
         }

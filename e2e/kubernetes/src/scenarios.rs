@@ -77,7 +77,30 @@ const fn shown(name: &'static str, run: Run) -> Scenario {
     }
 }
 
-pub const ALL: &[Scenario] = &[
+#[derive(Clone, Copy, clap::ValueEnum)]
+pub enum Suite {
+    /// Day-to-day operation of one Cluster under load.
+    Operation,
+    /// Backups, disasters and platforms.
+    Recovery,
+}
+
+impl Suite {
+    pub fn scenarios(self) -> &'static [Scenario] {
+        match self {
+            Suite::Operation => ALL,
+            Suite::Recovery => RECOVERY,
+        }
+    }
+}
+
+/// The operator watches all namespaces. Each scenario creates its own and deletes it at the end.
+const RECOVERY: &[Scenario] = &[
+    // First, because the others need the operator.
+    needed("install", |world| Box::pin(install::cluster_wide(world))),
+];
+
+const ALL: &[Scenario] = &[
     // First, because it needs a Kubernetes without Weir.
     shown("upgrade from the last release", |world| {
         Box::pin(release::upgraded(world))

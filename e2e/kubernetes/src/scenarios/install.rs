@@ -50,6 +50,13 @@ pub async fn install(world: &mut World) -> anyhow::Result<Outcome> {
     )))
 }
 
+pub async fn cluster_wide(world: &mut World) -> anyhow::Result<Outcome> {
+    helm_install(world, &["--set", "replicas=1"]).await?;
+    Ok(Outcome::Passed(
+        "the operator is ready and watches all namespaces".to_owned(),
+    ))
+}
+
 /// A `helm upgrade` with other values replaces the operator and leaves brokers alone.
 pub async fn upgrade(world: &mut World) -> anyhow::Result<Outcome> {
     let brokers = world.broker_identities().await?;
