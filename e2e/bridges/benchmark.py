@@ -1,0 +1,73 @@
+"""benchmark.py [DIRECTION...]: the bridge's rate beside that of each side's own client. README.md has the method."""
+
+import argparse
+import os
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from rig.bridge import MAX_RSS_MIB
+from rig.flow import Flow
+from rig.place import WINDOW
+from rig.process import clean_up_on_sigterm, until
+from rig.setup import DIRECTIONS, EXACTLY_ONCE, FarSystems, Rig
+
+MESSAGES = int(os.environ.get("BRIDGE_MESSAGES", "200000"))
+MIN_RATIO = 0.5
+
+
+def own_rates(rig: Rig, direction: str) -> tuple[float, float]:
+    """The source's reader and the sink's writer, each alone on an empty place."""
+    far = rig.place("http-out" if direction == "http-in" else direction).rates(MESSAGES)
+    stream = rig.stream().rates(MESSAGES)
+    return (far.read, stream.write) if direction.endswith("-in") else (stream.read, far.write)
+
+
+def bridge_rate(rig: Rig, direction: str, flow: Flow) -> tuple[float, float]:
+    """The rate and peak RSS of a bridge that works off a backlog. Its start and first batch are not timed."""
+    fields = {"prefetch": WINDOW} if direction in ["rabbitmq-in", "jms-in"] else {}
+    flow.send(MESSAGES)
+    bridge = rig.bridge(*flow.ends(**fields))
+    first = int(until("messages move", lambda: bridge.status()["delivered"], pause=0.005))
+    started = time.monotonic()
+    assert first < MESSAGES / 2, "too few messages to time"
+    until("all have moved", lambda: bridge.status()["delivered"] >= MESSAGES, pause=0.02)
+    rate, peak = (MESSAGES - first) / (time.monotonic() - started), bridge.peak_mib()
+    flow.finish(exactly_once=direction in EXACTLY_ONCE)
+    bridge.stop()
+    return rate, peak
+
+
+def measure(direction: str) -> tuple[str, bool]:
+    with tempfile.TemporaryDirectory() as directory, FarSystems(Path(directory)) as far, Rig(Path(directory), far) as rig:
+        before = own_rates(rig, direction)
+        rate, peak = bridge_rate(rig, direction, rig.flow(direction))
+        source, sink = map(max, before, own_rates(rig, direction))
+    ratio = rate / min(source, sink)
+    return (
+        f"| {direction} | {source:,.0f} | {sink:,.0f} | {rate:,.0f} | {ratio:.2f} | {peak:.0f} |",
+        ratio >= MIN_RATIO and peak < MAX_RSS_MIB,
+    )
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("directions", nargs="*", metavar="DIRECTION", help=", ".join(DIRECTIONS))
+    directions = parser.parse_args().directions or DIRECTIONS
+    if unknown := set(directions) - set(DIRECTIONS):
+        parser.error(f"unknown: {', '.join(unknown)}; choose from {', '.join(DIRECTIONS)}")
+    clean_up_on_sigterm()
+    results = {}
+    for direction in directions:
+        results[direction] = measure(direction)
+        print(results[direction][0], file=sys.stderr)
+    print(f"\n{MESSAGES:,} messages; rates in messages a second\n")
+    print("| Direction | Source's client | Sink's client | Bridge | Bridge / slower client | Peak RSS, MiB |\n|---|--:|--:|--:|--:|--:|")
+    print(*(row for row, _ in results.values()), sep="\n")
+    if missed := [direction for direction, (_, met) in results.items() if not met]:
+        sys.exit(f"below {MIN_RATIO} of the slower client, or above {MAX_RSS_MIB} MiB: {', '.join(missed)}")
+
+
+if __name__ == "__main__":
+    main()

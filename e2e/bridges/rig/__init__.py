@@ -1,0 +1,1 @@
+"""The servers, clients and checks that the scenarios and the benchmark share."""

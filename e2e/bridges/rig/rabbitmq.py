@@ -1,0 +1,142 @@
+"""RabbitMQ, through Pika."""
+
+import contextlib
+import itertools
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+import pika
+from pika.exceptions import AMQPError
+
+from rig.pki import PASSWORD, USER, Pki
+from rig.place import LOGIN, PAYLOAD_BYTES, WINDOW, Place, Rates, Record, Server, Spec, unique_name
+from rig.process import DEADLINE, HOST, JAVA, TOOLS, Process, free_port, output, until
+
+
+class RabbitMq(Server):
+    """One node, with a port mapper of its own. The TLS port requires a client certificate."""
+
+    def __init__(self, directory: Path, pki: Pki) -> None:
+        self.port, self.mapper_port, tls_port = free_port(), free_port(), free_port()
+        self.address, self.tls_address = f"amqp://{HOST}:{self.port}", f"amqps://{HOST}:{tls_port}"
+        self.login_url = f"amqp://{USER}:{quote(PASSWORD, safe='')}@{HOST}:{self.port}/%2F"
+        (directory / "plugins").write_text("[].\n")
+        settings = {
+            "listeners.tcp.1": f"{HOST}:{self.port}",
+            "listeners.ssl.1": f"{HOST}:{tls_port}",
+            "ssl_options.cacertfile": pki.ca,
+            "ssl_options.certfile": pki.certificate,
+            "ssl_options.keyfile": pki.key,
+            "ssl_options.verify": "verify_peer",
+            "ssl_options.fail_if_no_peer_cert": "true",
+            "distribution.listener.interface": HOST,
+            "default_user": USER,
+            "default_pass": PASSWORD,
+            "log.console": "true",
+            "log.console.level": "warning",
+        }
+        (directory / "rabbitmq.conf").write_text("".join(f"{name} = {value}\n" for name, value in settings.items()))
+        environment = {
+            "PATH": f"{TOOLS}/conda/bin:/usr/bin:/bin",
+            "HOME": str(directory),
+            "ERL_EPMD_ADDRESS": HOST,
+            "ERL_EPMD_PORT": str(self.mapper_port),
+            "RABBITMQ_NODENAME": "bridges@localhost",
+            "RABBITMQ_DIST_PORT": str(free_port()),
+            "RABBITMQ_CONFIG_FILE": str(directory / "rabbitmq.conf"),
+            "RABBITMQ_MNESIA_BASE": str(directory / "data"),
+            "RABBITMQ_LOG_BASE": str(directory / "log"),
+            "RABBITMQ_ENABLED_PLUGINS_FILE": str(directory / "plugins"),
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+sbwt none +sbwtdcpu none +sbwtdio none",
+        }
+        self.mapper = Process(directory / "epmd.log", [TOOLS / "conda/lib/erlang/bin/epmd"], environment)
+        self.process = Process(directory / "rabbitmq.log", [TOOLS / "conda/lib/rabbitmq/sbin/rabbitmq-server"], environment)
+        self.open_channel: Any = None
+
+    @property
+    def channel(self) -> Any:
+        """A transactional channel: a commit confirms all publishes before it."""
+        if not self.open_channel or not self.open_channel.is_open:
+            self.open_channel = pika.BlockingConnection(pika.URLParameters(f"{self.login_url}?heartbeat=0")).channel()
+            self.open_channel.tx_select()
+        return self.open_channel
+
+    def start(self) -> None:
+        self.mapper.start(self.mapper_port)
+        self.process.start(self.port)
+        until("RabbitMQ serves", lambda: self.channel, (AMQPError,))
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.open_channel = None
+
+    def close(self) -> None:
+        self.kill()
+        self.mapper.kill()
+
+    def place(self) -> "Queue":
+        return Queue(self)
+
+
+class Queue(Place):
+    """A durable classic queue. A lone node that is killed soon after it creates a quorum queue forgets that queue's messages."""
+
+    server: RabbitMq
+
+    def __init__(self, server: RabbitMq) -> None:
+        self.server, self.name = server, unique_name()
+        server.channel.queue_declare(self.name, durable=True)
+
+    def source(self, **fields: object) -> Spec:
+        return {"rabbitmq": {"url": self.server.address, "credentials": LOGIN, "queue": self.name, **fields}}
+
+    def sink(self, **fields: object) -> Spec:
+        return {"rabbitmq": {"url": self.server.address, "credentials": LOGIN, "routingKey": self.name, **fields}}
+
+    def write(self, records: Sequence[Record]) -> None:
+        self.progress()
+        channel = self.server.channel
+        for first in range(0, len(records), WINDOW):
+            for record in records[first : first + WINDOW]:
+                headers: Any = {name: text_or_bytes(value) for name, value in record.headers.items()}
+                channel.basic_publish("", self.name, record.payload or b"", pika.BasicProperties(headers=headers, delivery_mode=2))
+            channel.tx_commit()
+
+    def read(self) -> list[Record]:
+        records = []
+        if count := self.progress():
+            channel = self.server.channel.connection.channel()
+            channel.basic_qos(prefetch_count=WINDOW)
+            for method, properties, body in itertools.islice(channel.consume(self.name, inactivity_timeout=DEADLINE), count):
+                assert method and properties.delivery_mode == 2, "expected a persistent message"
+                headers = {
+                    name: value if isinstance(value, bytes) else str(value).encode() for name, value in (properties.headers or {}).items()
+                }
+                records.append(Record(body, headers))
+                if len(records) % 100 == 0 or len(records) == count:
+                    channel.basic_ack(method.delivery_tag, multiple=True)
+            channel.close()
+        return records
+
+    def progress(self) -> int:
+        declared = until("the queue serves", lambda: self.server.channel.queue_declare(self.name, passive=True), (AMQPError,))
+        return int(declared.method.message_count)
+
+    def rates(self, count: int) -> Rates:
+        arguments = map(str, [self.server.login_url, self.name, count, PAYLOAD_BYTES, WINDOW])
+        write, read = output(*JAVA, "-cp", f"{TOOLS}/classes:{TOOLS}/jars/*", "RabbitRate", *arguments).split()
+        return Rates(count / float(write), count / float(read))
+
+    def close(self) -> None:
+        if self.server.process.running:
+            with contextlib.suppress(AMQPError):
+                self.server.channel.queue_delete(self.name)
+
+
+def text_or_bytes(value: bytes) -> str | bytes:
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        return value

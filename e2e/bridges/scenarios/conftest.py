@@ -1,0 +1,39 @@
+"""The fixtures, and the logs in the report of a failure."""
+
+import contextlib
+from collections.abc import Generator, Iterator
+from pathlib import Path
+
+import pytest
+
+from rig.process import clean_up_on_sigterm
+from rig.setup import FarSystems, Rig
+
+clean_up_on_sigterm()
+
+
+@pytest.fixture(scope="session")
+def far(tmp_path_factory: pytest.TempPathFactory) -> Iterator[FarSystems]:
+    with FarSystems(tmp_path_factory.mktemp("far")) as systems:
+        yield systems
+
+
+@pytest.fixture
+def rig(tmp_path: Path, far: FarSystems) -> Iterator[Rig]:
+    with Rig(tmp_path, far) as rig:
+        yield rig
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Function) -> Generator[None, None, None]:
+    try:
+        yield
+    except Exception:
+        rig = item.funcargs["rig"]
+        assert isinstance(rig, Rig)
+        print(f"logs: {rig.directory} and {rig.far.directory}")
+        for bridge in rig.bridges:
+            print(f"--- {bridge.log.name}\n{bridge.tail()}")
+            with contextlib.suppress(Exception):
+                print(bridge.get("/status"))
+        raise

@@ -1,0 +1,116 @@
+"""Redis pub/sub and core NATS lose messages only in a failure, never repeat one, and resume afterwards."""
+
+import itertools
+from collections.abc import Callable
+
+import pytest
+from nats.aio.msg import Msg
+
+from rig.bridge import MAX_RSS_MIB
+from rig.broker import wait
+from rig.flow import FEW, number_of, numbered
+from rig.place import LOGIN, Record, Server
+from rig.process import Process, until
+from rig.setup import Rig
+from rig.valkey import Valkey
+
+Receive = Callable[[], list[Record]]
+
+
+def to_nats(rig: Rig, subject: str, payloads: list[bytes]) -> None:
+    client = rig.broker.client
+
+    async def publish() -> None:
+        for payload in payloads:
+            await client.publish(subject, payload)
+        await client.flush()
+
+    wait(publish())
+
+
+def from_nats(rig: Rig, subject: str) -> Receive:
+    records: list[Record] = []
+
+    async def handle(message: Msg) -> None:
+        records.append(Record(message.data))
+
+    rig.broker.subscribe(subject, handle)
+    return lambda: [records.pop(0) for _ in range(len(records))]
+
+
+def to_redis(redis: Valkey, channel: str, payloads: list[bytes]) -> None:
+    pipeline = redis.client.pipeline(transaction=False)
+    for payload in payloads:
+        pipeline.publish(channel, payload)
+    pipeline.execute()
+
+
+def from_redis(redis: Valkey, channel: str) -> Receive:
+    subscription = redis.client.pubsub()
+    subscription.subscribe(channel)
+    until("the subscription is confirmed", subscription.get_message)
+    return lambda: [Record(message["data"]) for message in iter(lambda: subscription.get_message(timeout=0.05), None)]
+
+
+@pytest.mark.parametrize("way", ["channel-in", "pattern-in", "channel-out"])
+def test_pub_sub(rig: Rig, way: str) -> None:
+    redis, name = rig.far.get(Valkey), f"events.{rig.name}"
+    server = {"url": redis.address, "credentials": LOGIN}
+    if way == "channel-out":
+        bridge = rig.bridge({"nats": {"subjects": ["events.>"]}}, {"redisPubSub": server})
+    else:
+        channels = {"channels": [name]} if way == "channel-in" else {"patterns": ["events.*"]}
+        bridge = rig.bridge({"redisPubSub": server | channels}, {"nats": {"allowedSubjects": ["events.>"]}})
+    numbers = itertools.count()
+    arrived: list[int] = []
+
+    def send(count: int) -> list[int]:
+        batch = list(itertools.islice(numbers, count))
+        payloads = [numbered(number).payload or b"" for number in batch]
+        if way == "channel-out":
+            to_nats(rig, name, payloads)
+        else:
+            to_redis(redis, name, payloads)
+        return batch
+
+    def resumes_and_loses_nothing() -> None:
+        receive = from_redis(redis, name) if way == "channel-out" else from_nats(rig, name)
+
+        def has(wanted: Callable[[int], bool]) -> bool:
+            arrived.extend(map(number_of, receive()))
+            return bool(arrived) and wanted(arrived[-1])
+
+        first = send(1)[0]
+        until("messages move", lambda: send(1) and has(lambda number: number >= first))
+        batch = send(500)
+        until("the batch has arrived", lambda: has(lambda number: number == batch[-1]))
+        assert arrived[-len(batch) :] == batch
+
+    resumes_and_loses_nothing()
+    victims: list[Process | Server] = [bridge, rig.broker, redis]
+    for victim in victims:
+        send(FEW)
+        # Each round has a new subscriber; the old one's messages are not counted.
+        victim.kill()
+        victim.start()
+        resumes_and_loses_nothing()
+    assert arrived == sorted(set(arrived))
+
+
+def test_core_nats_overflow_is_counted(rig: Rig) -> None:
+    sink = rig.place("redis")
+    bridge = rig.bridge({"nats": {"subjects": ["events"]}}, sink.sink())
+    bridge.reaches("Running")
+    sink.server.kill()
+    for _ in range(300):
+        to_nats(rig, "events", [bytes(64 << 10)] * 16)
+    until("the bridge drops messages", lambda: bridge.status()["dropped"])
+    assert bridge.metric("dropped_total") > 0
+    assert bridge.peak_mib() < MAX_RSS_MIB
+    sink.server.start()
+
+    def resumed() -> bool:
+        to_nats(rig, "events", [b"after"])
+        return any(record.payload == b"after" for record in sink.read())
+
+    until("messages move again", resumed)

@@ -1,0 +1,49 @@
+"""Message types, properties and topics, as a JMS application sees them."""
+
+import pytest
+
+from rig.artemis import Artemis
+from rig.flow import Flow, collect
+from rig.place import Record
+from rig.setup import Rig
+
+
+def test_jms_types_into_a_stream(rig: Rig) -> None:
+    flow = rig.flow("jms-in")
+    properties = {"Number": b"7", "region": "Zürich".encode(), "JMSCorrelationID": b"order-7"}
+    flow.source.write([Record("grüezi".encode(), properties, is_text=True), Record(b"\x00\xff", properties), Record(b"", is_text=True)])
+    rig.connect(flow)
+    text, binary, empty = collect(flow.sink, 3)
+    assert (text.payload, text.header("Content-Type")) == ("grüezi".encode(), b"text/plain; charset=utf-8")
+    assert binary.payload == b"\x00\xff" and not (binary.header("Content-Type") or b"").startswith(b"text")
+    assert empty.payload == b""
+    for record in [text, binary]:
+        assert [record.header(name) for name in ["Number", "region", "Correlation-Id"]] == list(properties.values())
+
+
+@pytest.mark.parametrize(("kind", "is_text"), [("auto", [True, True, False]), ("text", [True] * 3), ("bytes", [False] * 3)])
+def test_jms_types_out_of_a_stream(rig: Rig, kind: str, is_text: list[bool]) -> None:
+    flow, payload = rig.flow("jms-out"), '"grüezi"'.encode()
+    headers = {"Trace-Id": b"abc", "Correlation-Id": b"order-7"}
+    flow.source.write([Record(payload, headers | {"Content-Type": it}) for it in [b"text/plain", b"application/json", b"image/png"]])
+    rig.bridge(*flow.ends(messageType=kind))
+    records = collect(flow.sink, 3)
+    assert [record.is_text for record in records] == is_text
+    for record in records:
+        assert (record.payload, record.header("Trace_Id"), record.header("Weir_Stream")) == (payload, b"abc", flow.stream.name.encode())
+        # Artemis marks a correlation ID that came over AMQP as a string.
+        assert record.headers["JMSCorrelationID"].endswith(b"order-7")
+
+
+@pytest.mark.parametrize("way", ["in", "out"])
+def test_jms_topic(rig: Rig, way: str) -> None:
+    """The subscription is durable: it keeps what is published while the bridge is down."""
+    topic, stream = rig.far.get(Artemis).place("topic"), rig.stream()
+    flow = Flow(topic, stream) if way == "in" else Flow(stream, topic)
+    bridge = rig.connect(flow)
+    for end in [bridge.kill, bridge.stop]:
+        flow.finish(exactly_once=False)
+        end()
+        flow.send(100)
+        bridge.start()
+    flow.finish(exactly_once=False)

@@ -1,0 +1,121 @@
+"""Kafka's keys, tombstones, codecs, transactions, groups and logins."""
+
+import pytest
+from confluent_kafka import Consumer
+
+from rig.flow import FEW, KEYS, Flow, collect, numbered
+from rig.kafka import Kafka, Topic
+from rig.pki import PASSWORD, USER
+from rig.place import LOGIN, TLS, Record, Spec
+from rig.process import DEADLINE, until
+from rig.setup import Rig
+
+# In the order of their numbers in a record batch.
+CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+
+
+def new_topic(rig: Rig) -> Topic:
+    return rig.own(rig.far.get(Kafka).place())
+
+
+def test_keys_and_tombstones(rig: Rig) -> None:
+    first, stream, second = new_topic(rig), rig.stream(), new_topic(rig)
+    first.write([Record(b"value", {"Trace": b"1"}, b"a"), Record(b"", key=b"a"), Record(None, key=b"a")])
+    rig.bridge(first.source(), stream.sink(subject=f"{stream.name}.{{key}}"), name="in-" + rig.name)
+    stored = collect(stream, 3)
+    assert [(it.key, it.header("Weir-Key"), it.payload, it.header("Weir-Tombstone")) for it in stored] == [
+        (b"a", b"a", b"value", None),
+        (b"a", b"a", b"", None),
+        (b"a", b"a", b"", b"true"),
+    ]
+    assert stored[2].headers["Weir-Origin"].decode() in [f"{first.name}/{partition}:2" for partition in range(first.partitions)]
+    rig.bridge(stream.source(), second.sink())
+    records = collect(second, 3)
+    assert [(it.key, it.payload) for it in records] == [(b"a", b"value"), (b"a", b""), (b"a", None)]
+    wanted = {"Trace": b"1", "Weir-Subject": f"{stream.name}.a".encode(), "Weir-Stream": stream.name.encode(), "Weir-Sequence": b"1"}
+    assert wanted.items() <= records[0].headers.items()
+
+
+def test_each_subject_keeps_to_one_partition(rig: Rig) -> None:
+    flow = rig.flow("kafka-out")
+    rig.connect(flow)
+    flow.finish()
+    assert len({(number % KEYS, partition) for number, partition in flow.arrived}) == KEYS
+    assert len({partition for _, partition in flow.arrived}) > 1
+
+
+@pytest.mark.parametrize("codec", CODECS)
+def test_compression(rig: Rig, codec: str) -> None:
+    first, stream, second = new_topic(rig), rig.stream(), new_topic(rig)
+    first.write([numbered(number) for number in range(1000)], codec)
+    rig.bridge(first.source(), stream.sink(), name="in-" + rig.name)
+    rig.bridge(stream.source(), second.sink(compression=codec))
+    assert {record.payload for record in collect(second, 1000)} == {numbered(number).payload for number in range(1000)}
+    assert CODECS.index(codec) in first.stored_codecs() & second.stored_codecs()
+
+
+def test_aborted_transactions_stay_out(rig: Rig) -> None:
+    topic = new_topic(rig)
+    flow = Flow(topic, rig.stream())
+    bridge = rig.connect(flow)
+    producer = topic.producer({"transactional.id": rig.name})
+    producer.init_transactions(DEADLINE)
+    for end in [producer.commit_transaction, producer.abort_transaction] * 2:
+        numbers = range(flow.sent, flow.sent + 100)
+        producer.begin_transaction()
+        topic.produce(producer, list(map(numbered, numbers)))
+        end(DEADLINE)
+        flow.sent += len(numbers)
+        if end == producer.commit_transaction:
+            flow.expected.update(numbers)
+    flow.settle()
+    until("transaction markers leave no lag", lambda: bridge.status().get("lag") == 0)
+    flow.finish()
+
+
+def test_rebalance(rig: Rig) -> None:
+    """Another member joins the group, takes partitions and leaves without reading."""
+    flow = rig.flow("kafka-in")
+    bridge = rig.bridge(flow.source.source(group=rig.name), flow.sink.sink())
+    bridge.reaches("Running")
+    flow.send_until_moving(FEW, bridge)
+    member = Consumer(rig.far.get(Kafka).client | {"group.id": rig.name, "enable.auto.commit": False})
+    member.subscribe([flow.source.name])
+
+    def has_partitions() -> bool:
+        member.poll(0.1)
+        return bool(member.assignment())
+
+    try:
+        until("the member has partitions", has_partitions)
+        flow.send(FEW)
+    finally:
+        member.close()
+    flow.finish()
+
+
+@pytest.mark.parametrize("direction", ["kafka-in", "kafka-out"])
+def test_added_partitions(rig: Rig, direction: str) -> None:
+    flow = rig.flow(direction)
+    assert isinstance(flow.far, Topic)
+    bridge = rig.connect(flow, start={"position": "latest"})
+    flow.send_until_moving(FEW, bridge)
+    flow.far.add_partitions(3)
+    flow.finish(count=FEW)
+
+
+@pytest.mark.parametrize("protocol", ["SASL_PLAINTEXT", "SASL_SSL"])
+@pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
+@pytest.mark.parametrize("direction", ["kafka-in", "kafka-out"])
+def test_sasl(rig: Rig, direction: str, mechanism: str, protocol: str) -> None:
+    flow = rig.flow(direction)
+    login: Spec = {"brokers": [rig.far.get(Kafka).listener(protocol)], "sasl": {"mechanism": mechanism, "credentials": LOGIN}}
+    if protocol == "SASL_SSL":
+        login["tls"] = TLS
+    rig.secret("login", {"username": USER, "password": "not-the-password"})
+    bridge = rig.bridge(*flow.ends(**login))
+    message = bridge.fails_with("Retrying", flow.far_unavailable)
+    assert "not-the-password" not in message + bridge.log.read_text()
+    until("the status names the cause", lambda: "authentication" in bridge.status()["lastError"]["message"].lower())
+    rig.secret("login", {"password": PASSWORD})
+    flow.finish()

@@ -1,0 +1,25 @@
+"""A backlog of large messages does not grow the bridge, neither while the sink is down nor while it catches up."""
+
+import pytest
+
+from rig.bridge import MAX_RSS_MIB
+from rig.process import until
+from rig.setup import DIRECTIONS, EXACTLY_ONCE, Rig
+
+MESSAGE_BYTES = 512 << 10
+# Three times the limit.
+BACKLOG = 3 * (MAX_RSS_MIB << 20) // MESSAGE_BYTES
+
+
+@pytest.mark.parametrize("direction", DIRECTIONS)
+def test_memory(rig: Rig, direction: str) -> None:
+    flow = rig.flow(direction)
+    flow.size = MESSAGE_BYTES
+    bridge = rig.connect(flow)
+    flow.sink.server.kill()
+    flow.send(BACKLOG)
+    until("the bridge has failed repeatedly", lambda: bridge.metric("errors_total") >= 3)
+    flow.sink.server.start()
+    flow.finish(exactly_once=direction in EXACTLY_ONCE)
+    print(f"peak RSS: {bridge.peak_mib():.0f} MiB")
+    assert bridge.peak_mib() < MAX_RSS_MIB
