@@ -126,6 +126,8 @@ pub struct Archive {
     /// Together with the secret; the environment may have both.
     pub access_key_id: Option<String>,
     pub secret_access_key: Option<String>,
+    /// PEM certificates to trust besides the system's.
+    pub ca_file: Option<String>,
 }
 
 /// Ceilings for assets of this server; no ceiling where a field is absent.

@@ -20,6 +20,7 @@ impl Reader<'_> {
             region: None,
             access_key_id: None,
             secret_access_key: None,
+            ca_file: None,
         };
         for entry in &map.entries {
             match entry.key.to_ascii_lowercase().as_str() {
@@ -30,6 +31,7 @@ impl Reader<'_> {
                 "region" => set(&mut archive.region, self.text(entry)),
                 "access_key_id" => set(&mut archive.access_key_id, self.text(entry)),
                 "secret_access_key" => set(&mut archive.secret_access_key, self.text(entry)),
+                "ca_file" => set(&mut archive.ca_file, self.text(entry)),
                 _ => self.unknown(entry),
             }
         }
@@ -44,6 +46,7 @@ impl Reader<'_> {
 fn check(archive: &Archive) -> Result<(), String> {
     let (scheme, rest) = archive.url.split_once("://").unwrap_or_default();
     let has_s3_options = archive.endpoint.is_some()
+        || archive.ca_file.is_some()
         || archive.region.is_some()
         || archive.access_key_id.is_some()
         || archive.secret_access_key.is_some();

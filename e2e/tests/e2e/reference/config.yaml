@@ -150,6 +150,7 @@
     region: [string, from the environment, S3 region.]
     access_key_id: [string, from the environment, "S3 access key. Requires `secret_access_key`."]
     secret_access_key: [string, from the environment, S3 secret key.]
+    ca_file: [string, "`AWS_CA_BUNDLE`", PEM certificates to trust for S3 besides the system's.]
 
 - title: Cluster
   block: true

@@ -1,0 +1,201 @@
+//! Objects below a prefix.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{Error, ObjectStore, ObjectStoreExt};
+use storage::fs::{DiskFs, FileSystem};
+use tokio::sync::OnceCell;
+
+use crate::options::{OPERATION_TIMEOUT, Options};
+
+/// Names are relative to the URL's prefix, with `/` between folders.
+#[derive(Debug, Clone)]
+pub struct Store {
+    objects: Arc<dyn ObjectStore>,
+    /// The prefix as configured.
+    prefix: Path,
+    /// The prefix as the first release wrote it, percent-encoded, if that differs.
+    encoded: Option<Path>,
+    /// The prefixes in use; new objects go below the first.
+    roots: Arc<OnceCell<Vec<Path>>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Object {
+    pub name: String,
+    pub size: u64,
+}
+
+impl Store {
+    /// Sends no request. Creates the directory of a `file://` URL.
+    pub fn open(options: &Options) -> io::Result<Store> {
+        let url = &options.url;
+        if let Some(directory) = url.strip_prefix("file://") {
+            DiskFs.create_dir_all(directory.as_ref()).map_err(|error| {
+                let text = format!("could not create {directory}: {error}");
+                io::Error::new(error.kind(), text)
+            })?;
+            let files = LocalFileSystem::new_with_prefix(directory).map_err(io::Error::other)?;
+            let files = files.with_fsync(true).with_automatic_cleanup(true);
+            return Ok(Store::new(Arc::new(files), ""));
+        }
+        let place = url.strip_prefix("s3://").unwrap_or_default();
+        let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
+        let is_valid = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+        if bucket.is_empty() || !bucket.chars().all(is_valid) {
+            let text =
+                format!("invalid URL {url:?}: expected s3://bucket/prefix or file:///directory");
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        }
+        Ok(Store::new(Arc::new(options.bucket(bucket)?), prefix))
+    }
+
+    fn new(objects: Arc<dyn ObjectStore>, prefix: &str) -> Store {
+        let encoded = Path::from(prefix);
+        let segments: Vec<_> = prefix.split('/').filter(|s| !s.is_empty()).collect();
+        // `.`, `..` and control characters have only the encoded form.
+        let prefix = Path::parse(segments.join("/")).unwrap_or_else(|_| encoded.clone());
+        Store {
+            objects,
+            encoded: (encoded != prefix).then_some(encoded),
+            prefix,
+            roots: Arc::default(),
+        }
+    }
+
+    /// A store that has objects below the encoded prefix keeps writing there, where its bucket
+    /// policy allows it and a rollback finds them.
+    async fn roots(&self) -> object_store::Result<&[Path]> {
+        let roots = self.roots.get_or_try_init(|| async {
+            let Some(encoded) = &self.encoded else {
+                return Ok(vec![self.prefix.clone()]);
+            };
+            let (prefix, encoded) = (self.prefix.clone(), encoded.clone());
+            // A bucket policy may allow only one of the two.
+            match self.has_objects(&encoded).await {
+                Err(error) if is_denied(&error) => {
+                    self.has_objects(&prefix).await.map(|_| vec![prefix])
+                }
+                Err(error) => Err(error),
+                Ok(is_used) => match self.has_objects(&prefix).await {
+                    Err(error) if is_denied(&error) => Ok(vec![encoded]),
+                    Err(error) => Err(error),
+                    Ok(_) if is_used => Ok(vec![encoded, prefix]),
+                    Ok(_) => Ok(vec![prefix, encoded]),
+                },
+            }
+        });
+        Ok(roots.await?)
+    }
+
+    async fn has_objects(&self, root: &Path) -> object_store::Result<bool> {
+        let first = self.objects.list(Some(root)).next().await;
+        Ok(first.transpose()?.is_some())
+    }
+
+    /// Replaces the object atomically.
+    pub async fn put(&self, name: &str, content: Bytes) -> io::Result<()> {
+        in_time(async {
+            let path = below(&self.roots().await?[0], name);
+            self.objects.put(&path, content.into()).await.map(drop)
+        })
+        .await
+    }
+
+    /// A missing object is [`io::ErrorKind::NotFound`].
+    pub async fn get(&self, name: &str) -> io::Result<Bytes> {
+        in_time(async {
+            let roots = self.roots().await?;
+            let mut found = self.objects.get(&below(&roots[0], name)).await;
+            if let (Err(Error::NotFound { .. }), Some(other)) = (&found, roots.get(1)) {
+                found = self.objects.get(&below(other, name)).await;
+            }
+            found?.bytes().await
+        })
+        .await
+    }
+
+    /// Deleting a missing object succeeds.
+    pub async fn delete(&self, name: &str) -> io::Result<()> {
+        in_time(async {
+            for root in self.roots().await? {
+                match self.objects.delete(&below(root, name)).await {
+                    Ok(()) | Err(Error::NotFound { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// All objects below a folder, at any depth, sorted by name. `""` lists the whole store.
+    pub async fn list(&self, folder: &str) -> io::Result<Vec<Object>> {
+        in_time(async {
+            let mut sizes = BTreeMap::new();
+            for root in self.roots().await? {
+                let mut listed = self.objects.list(Some(&below(root, folder)));
+                while let Some(object) = listed.try_next().await? {
+                    if let Some(name) = name_below(root, &object.location) {
+                        sizes.entry(name).or_insert(object.size);
+                    }
+                }
+            }
+            let objects = sizes.into_iter().map(|(name, size)| Object { name, size });
+            Ok(objects.collect())
+        })
+        .await
+    }
+
+    /// The sorted names of the folders directly below a folder, without their parents.
+    pub async fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
+        in_time(async {
+            let mut names = BTreeSet::new();
+            for root in self.roots().await? {
+                let parent = below(root, folder);
+                let listed = self.objects.list_with_delimiter(Some(&parent)).await?;
+                let folders = listed.common_prefixes.iter();
+                names.extend(folders.filter_map(|path| name_below(&parent, path)));
+            }
+            Ok(names.into_iter().collect())
+        })
+        .await
+    }
+}
+
+/// Percent-encodes what object keys and file names cannot hold.
+fn below(root: &Path, name: &str) -> Path {
+    root.parts().chain(Path::from(name).parts()).collect()
+}
+
+/// The inverse of [`below`].
+fn name_below(root: &Path, path: &Path) -> Option<String> {
+    let path: Path = path.prefix_match(root)?.collect();
+    let name = percent_encoding::percent_decode_str(path.as_ref()).decode_utf8();
+    Some(name.ok()?.into_owned())
+}
+
+/// Listings report a 403 as a generic error, which has its status only as text.
+fn is_denied(error: &Error) -> bool {
+    matches!(error, Error::PermissionDenied { .. }) || error.to_string().contains(">AccessDenied<")
+}
+
+async fn in_time<T>(operation: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
+    match tokio::time::timeout(OPERATION_TIMEOUT, operation).await {
+        Ok(Ok(done)) => Ok(done),
+        Ok(Err(error @ Error::NotFound { .. })) => {
+            Err(io::Error::new(io::ErrorKind::NotFound, error))
+        }
+        Ok(Err(error)) => Err(io::Error::other(error)),
+        Err(_) => Err(io::Error::new(
+            io::ErrorKind::TimedOut,
+            format!("object storage operation timed out after {OPERATION_TIMEOUT:?}"),
+        )),
+    }
+}
