@@ -162,8 +162,8 @@ impl Pipeline {
         if self.has_state() {
             publish.insert(id.state_subject());
             publish.insert(format!("$JS.API.STREAM.MSG.GET.{}", state_stream()));
-            if let Some(sink) = &self.sink.stream {
-                publish.insert(format!("$JS.API.STREAM.MSG.GET.{}", sink.name));
+            if let Some(stream) = self.stream() {
+                publish.insert(format!("$JS.API.STREAM.MSG.GET.{stream}"));
             }
         }
         if let Some(dead_letter) = &self.dead_letter {
