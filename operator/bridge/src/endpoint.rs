@@ -1,0 +1,122 @@
+//! What the pipeline asks of the systems at its ends.
+//!
+//! An adapter does not retry or reconnect. After an error the pipeline drops it and opens another.
+
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use async_trait::async_trait;
+
+use crate::message::Message;
+use crate::position::Positions;
+
+/// A batch ends at this many messages.
+pub const BATCH_MESSAGES: usize = 8192;
+/// A batch ends with the message that reaches this size.
+pub const BATCH_BYTES: usize = 4 << 20;
+/// How long a source waits for a first message.
+pub const POLL: Duration = Duration::from_secs(1);
+/// How long a peer may take to accept a connection or answer a request.
+pub const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a sink may take to confirm its window.
+pub const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
+/// Unacknowledged messages from an AMQP broker, unless the spec says otherwise.
+pub const DEFAULT_PREFETCH: u16 = 100;
+
+#[async_trait]
+pub trait Source: Send {
+    /// The next batch, with each log's messages together and in order. Empty after [`POLL`].
+    async fn receive(&mut self) -> Result<Vec<Message>>;
+
+    /// Releases the oldest messages that were received and not yet acknowledged.
+    async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()>;
+
+    /// Checks the connection, and returns the lag if the system tells it.
+    async fn probe(&mut self) -> Result<Option<u64>>;
+}
+
+#[async_trait]
+pub trait Sink: Send {
+    /// The most messages that the next [`Sink::send`] takes.
+    fn window(&self) -> usize;
+
+    /// What the sink holds, if it stores that together with the messages. Such a sink never confirms a message after
+    /// an unconfirmed one of the same log.
+    fn positions(&self) -> Option<&Positions> {
+        None
+    }
+
+    /// Sends the pending messages, and marks those that are confirmed or refused. The marks hold after an error too.
+    /// Messages that stay pending come again.
+    async fn send(&mut self, messages: &mut [Message]) -> Result<()>;
+
+    /// Checks the connection.
+    async fn probe(&mut self) -> Result<()>;
+}
+
+/// Everything outside the pipeline.
+#[async_trait]
+pub trait Endpoints: Sync {
+    /// Whether this instance is the active one.
+    async fn acquire(&self) -> Result<bool>;
+
+    /// Renews the lease, and returns when another instance has taken it.
+    async fn hold(&self);
+
+    async fn sink(&self) -> Result<Box<dyn Sink>>;
+
+    /// A source that can go back resumes after `delivered`.
+    async fn source(&self, delivered: Option<&Positions>) -> Result<Box<dyn Source>>;
+
+    /// Stores a refused message. False if there is no dead-letter stream.
+    async fn dead_letter(&self, message: &Message) -> Result<bool>;
+}
+
+/// The context of an error whose peer said when to try again.
+#[derive(Debug)]
+pub struct RetryAfter(pub Duration);
+
+impl fmt::Display for RetryAfter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "asked to wait {} s", self.0.as_secs())
+    }
+}
+
+/// Limits the time that a peer takes.
+pub async fn within<T, E: Into<anyhow::Error>>(
+    limit: Duration,
+    operation: impl Future<Output = Result<T, E>>,
+) -> Result<T> {
+    match tokio::time::timeout(limit, operation).await {
+        Ok(result) => result.map_err(Into::into),
+        Err(_) => Err(anyhow!("no answer in {} s", limit.as_secs())),
+    }
+}
+
+/// Collects messages up to the limits of a batch.
+#[derive(Default)]
+pub struct Batch {
+    pub messages: Vec<Message>,
+    bytes: usize,
+}
+
+impl Batch {
+    pub fn push(&mut self, message: Message) {
+        self.bytes += message.size();
+        self.messages.push(message);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.messages.len() >= BATCH_MESSAGES || self.bytes >= BATCH_BYTES
+    }
+}
+
+/// A name part that no other instance has.
+pub fn nonce() -> String {
+    format!("{:012x}", rand::random::<u64>() >> 16)
+}

@@ -1,0 +1,10 @@
+//! HTTP: the endpoint and the webhook, and the bridge's own monitoring port.
+
+mod endpoint;
+mod headers;
+pub mod monitor;
+mod server;
+mod webhook;
+
+pub use endpoint::Endpoint;
+pub use webhook::Webhook;

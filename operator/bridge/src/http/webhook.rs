@@ -1,0 +1,260 @@
+//! Posts each message to a URL, signed as Standard Webhooks specifies.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result, anyhow};
+use async_trait::async_trait;
+use aws_lc_rs::hmac;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bridge_spec::{Destination, HttpSink, parse_duration};
+use futures::StreamExt;
+use reqwest::header::{self, HeaderValue};
+use reqwest::{Client, StatusCode, Url};
+use tokio::net::TcpStream;
+
+use super::headers;
+use crate::endpoint::{CONFIRM_TIMEOUT, PEER_TIMEOUT, POLL, RetryAfter, Sink, within};
+use crate::message::{Cause, Message, State, pending};
+use crate::nats::headers::encode_name;
+use crate::secrets::Secrets;
+use crate::tls::ClientPem;
+
+/// What a crash can repeat.
+const WINDOW: usize = 512;
+/// A longer response costs the connection instead of memory.
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
+const SECRET_RELOAD: Duration = Duration::from_secs(5);
+
+pub struct Webhook {
+    spec: HttpSink,
+    url: Url,
+    /// Errors name this and not the URL, whose path may be a secret.
+    destination: Destination,
+    client: Client,
+    secrets: Arc<Secrets>,
+    signing_keys: Vec<hmac::Key>,
+    authorization: Option<HeaderValue>,
+    loaded: Instant,
+}
+
+impl Webhook {
+    pub async fn open(spec: &HttpSink, secrets: Arc<Secrets>) -> Result<Webhook> {
+        let timeout = spec
+            .timeout
+            .as_deref()
+            .map_or(Ok(CONFIRM_TIMEOUT), parse_duration)
+            .map_err(|error| anyhow!(error))?;
+        let client = Client::builder()
+            .tls_backend_preconfigured(ClientPem::read(spec.tls.as_ref(), &secrets)?.config()?)
+            // Either would lead to a destination that the spec does not name.
+            .redirect(reqwest::redirect::Policy::none())
+            .no_proxy()
+            .connect_timeout(PEER_TIMEOUT)
+            .timeout(timeout)
+            .http1_title_case_headers()
+            .user_agent(concat!("weir-bridge/", env!("CARGO_PKG_VERSION")));
+        let mut webhook = Webhook {
+            spec: spec.clone(),
+            url: spec.url.parse()?,
+            destination: Destination::of_url(&spec.url, &["http", "https"])
+                .map_err(|error| anyhow!(error))?,
+            client: client.build()?,
+            secrets,
+            signing_keys: Vec::new(),
+            authorization: None,
+            loaded: Instant::now(),
+        };
+        webhook.probe().await?;
+        Ok(webhook)
+    }
+
+    fn load_secrets(&mut self) -> Result<()> {
+        if let Some(entry) = &self.spec.signing_secret_ref {
+            self.signing_keys = self
+                .secrets
+                .lines(entry)?
+                .iter()
+                .map(|key| signing_key(key))
+                .collect::<Result<_>>()?;
+        }
+        if let Some(entry) = &self.spec.authorization_secret_ref {
+            let value = HeaderValue::try_from(self.secrets.required(&entry.name, &entry.key)?);
+            let value = self
+                .authorization
+                .insert(value.with_context(|| format!("{} of Secret {}", entry.key, entry.name))?);
+            value.set_sensitive(true);
+        }
+        self.loaded = Instant::now();
+        Ok(())
+    }
+
+    async fn post(&self, message: &mut Message) -> Result<()> {
+        let mut headers = match headers::write(&message.outgoing.headers) {
+            Ok(headers) => headers,
+            Err(detail) => {
+                message.refuse(Cause::Unmappable, detail);
+                return Ok(());
+            }
+        };
+        // A dot would be ambiguous in the signed text.
+        let (id, body) = (
+            encode_name(message.id.replace(':', "-").as_bytes()).replace('.', "_"),
+            message.body(),
+        );
+        let timestamp = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
+        if !self.signing_keys.is_empty() {
+            headers.insert(
+                "webhook-signature",
+                signatures(&self.signing_keys, &id, timestamp, &body).try_into()?,
+            );
+        }
+        headers.insert("webhook-id", id.try_into()?);
+        headers.insert("webhook-timestamp", timestamp.into());
+        headers
+            .entry(header::CONTENT_TYPE)
+            .or_insert(HeaderValue::from_static("application/octet-stream"));
+        headers.extend(
+            self.authorization
+                .clone()
+                .map(|value| (header::AUTHORIZATION, value)),
+        );
+        let sent = self
+            .client
+            .post(self.url.clone())
+            .headers(headers)
+            .body(body)
+            .send()
+            .await;
+        let mut response = sent.map_err(reqwest::Error::without_url)?;
+        let status = response.status();
+        let retry_after = response
+            .headers()
+            .get(header::RETRY_AFTER)
+            .and_then(retry_after);
+        let mut read = 0;
+        while read < MAX_RESPONSE_BYTES
+            && let Ok(Some(chunk)) = response.chunk().await
+        {
+            read += chunk.len();
+        }
+        // The body stays out of errors: it would show a Bridge's author the pages of any server that the pod can reach.
+        let detail = || format!("it answered {status}");
+        match refusal(status) {
+            _ if status.is_success() => message.confirm(),
+            Some(cause) if retry_after.is_none() => {
+                message.refuse(cause, format_args!("the webhook answered {status}"))
+            }
+            _ => {
+                return Err(retry_after
+                    .into_iter()
+                    .fold(anyhow!(detail()), |error, delay| {
+                        error.context(RetryAfter(delay))
+                    }));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The statuses that are about one message. 401, 403 and 404 would refuse all, and a person can correct them.
+fn refusal(status: StatusCode) -> Option<Cause> {
+    match status.as_u16() {
+        413 | 414 | 431 => Some(Cause::TooLarge),
+        400 | 406 | 409 | 415 | 422 => Some(Cause::Refused),
+        _ => None,
+    }
+}
+
+fn retry_after(value: &HeaderValue) -> Option<Duration> {
+    let text = value.to_str().ok()?.trim();
+    let until_date = || {
+        Some(
+            httpdate::parse_http_date(text)
+                .ok()?
+                .duration_since(SystemTime::now())
+                .unwrap_or_default(),
+        )
+    };
+    text.parse()
+        .ok()
+        .map(Duration::from_secs)
+        .or_else(until_date)
+}
+
+fn signing_key(text: &str) -> Result<hmac::Key> {
+    let bytes = match text.strip_prefix("whsec_") {
+        Some(encoded) => BASE64_STANDARD
+            .decode(encoded)
+            .ok()
+            .context("a signing key is not base64 after whsec_")?,
+        None => text.into(),
+    };
+    Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes))
+}
+
+fn signatures(keys: &[hmac::Key], id: &str, timestamp: u64, body: &[u8]) -> String {
+    let sign = |key| {
+        let mut context = hmac::Context::with_key(key);
+        context.update(format!("{id}.{timestamp}.").as_bytes());
+        context.update(body);
+        format!("v1,{}", BASE64_STANDARD.encode(context.sign()))
+    };
+    keys.iter().map(sign).collect::<Vec<_>>().join(" ")
+}
+
+#[async_trait]
+impl Sink for Webhook {
+    fn window(&self) -> usize {
+        WINDOW
+    }
+
+    /// Starts no more requests after a failure, a refusal or [`POLL`], so that the source is acknowledged in time.
+    async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
+        if self.loaded.elapsed() > SECRET_RELOAD {
+            self.load_secrets()?;
+        }
+        let concurrency = usize::try_from(self.spec.concurrency.unwrap_or(1))?;
+        let (this, started, halted) = (&*self, Instant::now(), &AtomicBool::new(false));
+        let mut posts = Vec::new();
+        for message in pending(messages) {
+            posts.push(async move {
+                if halted.load(Ordering::Relaxed) || started.elapsed() > POLL {
+                    return Ok(());
+                }
+                let result = this.post(message).await;
+                halted.fetch_or(
+                    !matches!(message.state, State::Confirmed(_)),
+                    Ordering::Relaxed,
+                );
+                result
+            });
+        }
+        let results: Vec<Result<()>> = futures::stream::iter(posts)
+            .buffer_unordered(concurrency)
+            .collect()
+            .await;
+        let longest =
+            |error: &anyhow::Error| error.downcast_ref::<RetryAfter>().map(|after| after.0);
+        match results
+            .into_iter()
+            .filter_map(Result::err)
+            .max_by_key(longest)
+        {
+            Some(error) => Err(error.context(format!("webhook at {}", self.destination))),
+            None => Ok(()),
+        }
+    }
+
+    async fn probe(&mut self) -> Result<()> {
+        self.load_secrets()?;
+        let connecting =
+            TcpStream::connect((self.destination.host.as_str(), self.destination.port));
+        within(PEER_TIMEOUT, connecting)
+            .await
+            .map(drop)
+            .with_context(|| format!("webhook at {}", self.destination))
+    }
+}

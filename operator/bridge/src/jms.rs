@@ -1,0 +1,288 @@
+//! JMS brokers, over AMQP 1.0.
+
+mod messages;
+
+use std::collections::VecDeque;
+use std::net::Shutdown;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use async_trait::async_trait;
+use bridge_spec::{BridgeId, Destination, DestinationType, MessageType, Server};
+use fe2o3_amqp::connection::ConnectionHandle;
+use fe2o3_amqp::link::delivery::DeliveryInfo;
+use fe2o3_amqp::link::receiver::CreditMode;
+use fe2o3_amqp::sasl_profile::SaslProfile;
+use fe2o3_amqp::session::SessionHandle;
+use fe2o3_amqp::types::definitions::{AmqpError, ErrorCondition, LinkError, SenderSettleMode};
+use fe2o3_amqp::types::messaging::{
+    self, Body, Outcome, Target, TerminusDurability, TerminusExpiryPolicy,
+};
+use fe2o3_amqp::types::primitives::{Symbol, Value};
+use fe2o3_amqp::{Connection, Receiver, Sender, Session};
+use futures::FutureExt;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use crate::endpoint::{
+    Batch, CONFIRM_TIMEOUT, DEFAULT_PREFETCH, PEER_TIMEOUT, POLL, Sink, Source, nonce, within,
+};
+use crate::message::{Cause, Message, pending};
+use crate::secrets::Secrets;
+use crate::tls::ClientPem;
+
+/// What a failure can repeat.
+const WINDOW: usize = 1024;
+const IDLE_TIMEOUT_MILLIS: u32 = 30_000;
+const MAX_FRAME_BYTES: u32 = 128 << 10;
+/// What a message needs beside its body and properties, at most.
+const ENVELOPE_BYTES: usize = 1024;
+
+/// Cuts the connection when dropped, so it must be dropped before its link: closing a link would delete a durable
+/// subscription.
+struct Peer {
+    socket: std::net::TcpStream,
+    connection: ConnectionHandle<()>,
+    session: SessionHandle<()>,
+}
+
+impl Peer {
+    async fn connect(container: String, server: &Server, secrets: &Secrets) -> Result<Peer> {
+        let Destination { host, port } =
+            Destination::of_url(&server.url, &["amqp", "amqps"]).map_err(|error| anyhow!(error))?;
+        let login = match &server.credentials {
+            Some(credentials) => {
+                let (username, password) = secrets.username_and_password(credentials)?;
+                SaslProfile::Plain { username, password }
+            }
+            None => SaslProfile::Anonymous,
+        };
+        let socket = TcpStream::connect((host.as_str(), port))
+            .await?
+            .into_std()?;
+        socket.set_nodelay(true)?;
+        let stream = TcpStream::from_std(socket.try_clone()?)?;
+        let builder = Connection::builder()
+            .container_id(container)
+            .hostname(host.as_str())
+            .max_frame_size(MAX_FRAME_BYTES)
+            .idle_time_out(IDLE_TIMEOUT_MILLIS)
+            .sasl_profile(login);
+        let mut connection = if server.url.starts_with("amqps:") {
+            let tls = TlsConnector::from(Arc::new(
+                ClientPem::read(server.tls.as_ref(), secrets)?.config()?,
+            ));
+            builder
+                .open_with_stream(tls.connect(host.clone().try_into()?, stream).await?)
+                .await?
+        } else {
+            builder.open_with_stream(stream).await?
+        };
+        let session = Session::begin(&mut connection).await?;
+        Ok(Peer {
+            socket,
+            connection,
+            session,
+        })
+    }
+
+    fn check(&self) -> Result<()> {
+        ensure!(
+            !self.connection.is_closed() && !self.session.is_ended(),
+            "the connection to the JMS broker was lost"
+        );
+        Ok(())
+    }
+}
+
+impl Drop for Peer {
+    fn drop(&mut self) {
+        // It fails only if the connection is gone already.
+        let _ = self.socket.shutdown(Shutdown::Both);
+    }
+}
+
+fn capabilities(kind: Option<DestinationType>) -> Vec<Symbol> {
+    vec![match kind.unwrap_or_default() {
+        DestinationType::Queue => "queue".into(),
+        DestinationType::Topic => "topic".into(),
+    }]
+}
+
+pub struct JmsSource {
+    peer: Peer,
+    receiver: Receiver,
+    destination: String,
+    unacknowledged: VecDeque<DeliveryInfo>,
+}
+
+impl JmsSource {
+    pub async fn open(
+        id: &BridgeId,
+        spec: &bridge_spec::JmsSource,
+        secrets: &Secrets,
+    ) -> Result<JmsSource> {
+        let mut source = messaging::Source::builder()
+            .address(&spec.destination)
+            .capabilities(capabilities(spec.destination_type));
+        let mut container = id.group();
+        if spec.destination_type == Some(DestinationType::Topic) {
+            // The container and the link name the durable subscription.
+            source = source
+                .durable(TerminusDurability::UnsettledState)
+                .expiry_policy(TerminusExpiryPolicy::Never);
+        } else {
+            container = format!("{container}.{}", nonce());
+        }
+        let mut peer = Peer::connect(container, &spec.server, secrets).await?;
+        let prefetch = spec.prefetch.map_or(Ok(DEFAULT_PREFETCH), u16::try_from)?;
+        let receiver = Receiver::builder()
+            .name(&spec.destination)
+            .source(source.build())
+            .sender_settle_mode(SenderSettleMode::Unsettled)
+            .credit_mode(CreditMode::Auto(prefetch.into()))
+            .auto_accept(false)
+            .attach(&mut peer.session)
+            .await?;
+        Ok(JmsSource {
+            peer,
+            receiver,
+            destination: spec.destination.clone(),
+            unacknowledged: VecDeque::new(),
+        })
+    }
+}
+
+#[async_trait]
+impl Source for JmsSource {
+    async fn receive(&mut self) -> Result<Vec<Message>> {
+        let mut batch = Batch::default();
+        let mut next = tokio::time::timeout(POLL, self.receiver.recv::<Body<Value>>())
+            .await
+            .ok();
+        while let Some(delivery) = next {
+            let (info, message) = delivery
+                .with_context(|| format!("JMS destination {}", self.destination))?
+                .into_parts();
+            self.unacknowledged.push_back(info);
+            batch.push(messages::read(&self.destination, message));
+            next = if batch.is_full() {
+                None
+            } else {
+                tokio::task::unconstrained(self.receiver.recv()).now_or_never()
+            };
+        }
+        Ok(batch.messages)
+    }
+
+    async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
+        let deliveries: Vec<DeliveryInfo> = self.unacknowledged.drain(..messages.len()).collect();
+        within(PEER_TIMEOUT, self.receiver.accept_all(deliveries))
+            .await
+            .context("the JMS broker")
+    }
+
+    async fn probe(&mut self) -> Result<Option<u64>> {
+        self.peer.check().map(|()| None)
+    }
+}
+
+pub struct JmsSink {
+    peer: Peer,
+    sender: Sender,
+    destination: String,
+    message_type: MessageType,
+}
+
+impl JmsSink {
+    pub async fn open(
+        id: &BridgeId,
+        spec: &bridge_spec::JmsSink,
+        secrets: &Secrets,
+    ) -> Result<JmsSink> {
+        let mut peer =
+            Peer::connect(format!("{}.{}", id.group(), nonce()), &spec.server, secrets).await?;
+        let target = Target::builder()
+            .address(&spec.destination)
+            .capabilities(capabilities(spec.destination_type));
+        let sender = Sender::builder()
+            .name(&spec.destination)
+            .target(target.build())
+            .sender_settle_mode(SenderSettleMode::Unsettled)
+            .attach(&mut peer.session)
+            .await?;
+        Ok(JmsSink {
+            peer,
+            sender,
+            destination: spec.destination.clone(),
+            message_type: spec.message_type.unwrap_or_default(),
+        })
+    }
+
+    async fn transfer(&mut self, messages: &mut [Message]) -> Result<()> {
+        let limit = self
+            .sender
+            .max_message_size()
+            .filter(|limit| *limit > 0)
+            .unwrap_or(u64::MAX);
+        let mut sent = Vec::new();
+        for message in pending(messages) {
+            if (message.size() + ENVELOPE_BYTES) as u64 > limit {
+                message.refuse(
+                    Cause::TooLarge,
+                    format_args!("the broker takes at most {limit} bytes"),
+                );
+                break;
+            }
+            match messages::write(message, self.message_type) {
+                Ok(outgoing) => sent.push((self.sender.send_batchable(outgoing).await?, message)),
+                Err(detail) => {
+                    message.refuse(Cause::Unmappable, detail);
+                    break;
+                }
+            }
+        }
+        let mut failure = None;
+        for (outcome, message) in sent {
+            match outcome.await? {
+                Outcome::Accepted(_) => message.confirm(),
+                Outcome::Rejected(messaging::Rejected { error: Some(error) }) => {
+                    match refusal(&error.condition) {
+                        Some(cause) => message.refuse(cause, &error),
+                        None => failure = Some(anyhow!("the broker rejects messages: {error}")),
+                    }
+                }
+                other => failure = Some(anyhow!("the broker did not accept a message: {other:?}")),
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+}
+
+/// The conditions that are about one message. A full queue or a missing permission is not.
+fn refusal(condition: &ErrorCondition) -> Option<Cause> {
+    match condition {
+        ErrorCondition::LinkError(LinkError::MessageSizeExceeded) => Some(Cause::TooLarge),
+        ErrorCondition::AmqpError(AmqpError::DecodeError | AmqpError::InvalidField) => {
+            Some(Cause::Refused)
+        }
+        _ => None,
+    }
+}
+
+#[async_trait]
+impl Sink for JmsSink {
+    fn window(&self) -> usize {
+        WINDOW
+    }
+
+    async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
+        within(CONFIRM_TIMEOUT, self.transfer(messages))
+            .await
+            .with_context(|| format!("JMS destination {}", self.destination))
+    }
+
+    async fn probe(&mut self) -> Result<()> {
+        self.peer.check()
+    }
+}

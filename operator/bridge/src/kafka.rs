@@ -1,0 +1,190 @@
+//! Kafka, through librdkafka. Its calls block, so they run on tokio's blocking threads.
+
+mod sink;
+mod source;
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::{Context as _, Result, anyhow};
+use bridge_spec::{BridgeId, Destination, KafkaCluster, SaslMechanism};
+use rdkafka::client::Client;
+use rdkafka::consumer::ConsumerContext;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::metadata::Metadata;
+use rdkafka::producer::{DeliveryResult, ProducerContext};
+use rdkafka::{ClientConfig, ClientContext};
+
+pub use self::sink::KafkaSink;
+pub use self::source::KafkaSource;
+use crate::destinations::AllowedDestinations;
+use crate::endpoint::PEER_TIMEOUT;
+use crate::secrets::Secrets;
+use crate::tls::ClientPem;
+
+/// How to reach a Kafka cluster. There is no way to pass other properties: some load libraries or run commands.
+#[derive(Clone)]
+pub struct Cluster {
+    config: ClientConfig,
+    name: String,
+    allowed: AllowedDestinations,
+}
+
+impl Cluster {
+    pub fn new(
+        id: &BridgeId,
+        spec: &KafkaCluster,
+        secrets: &Secrets,
+        allowed: AllowedDestinations,
+    ) -> Result<Cluster> {
+        let brokers = spec.brokers.join(",");
+        let protocol = match (&spec.sasl, &spec.tls) {
+            (None, None) => "plaintext",
+            (None, Some(_)) => "ssl",
+            (Some(_), None) => "sasl_plaintext",
+            (Some(_), Some(_)) => "sasl_ssl",
+        };
+        let mut config = ClientConfig::new();
+        config
+            .set("bootstrap.servers", &brokers)
+            .set("client.id", id.group())
+            .set("security.protocol", protocol)
+            .set("socket.keepalive.enable", "true")
+            .set("socket.nagle.disable", "true")
+            .set("reconnect.backoff.max.ms", "2000")
+            .set("topic.metadata.refresh.interval.ms", "15000")
+            .set("enable.metrics.push", "false");
+        if let Some(sasl) = &spec.sasl {
+            let (username, password) = secrets.username_and_password(&sasl.credentials)?;
+            let mechanism = match sasl.mechanism {
+                SaslMechanism::Plain => "PLAIN",
+                SaslMechanism::ScramSha256 => "SCRAM-SHA-256",
+                SaslMechanism::ScramSha512 => "SCRAM-SHA-512",
+            };
+            config
+                .set("sasl.mechanism", mechanism)
+                .set("sasl.username", username)
+                .set("sasl.password", password);
+        }
+        let pem = ClientPem::read(spec.tls.as_ref(), secrets)?;
+        if let Some(ca) = pem.ca {
+            config.set("ssl.ca.pem", ca);
+        } else if spec.tls.is_some() {
+            config.set("ssl.ca.location", "probe");
+        }
+        if let Some((chain, key)) = pem.identity {
+            config
+                .set("ssl.certificate.pem", chain)
+                .set("ssl.key.pem", key);
+        }
+        Ok(Cluster {
+            config,
+            name: format!("Kafka at {brokers}"),
+            allowed,
+        })
+    }
+
+    /// Fails if the topic does not exist, or the cluster advertises a broker that is not allowed.
+    fn metadata(&self, client: &Client<Events>, topic: Option<&str>) -> Result<Metadata> {
+        let metadata = client.fetch_metadata(topic, PEER_TIMEOUT / 2)?;
+        for broker in metadata.brokers() {
+            let host = broker.host().to_ascii_lowercase();
+            self.allowed.check(&Destination {
+                host,
+                port: u16::try_from(broker.port())?,
+            })?;
+        }
+        if let Some(topic) = topic
+            && let Some(error) = metadata.topics().iter().find_map(|topic| topic.error())
+        {
+            return Err(anyhow!(RDKafkaErrorCode::from(error)).context(format!("topic {topic}")));
+        }
+        Ok(metadata)
+    }
+}
+
+/// What librdkafka reports outside of calls.
+#[derive(Default)]
+struct Events {
+    /// Calls only say that they timed out; this has the cause, such as a wrong password.
+    last_error: Mutex<Option<String>>,
+    /// The records that were not delivered, by index.
+    failed: Mutex<Vec<(usize, KafkaError)>>,
+}
+
+impl Events {
+    fn explain(&self, error: anyhow::Error) -> anyhow::Error {
+        match self
+            .last_error
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()
+        {
+            Some(cause) => error.context(cause),
+            None => error,
+        }
+    }
+
+    fn take_failed(&self) -> Vec<(usize, KafkaError)> {
+        std::mem::take(&mut self.failed.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl ClientContext for Events {
+    fn error(&self, error: KafkaError, reason: &str) {
+        if error.rdkafka_error_code() != Some(RDKafkaErrorCode::AllBrokersDown) {
+            *self
+                .last_error
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = Some(reason.to_owned());
+        }
+    }
+}
+
+impl ConsumerContext for Events {}
+
+impl ProducerContext for Events {
+    type DeliveryOpaque = usize;
+
+    fn delivery(&self, result: &DeliveryResult<'_>, index: usize) {
+        if let Err((error, _)) = result {
+            self.failed
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .push((index, error.clone()));
+        }
+    }
+}
+
+/// Clients that are used and closed off the runtime's thread.
+struct Blocking<T: Send + Sync + 'static> {
+    clients: Option<Arc<T>>,
+}
+
+trait Clients: Send + Sync + 'static {
+    /// Adds the cluster and the cause that librdkafka has reported.
+    fn explain(&self, error: anyhow::Error) -> anyhow::Error;
+}
+
+impl<T: Clients> Blocking<T> {
+    fn new(clients: T) -> Blocking<T> {
+        Blocking {
+            clients: Some(Arc::new(clients)),
+        }
+    }
+
+    async fn run<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&T) -> Result<R> + Send + 'static,
+    ) -> Result<R> {
+        let clients = self.clients.clone().context("the client is closed")?;
+        tokio::task::spawn_blocking(move || work(&clients).map_err(|error| clients.explain(error)))
+            .await?
+    }
+}
+
+impl<T: Send + Sync + 'static> Drop for Blocking<T> {
+    fn drop(&mut self) {
+        let clients = self.clients.take();
+        tokio::task::spawn_blocking(move || drop(clients));
+    }
+}

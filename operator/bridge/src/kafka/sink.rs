@@ -1,0 +1,344 @@
+//! Writes records. From a stream, each window is a transaction that also commits its position, as the offset of a
+//! consumer group without members. A new producer fences the one before it.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use async_trait::async_trait;
+use bridge_spec::Compression;
+use bridge_spec::template::Template;
+use bytes::Bytes;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::{Header, OwnedHeaders};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rdkafka::{Offset, TopicPartitionList};
+
+use super::{Blocking, Clients, Cluster, Events};
+use crate::endpoint::{BATCH_MESSAGES, CONFIRM_TIMEOUT, PEER_TIMEOUT, Sink};
+use crate::message::{Cause, Headers, Message, pending};
+use crate::position::{Position, Positions};
+
+const MAX_TOPIC_NAME: usize = 249;
+/// Above any NATS message, so that the topic's own limit decides.
+const MAX_RECORD_BYTES: &str = "134217728";
+const REPORT_POLL: Duration = Duration::from_millis(1);
+
+pub struct KafkaSink {
+    writer: Blocking<Writer>,
+    /// `None` without transactions.
+    positions: Option<Positions>,
+    /// The topic whose first partition carries the position. A group can commit only to topics that exist.
+    anchor: Option<String>,
+    fixed_topic: Option<String>,
+    window: usize,
+}
+
+struct Writer {
+    producer: BaseProducer<Events>,
+    /// Of the group that holds the position.
+    group: Option<BaseConsumer<Events>>,
+    cluster: Cluster,
+}
+
+struct Record {
+    topic: String,
+    key: Option<Bytes>,
+    headers: Headers,
+    payload: Option<Bytes>,
+}
+
+impl Clients for Writer {
+    fn explain(&self, error: anyhow::Error) -> anyhow::Error {
+        self.producer.poll(REPORT_POLL);
+        self.producer
+            .context()
+            .explain(error)
+            .context(self.cluster.name.clone())
+    }
+}
+
+impl KafkaSink {
+    /// `name` is the transactional ID and the group of a bridge that has positions.
+    pub async fn open(
+        cluster: Cluster,
+        spec: &bridge_spec::KafkaSink,
+        name: Option<String>,
+    ) -> Result<KafkaSink> {
+        let compression = match spec.compression.unwrap_or_default() {
+            Compression::None => "none",
+            Compression::Gzip => "gzip",
+            Compression::Snappy => "snappy",
+            Compression::Lz4 => "lz4",
+            Compression::Zstd => "zstd",
+        };
+        let mut config = cluster.config.clone();
+        config
+            .set("enable.idempotence", "true")
+            // The Java client's, so that both put a key in the same partition.
+            .set("partitioner", "murmur2_random")
+            .set("compression.type", compression)
+            .set("linger.ms", "2")
+            .set("retry.backoff.ms", "10")
+            .set("message.max.bytes", MAX_RECORD_BYTES)
+            .set("message.timeout.ms", "15000")
+            .set("topic.metadata.propagation.max.ms", "5000");
+        let mut group = None;
+        if let Some(name) = &name {
+            config
+                .set("transactional.id", name)
+                .set("transaction.timeout.ms", "30000");
+            let mut config = cluster.config.clone();
+            config
+                .set("group.id", name)
+                .set("enable.auto.commit", "false")
+                .set("isolation.level", "read_committed");
+            group = Some(config.create_with_context(Events::default())?);
+        }
+        let writer = Blocking::new(Writer {
+            producer: config.create_with_context(Events::default())?,
+            group,
+            cluster,
+        });
+        let topic = Template::parse(&spec.topic).map_err(|error| anyhow!(error))?;
+        let fixed_topic = topic.constant().map(str::to_owned);
+        let (anchor, position) = writer
+            .run(move |writer| writer.recover(&topic))
+            .await?
+            .unzip();
+        Ok(KafkaSink {
+            writer,
+            positions: name.map(|_| position.into_iter().collect()),
+            anchor,
+            fixed_topic,
+            window: BATCH_MESSAGES,
+        })
+    }
+
+    /// Whether sending the record again cannot help. A missing topic can, unless the message chose it.
+    fn refusal(&self, error: &KafkaError) -> Option<Cause> {
+        use RDKafkaErrorCode::*;
+        match error.rdkafka_error_code()? {
+            MessageSizeTooLarge | MessageBatchTooLarge => Some(Cause::TooLarge),
+            InvalidRecord | InvalidTimestamp | InvalidTopic => Some(Cause::Refused),
+            UnknownTopic | UnknownTopicOrPartition if self.fixed_topic.is_none() => {
+                Some(Cause::Refused)
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Writer {
+    /// Ends the predecessor's transaction, and returns the committed position with its topic.
+    fn recover(&self, topic: &Template) -> Result<Option<(String, Position)>> {
+        let metadata = self
+            .cluster
+            .metadata(self.producer.client(), topic.constant())?;
+        let Some(group) = &self.group else {
+            return Ok(None);
+        };
+        self.producer.init_transactions(CONFIRM_TIMEOUT)?;
+        let mut candidates = TopicPartitionList::new();
+        for found in metadata
+            .topics()
+            .iter()
+            .filter(|found| found.name().starts_with(topic.prefix()))
+        {
+            candidates.add_partition(found.name(), 0);
+        }
+        if candidates.count() == 0 {
+            return Ok(None);
+        }
+        let committed = group
+            .committed_offsets(candidates, PEER_TIMEOUT)
+            .context("cannot read the position")?;
+        let mut found = Vec::new();
+        for entry in committed.elements() {
+            entry.error().context("cannot read the position")?;
+            if let Ok(position) = serde_json::from_str::<Position>(entry.metadata()) {
+                found.push((entry.topic().to_owned(), position));
+            }
+        }
+        Ok(found
+            .into_iter()
+            .max_by_key(|(_, position)| (position.time, position.offset)))
+    }
+
+    /// Returns the records that failed. If there are any, the transaction is aborted.
+    fn write(
+        &self,
+        records: &[Record],
+        commit: Option<(String, Position)>,
+    ) -> Result<Vec<(usize, KafkaError)>> {
+        if self.group.is_some() {
+            self.producer.begin_transaction()?;
+        }
+        let failed = self.produce(records)?;
+        let (Some(group), Some((anchor, position))) = (&self.group, commit) else {
+            return Ok(failed);
+        };
+        if !failed.is_empty() {
+            self.producer.abort_transaction(PEER_TIMEOUT)?;
+            return Ok(failed);
+        }
+        let mut offsets = TopicPartitionList::new();
+        let mut entry = offsets.add_partition(&anchor, 0);
+        entry.set_offset(Offset::Offset(i64::try_from(position.offset)?))?;
+        entry.set_metadata(serde_json::to_string(&position)?);
+        let group = group.group_metadata().context("the client has no group")?;
+        self.producer
+            .send_offsets_to_transaction(&offsets, &group, PEER_TIMEOUT)?;
+        self.producer.commit_transaction(CONFIRM_TIMEOUT)?;
+        Ok(failed)
+    }
+
+    fn produce(&self, records: &[Record]) -> Result<Vec<(usize, KafkaError)>> {
+        let mut failed = Vec::new();
+        for (index, record) in records.iter().enumerate() {
+            let mut headers = OwnedHeaders::new_with_capacity(record.headers.len());
+            for (name, value) in &record.headers {
+                headers = headers.insert(Header {
+                    key: &String::from_utf8_lossy(name),
+                    value: Some(&value[..]),
+                });
+            }
+            let mut outgoing =
+                BaseRecord::<[u8], [u8], usize>::with_opaque_to(&record.topic, index)
+                    .headers(headers);
+            outgoing.key = record.key.as_deref();
+            outgoing.payload = record.payload.as_deref();
+            failed.extend(
+                self.producer
+                    .send(outgoing)
+                    .err()
+                    .map(|(error, _)| (index, error)),
+            );
+        }
+        let deadline = Instant::now() + CONFIRM_TIMEOUT;
+        while self.producer.in_flight_count() > 0 {
+            ensure!(
+                Instant::now() < deadline,
+                "records were not confirmed in {} s",
+                CONFIRM_TIMEOUT.as_secs()
+            );
+            self.producer.poll(REPORT_POLL);
+        }
+        failed.extend(self.producer.context().take_failed());
+        Ok(failed)
+    }
+}
+
+fn is_topic_name(name: &str) -> bool {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    // Names with two leading underscores are Kafka's own.
+    !["", ".", ".."].contains(&name)
+        && !name.starts_with("__")
+        && name.len() <= MAX_TOPIC_NAME
+        && name.bytes().all(is_legal)
+}
+
+#[async_trait]
+impl Sink for KafkaSink {
+    fn window(&self) -> usize {
+        self.window
+    }
+
+    fn positions(&self) -> Option<&Positions> {
+        self.positions.as_ref()
+    }
+
+    async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
+        let last = messages.last().and_then(|message| message.position.clone());
+        let last = last.filter(|last| {
+            self.positions
+                .as_ref()
+                .is_some_and(|held| !held.covers(last))
+        });
+        let mut sending: Vec<&mut Message> = pending(messages).collect();
+        for message in sending
+            .iter_mut()
+            .filter(|message| !is_topic_name(&message.outgoing.target))
+        {
+            let detail = format!("{:?} is not a topic name", message.outgoing.target);
+            message.refuse(Cause::Unmappable, detail);
+        }
+        let anchor = self.anchor.clone().or_else(|| {
+            sending
+                .first()
+                .map(|message| message.outgoing.target.clone())
+        });
+        let commit = anchor.zip(last);
+        if sending.iter().any(|message| !message.is_pending())
+            || (sending.is_empty() && commit.is_none())
+        {
+            return Ok(());
+        }
+        let record = |message: &&mut Message| Record {
+            topic: message.outgoing.target.clone(),
+            key: message.outgoing.key.clone(),
+            headers: message.outgoing.headers.clone(),
+            payload: message.payload.clone(),
+        };
+        let (records, committing): (Vec<Record>, _) =
+            (sending.iter().map(record).collect(), commit.clone());
+        let failed = self
+            .writer
+            .run(move |writer| writer.write(&records, committing))
+            .await?;
+
+        if failed.is_empty() || self.positions.is_none() {
+            sending.iter_mut().for_each(|message| message.confirm());
+            failed
+                .iter()
+                .for_each(|(index, _)| sending[*index].state = Default::default());
+        }
+        let Some((_, first_error)) = failed.first() else {
+            if let (Some(held), Some((anchor, position))) = (&mut self.positions, commit) {
+                held.advance(&position);
+                self.anchor = Some(anchor);
+            }
+            self.window = (self.window + self.window.div_ceil(2)).min(BATCH_MESSAGES);
+            return Ok(());
+        };
+        let refused: Vec<_> = failed
+            .iter()
+            .filter_map(|(index, error)| Some((*index, self.refusal(error)?, error)))
+            .collect();
+        if refused.is_empty() {
+            let error = anyhow!(first_error.clone());
+            return self.writer.run(|_| Err(error)).await;
+        }
+        // A broker rejects a whole record batch for one record, but a missing topic is certain.
+        let alone = refused.len() == 1;
+        for (index, cause, error) in refused {
+            let code = error.rdkafka_error_code();
+            if alone
+                || matches!(
+                    code,
+                    Some(
+                        RDKafkaErrorCode::UnknownTopic | RDKafkaErrorCode::UnknownTopicOrPartition
+                    )
+                )
+            {
+                let detail = format!("topic {}: {error}", sending[index].outgoing.target);
+                sending[index].refuse(cause, detail);
+            } else {
+                self.window = sending.len().div_ceil(2);
+            }
+        }
+        Ok(())
+    }
+
+    async fn probe(&mut self) -> Result<()> {
+        let topic = self.fixed_topic.clone().or(self.anchor.clone());
+        let probing = move |writer: &Writer| {
+            writer.producer.poll(Duration::ZERO);
+            writer
+                .cluster
+                .metadata(writer.producer.client(), topic.as_deref())
+                .map(drop)
+        };
+        self.writer.run(probing).await
+    }
+}

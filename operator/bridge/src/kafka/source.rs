@@ -1,0 +1,321 @@
+//! Reads topics as a member of a consumer group. After a rebalance or a crash records come again from the committed
+//! offsets, and the pipeline skips those that the sink holds.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use async_trait::async_trait;
+use bridge_spec::{BridgeId, Start, StartPosition};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::{BorrowedMessage, Headers};
+use rdkafka::{Message as _, Offset, TopicPartitionList};
+
+use super::{Blocking, Clients, Cluster, Events};
+use crate::endpoint::{Batch, PEER_TIMEOUT, POLL, Source};
+use crate::message::{Cause, Message, copy};
+use crate::position::Position;
+
+/// Fetched records that wait in librdkafka, and the size of one more fetch.
+const QUEUED_KIB: &str = "8192";
+const FETCH_BYTES: &str = "4194304";
+/// Enough events to reach the errors behind a call that failed.
+const MAX_DRAINED_EVENTS: usize = 64;
+
+pub struct KafkaSource {
+    reader: Blocking<Reader>,
+    unacknowledged: usize,
+}
+
+struct Reader {
+    consumer: BaseConsumer<Events>,
+    cluster: Cluster,
+    topics: Vec<String>,
+    /// From the cluster's ID: another cluster has other offsets for the same topic.
+    tag: std::sync::OnceLock<String>,
+}
+
+impl Clients for Reader {
+    fn explain(&self, error: anyhow::Error) -> anyhow::Error {
+        for _ in 0..MAX_DRAINED_EVENTS {
+            self.consumer.poll(Duration::ZERO);
+        }
+        self.consumer
+            .context()
+            .explain(error)
+            .context(self.cluster.name.clone())
+    }
+}
+
+impl KafkaSource {
+    /// With `exclusive`, this instance replaces its predecessor in the group at once instead of after a session timeout.
+    pub async fn open(
+        cluster: Cluster,
+        id: &BridgeId,
+        spec: &bridge_spec::KafkaSource,
+        start: Start,
+        exclusive: bool,
+    ) -> Result<KafkaSource> {
+        let mut config = cluster.config.clone();
+        config
+            .set("group.id", spec.group.clone().unwrap_or_else(|| id.group()))
+            .set("enable.auto.commit", "false")
+            .set("auto.offset.reset", "earliest")
+            .set("isolation.level", "read_committed")
+            .set("check.crcs", "true")
+            .set("session.timeout.ms", "10000")
+            .set("heartbeat.interval.ms", "1000")
+            .set("queued.max.messages.kbytes", QUEUED_KIB)
+            .set("queued.min.messages", "16384")
+            .set("fetch.max.bytes", FETCH_BYTES)
+            .set("fetch.wait.max.ms", "100")
+            .set("fetch.queue.backoff.ms", "10");
+        if exclusive {
+            config.set("group.instance.id", "weir-bridge");
+        }
+        let consumer = config.create_with_context(Events::default())?;
+        let reader = Blocking::new(Reader {
+            consumer,
+            cluster,
+            topics: spec.topics.clone(),
+            tag: Default::default(),
+        });
+        reader.run(move |reader| reader.join(&start)).await?;
+        Ok(KafkaSource {
+            reader,
+            unacknowledged: 0,
+        })
+    }
+}
+
+impl Reader {
+    fn join(&self, start: &Start) -> Result<()> {
+        let partitions = self.partitions()?;
+        let cluster_id = self
+            .consumer
+            .client()
+            .fetch_cluster_id(PEER_TIMEOUT)
+            .context("it has no cluster ID")?;
+        self.tag.get_or_init(|| {
+            cluster_id
+                .chars()
+                .filter(char::is_ascii_alphanumeric)
+                .take(6)
+                .collect()
+        });
+        let latest = (start.position == Some(StartPosition::Latest)).then_some(Offset::End);
+        if let Some(time) = latest.or(start.unix_millis().map(Offset::Offset)) {
+            let committed = self
+                .consumer
+                .committed_offsets(partitions.clone(), PEER_TIMEOUT)?;
+            let (committed, ends) = (
+                offsets(&committed),
+                self.offsets_at(&partitions, Offset::End)?,
+            );
+            let mut first = ends;
+            first.extend(self.offsets_at(&partitions, time)?);
+            first.retain(|partition, _| !committed.contains_key(partition));
+            if !first.is_empty() {
+                self.consumer
+                    .commit(&list(&first)?, CommitMode::Sync)
+                    .context("cannot commit the start position")?;
+            }
+        }
+        let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
+        Ok(self.consumer.subscribe(&topics)?)
+    }
+
+    fn partitions(&self) -> Result<TopicPartitionList> {
+        let mut partitions = TopicPartitionList::new();
+        for name in &self.topics {
+            for topic in self
+                .cluster
+                .metadata(self.consumer.client(), Some(name))?
+                .topics()
+            {
+                for partition in topic.partitions() {
+                    partitions.add_partition(name, partition.id());
+                }
+            }
+        }
+        Ok(partitions)
+    }
+
+    fn offsets_at(&self, partitions: &TopicPartitionList, time: Offset) -> Result<Offsets> {
+        let mut query = partitions.clone();
+        query.set_all_offsets(time)?;
+        let found = self.consumer.offsets_for_times(query, PEER_TIMEOUT)?;
+        found
+            .elements()
+            .iter()
+            .try_for_each(|partition| partition.error())?;
+        Ok(offsets(&found))
+    }
+
+    fn poll(&self) -> Result<Vec<Message>> {
+        let mut batch = Batch::default();
+        let mut log: Option<(String, i32, Arc<str>)> = None;
+        while !batch.is_full() {
+            let record = match self.consumer.poll(if batch.is_empty() {
+                POLL
+            } else {
+                Duration::ZERO
+            }) {
+                None => break,
+                Some(Ok(record)) => record,
+                // librdkafka reconnects by itself; the probe notices if it cannot.
+                Some(Err(KafkaError::MessageConsumption(
+                    RDKafkaErrorCode::BrokerTransportFailure
+                    | RDKafkaErrorCode::AllBrokersDown
+                    | RDKafkaErrorCode::Resolve,
+                ))) => break,
+                Some(Err(error)) => return Err(error.into()),
+            };
+            let (topic, partition) = (record.topic(), record.partition());
+            log.take_if(|log| log.0 != topic || log.1 != partition);
+            let (.., name) = log.get_or_insert_with(|| {
+                let tag = self.tag.get().map_or("", String::as_str);
+                (
+                    topic.to_owned(),
+                    partition,
+                    format!("{topic}/{partition}@{tag}").into(),
+                )
+            });
+            batch.push(message(&record, name.clone()));
+        }
+        batch.messages.sort_by_cached_key(|message| {
+            message
+                .position
+                .as_ref()
+                .map(|position| position.log.clone())
+        });
+        Ok(batch.messages)
+    }
+
+    /// `idle` says that every polled record is acknowledged.
+    fn lag(&self, idle: bool) -> Result<u64> {
+        let partitions = self.partitions()?;
+        let mut next = self.offsets_at(&partitions, Offset::Beginning)?;
+        let mut committed = offsets(
+            &self
+                .consumer
+                .committed_offsets(partitions.clone(), PEER_TIMEOUT)?,
+        );
+        if idle {
+            // Transaction markers take offsets but are no records.
+            let mut passed = offsets(&self.consumer.position()?);
+            passed.retain(|partition, offset| committed.get(partition) != Some(offset));
+            if !passed.is_empty() {
+                self.consumer.commit(&list(&passed)?, CommitMode::Async)?;
+            }
+            committed.extend(passed);
+        }
+        for (partition, first) in &mut next {
+            *first = committed
+                .get(partition)
+                .map_or(*first, |offset| *offset.max(first));
+        }
+        let ends = self.offsets_at(&partitions, Offset::End)?;
+        let behind = ends
+            .iter()
+            .map(|(partition, end)| end - next.get(partition).unwrap_or(&0));
+        Ok(behind.map(|count| u64::try_from(count).unwrap_or(0)).sum())
+    }
+}
+
+type Offsets = BTreeMap<(String, i32), i64>;
+
+/// The partitions that have a real offset.
+fn offsets(list: &TopicPartitionList) -> Offsets {
+    let all = list.to_topic_map().into_iter();
+    all.filter_map(|(partition, offset)| match offset {
+        Offset::Offset(offset) => Some((partition, offset)),
+        _ => None,
+    })
+    .collect()
+}
+
+fn list(offsets: &Offsets) -> Result<TopicPartitionList> {
+    let mut list = TopicPartitionList::new();
+    for ((topic, partition), offset) in offsets {
+        list.add_partition_offset(topic, *partition, Offset::Offset(*offset))?;
+    }
+    Ok(list)
+}
+
+fn message(record: &BorrowedMessage<'_>, log: Arc<str>) -> Message {
+    let mut message = Message {
+        subject: copy(record.topic()),
+        key: record.key().map(copy),
+        partition: Some(record.partition()),
+        payload: record.payload().map(copy),
+        origin: Some(format!(
+            "{}/{}:{}",
+            record.topic(),
+            record.partition(),
+            record.offset()
+        )),
+        position: Some(Position {
+            log,
+            offset: record.offset().unsigned_abs().into(),
+            time: record.timestamp().to_millis().unwrap_or(0),
+        }),
+        ..Message::default()
+    };
+    let Some(headers) = record.headers() else {
+        return message;
+    };
+    for index in 0..headers.count() {
+        // rdkafka panics at a name that is not UTF-8.
+        match catch_unwind(AssertUnwindSafe(|| headers.get(index))) {
+            Ok(header) => message
+                .headers
+                .push((copy(header.key), copy(header.value.unwrap_or_default()))),
+            Err(_) => message.refuse(Cause::Unmappable, "the name of a header is not UTF-8"),
+        }
+    }
+    message
+}
+
+#[async_trait]
+impl Source for KafkaSource {
+    async fn receive(&mut self) -> Result<Vec<Message>> {
+        let batch = self.reader.run(Reader::poll).await?;
+        self.unacknowledged += batch.len();
+        Ok(batch)
+    }
+
+    async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
+        self.unacknowledged -= messages.len();
+        let mut next = Offsets::new();
+        for run in messages.chunk_by(|a, b| a.partition == b.partition && a.subject == b.subject) {
+            if let Some(Message {
+                subject,
+                partition: Some(partition),
+                position: Some(position),
+                ..
+            }) = run.last()
+            {
+                next.insert(
+                    (String::from_utf8_lossy(subject).into_owned(), *partition),
+                    i64::try_from(position.offset)? + 1,
+                );
+            }
+        }
+        // A commit that a rebalance rejects only makes records come again.
+        self.reader
+            .run(move |reader| Ok(reader.consumer.commit(&list(&next)?, CommitMode::Async)?))
+            .await
+    }
+
+    async fn probe(&mut self) -> Result<Option<u64>> {
+        let idle = self.unacknowledged == 0;
+        self.reader
+            .run(move |reader| reader.lag(idle))
+            .await
+            .map(Some)
+    }
+}

@@ -1,0 +1,279 @@
+//! Gives each message its ID, and its subject, key and headers at the sink.
+
+use bridge_spec::template::{SAME_SUBJECT, Template};
+use bridge_spec::{BridgeId, HeaderRules, NatsSink, Pipeline};
+use bytes::Bytes;
+
+use crate::endpoint::nonce;
+use crate::message::{
+    Cause, Headers, KEY_HEADER, Message, Outgoing, TOMBSTONE_HEADER, copy, has_prefix, header,
+};
+
+/// Servers close a connection whose protocol line is longer than 4,096 bytes.
+const MAX_SUBJECT: usize = 3072;
+const ADDED_HEADERS: [&str; 3] = ["Weir-Subject", "Weir-Stream", "Weir-Sequence"];
+
+/// A subject template and the subjects that it may produce.
+pub struct SubjectRule {
+    template: Template,
+    allowed: Vec<String>,
+}
+
+impl SubjectRule {
+    pub fn new(sink: &NatsSink) -> Result<SubjectRule, String> {
+        Ok(SubjectRule {
+            template: sink.template()?,
+            allowed: sink.filters(),
+        })
+    }
+
+    fn subject(&self, message: &Message) -> Result<String, String> {
+        let subject = self.template.render_subject(message)?;
+        if subject.len() > MAX_SUBJECT {
+            return Err(format!("the subject is longer than {MAX_SUBJECT} bytes"));
+        }
+        let allows = |filter: &String| subject::matches(filter.as_bytes(), subject.as_bytes());
+        if !self.allowed.iter().any(allows) {
+            return Err(format!("{subject} is not in allowedSubjects"));
+        }
+        Ok(subject)
+    }
+}
+
+enum Target {
+    Nats(SubjectRule),
+    Kafka {
+        topic: Template,
+        key: Option<Template>,
+    },
+    /// A system without keys and tombstones.
+    Plain(Option<Template>),
+}
+
+pub struct Mapping {
+    bridge: String,
+    target: Target,
+    rules: HeaderRules,
+    set: Vec<(Bytes, Template)>,
+    /// With `next`, makes the IDs of messages without a position.
+    instance: String,
+    next: u64,
+}
+
+impl Mapping {
+    pub fn new(id: &BridgeId, spec: &Pipeline) -> Result<Mapping, String> {
+        let sink = &spec.sink;
+        let or_subject =
+            |text: &Option<String>| Template::parse(text.as_deref().unwrap_or(SAME_SUBJECT));
+        let target = if let Some(nats) = sink
+            .stream
+            .as_ref()
+            .map(|it| &it.target)
+            .or(sink.nats.as_ref())
+        {
+            Target::Nats(SubjectRule::new(nats)?)
+        } else if let Some(kafka) = &sink.kafka {
+            Target::Kafka {
+                topic: Template::parse(&kafka.topic)?,
+                key: kafka.key.as_deref().map(Template::parse).transpose()?,
+            }
+        } else {
+            let channel = sink.redis_pub_sub.as_ref().map(|it| &it.channel);
+            let routing_key = sink.rabbitmq.as_ref().map(|it| &it.routing_key);
+            Target::Plain(channel.or(routing_key).map(or_subject).transpose()?)
+        };
+        Mapping::with_target(id, spec, target)
+    }
+
+    /// The mapping of requests that an HTTP source forwards.
+    pub fn for_requests(
+        id: &BridgeId,
+        spec: &Pipeline,
+        target: &NatsSink,
+    ) -> Result<Mapping, String> {
+        Mapping::with_target(id, spec, Target::Nats(SubjectRule::new(target)?))
+    }
+
+    fn with_target(id: &BridgeId, spec: &Pipeline, target: Target) -> Result<Mapping, String> {
+        let rules = spec.headers.clone().unwrap_or_default();
+        let set = rules
+            .set
+            .iter()
+            .map(|(name, value)| Ok((copy(name), Template::parse(value)?)));
+        Ok(Mapping {
+            bridge: id.to_string(),
+            target,
+            set: set.collect::<Result<_, String>>()?,
+            rules,
+            instance: nonce(),
+            next: 0,
+        })
+    }
+
+    pub fn apply(&mut self, message: &mut Message) {
+        self.next += 1;
+        message.id = match &message.position {
+            Some(position) => position.id(&self.bridge),
+            None if message.id.is_empty() => {
+                format!("{}:{}-{}", self.bridge, self.instance, self.next)
+            }
+            None => format!("{}:key={}", self.bridge, message.id),
+        };
+        match self.outgoing(message) {
+            Ok(outgoing) => message.outgoing = outgoing,
+            Err(detail) if message.is_pending() => message.refuse(Cause::Unmappable, detail),
+            Err(_) => {}
+        }
+    }
+
+    pub fn outgoing(&self, message: &Message) -> Result<Outgoing, String> {
+        let text = |template: &Template| {
+            String::from_utf8(template.render(message)?)
+                .map_err(|_| "the name at the sink is not UTF-8".to_owned())
+        };
+        let mut outgoing = Outgoing {
+            key: message.key.clone(),
+            headers: message.headers.clone(),
+            ..Outgoing::default()
+        };
+        match &self.target {
+            Target::Nats(rule) => outgoing.target = rule.subject(message)?,
+            Target::Kafka { topic, key } => {
+                add_provenance(&mut outgoing.headers, message);
+                outgoing.target = text(topic)?;
+                outgoing.key = Some(match key {
+                    Some(key) => key.render(message)?.into(),
+                    None => message.key.as_ref().unwrap_or(&message.subject).clone(),
+                });
+            }
+            Target::Plain(name) => {
+                add_provenance(&mut outgoing.headers, message);
+                outgoing.target = name.as_ref().map(text).transpose()?.unwrap_or_default();
+                outgoing
+                    .headers
+                    .extend(message.key.clone().map(|key| header(KEY_HEADER, key)));
+                if message.payload.is_none() {
+                    outgoing.headers.push(header(TOMBSTONE_HEADER, "true"));
+                }
+            }
+        }
+        self.edit(&mut outgoing.headers, message)?;
+        Ok(outgoing)
+    }
+
+    fn edit(&self, headers: &mut Headers, message: &Message) -> Result<(), String> {
+        let HeaderRules {
+            include,
+            exclude,
+            rename,
+            ..
+        } = &self.rules;
+        headers.retain(|(name, _)| {
+            (include.is_empty() || is_listed(name, include)) && !is_listed(name, exclude)
+        });
+        for (name, _) in headers.iter_mut() {
+            if let Some((_, new)) = rename
+                .iter()
+                .find(|(old, _)| name.eq_ignore_ascii_case(old.as_bytes()))
+            {
+                *name = copy(new);
+            }
+        }
+        for (name, value) in &self.set {
+            headers.retain(|(other, _)| !other.eq_ignore_ascii_case(name));
+            headers.push((name.clone(), value.render(message)?.into()));
+        }
+        Ok(())
+    }
+}
+
+fn is_listed(name: &[u8], patterns: &[String]) -> bool {
+    patterns
+        .iter()
+        .any(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => has_prefix(name, &[prefix]),
+            None => name.eq_ignore_ascii_case(pattern.as_bytes()),
+        })
+}
+
+/// Says where in NATS a message comes from. A publisher's own claims about that are dropped.
+fn add_provenance(headers: &mut Headers, message: &Message) {
+    let [subject, stream, sequence] = ADDED_HEADERS;
+    headers.retain(|(name, _)| {
+        !ADDED_HEADERS
+            .iter()
+            .any(|added| name.eq_ignore_ascii_case(added.as_bytes()))
+    });
+    headers.push(header(subject, message.subject.clone()));
+    if let Some(position) = &message.position {
+        headers.push(header(stream, copy(&*position.log)));
+        headers.push(header(sequence, position.offset.to_string()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::message::State;
+
+    fn mapped(spec: serde_json::Value, mut message: Message) -> Message {
+        let spec = serde_json::from_value(spec).unwrap();
+        Mapping::new(&BridgeId::new("a", "b"), &spec)
+            .unwrap()
+            .apply(&mut message);
+        message
+    }
+
+    #[test]
+    fn header_rules_apply_in_order_and_provenance_cannot_be_forged() {
+        let spec = json!({
+            "source": {},
+            "sink": {"kafka": {"brokers": [], "topic": "t.{subject[1]}"}},
+            "headers": {"exclude": ["x-*"], "rename": {"trace": "Span"}, "set": {"Kind": "{subject[2]}"}},
+        });
+        let headers = [
+            ("X-Secret", "1"),
+            ("Trace", "2"),
+            ("kind", "3"),
+            ("weir-subject", "4"),
+        ];
+        let message = Message {
+            subject: "orders.new".into(),
+            headers: headers.map(|(name, value)| header(name, value)).into(),
+            ..Message::default()
+        };
+        let outgoing = mapped(spec, message).outgoing;
+        assert_eq!(outgoing.target, "t.orders");
+        assert_eq!(outgoing.key.unwrap(), "orders.new");
+        assert_eq!(
+            outgoing.headers,
+            [
+                header("Span", "2"),
+                header("Weir-Subject", "orders.new"),
+                header("Kind", "new")
+            ]
+        );
+    }
+
+    #[test]
+    fn a_subject_outside_the_allowed_ones_is_unmappable() {
+        let spec = json!({"source": {}, "sink": {"nats": {"allowedSubjects": ["orders.>"]}}});
+        for (subject, allowed) in [
+            ("orders.a", true),
+            ("$JS.API.STREAM.DELETE.X", false),
+            ("orders..a", false),
+        ] {
+            let message = Message {
+                subject: subject.into(),
+                ..Message::default()
+            };
+            assert_eq!(
+                mapped(spec.clone(), message).state == State::Pending,
+                allowed,
+                "{subject}"
+            );
+        }
+    }
+}

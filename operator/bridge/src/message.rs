@@ -1,0 +1,174 @@
+//! A message on its way from a source to a sink.
+
+use std::fmt;
+
+use bridge_spec::template::Values;
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use crate::position::Position;
+
+/// Names and values as the source has them: any bytes, in order, with repeats.
+pub type Headers = Vec<(Bytes, Bytes)>;
+
+pub const KEY_HEADER: &str = "Weir-Key";
+pub const TOMBSTONE_HEADER: &str = "Weir-Tombstone";
+pub const CONTENT_TYPE: &str = "Content-Type";
+pub const CORRELATION_ID: &str = "Correlation-Id";
+/// Put before the name of a header that the receiving system would act on.
+pub const ESCAPED_HEADER_PREFIX: &str = "Weir-Header-";
+
+#[derive(Debug, Default)]
+pub struct Message {
+    /// The subject, topic, channel, routing key or path at the source.
+    pub subject: Bytes,
+    pub key: Option<Bytes>,
+    pub partition: Option<i32>,
+    pub headers: Headers,
+    /// `None` is a tombstone.
+    pub payload: Option<Bytes>,
+    pub position: Option<Position>,
+    /// Where a person finds the message at the source.
+    pub origin: Option<String>,
+    /// The same on every attempt and, if the message has a position, in every instance.
+    pub id: String,
+    pub outgoing: Outgoing,
+    pub state: State,
+    /// A caller that waits for the final state. Its message is never dead-lettered.
+    pub caller: Option<oneshot::Sender<State>>,
+}
+
+/// The result of mapping.
+#[derive(Debug, Default)]
+pub struct Outgoing {
+    /// The subject, topic, channel or routing key.
+    pub target: String,
+    pub key: Option<Bytes>,
+    pub headers: Headers,
+    /// Changes the ID in a stream after the stream has rejected the message.
+    pub salt: u32,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum State {
+    #[default]
+    Pending,
+    Refused(Refusal),
+    Confirmed(Option<Receipt>),
+    DeadLettered,
+    /// The sink has it already, or nobody wants it any more.
+    Skipped,
+}
+
+/// A stream's acknowledgement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    pub sequence: u64,
+    pub duplicate: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub cause: Cause,
+    pub detail: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    TooLarge,
+    Unmappable,
+    Refused,
+}
+
+impl Cause {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Cause::TooLarge => "too_large",
+            Cause::Unmappable => "unmappable",
+            Cause::Refused => "refused",
+        }
+    }
+}
+
+impl Message {
+    pub fn is_pending(&self) -> bool {
+        self.state == State::Pending
+    }
+
+    pub fn confirm(&mut self) {
+        self.state = State::Confirmed(None);
+    }
+
+    pub fn refuse(&mut self, cause: Cause, detail: impl fmt::Display) {
+        let detail = detail.to_string();
+        self.state = State::Refused(Refusal { cause, detail });
+    }
+
+    /// The payload; empty for a tombstone.
+    pub fn body(&self) -> Bytes {
+        self.payload.clone().unwrap_or_default()
+    }
+
+    pub fn size(&self) -> usize {
+        let optional = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        self.subject.len() + optional(&self.key) + optional(&self.payload) + size_of(&self.headers)
+    }
+
+    /// Names the message in errors and dead letters.
+    pub fn describe(&self) -> String {
+        let subject = || String::from_utf8_lossy(&self.subject).into_owned();
+        self.origin.clone().unwrap_or_else(subject)
+    }
+}
+
+pub fn pending(messages: &mut [Message]) -> impl Iterator<Item = &mut Message> {
+    messages.iter_mut().filter(|message| message.is_pending())
+}
+
+pub fn header(name: &'static str, value: impl Into<Bytes>) -> (Bytes, Bytes) {
+    (Bytes::from_static(name.as_bytes()), value.into())
+}
+
+pub fn find_header<'a>(headers: &'a Headers, name: &str) -> Option<&'a Bytes> {
+    let found = headers
+        .iter()
+        .find(|(own, _)| own.eq_ignore_ascii_case(name.as_bytes()));
+    found.map(|(_, value)| value)
+}
+
+pub fn size_of(headers: &Headers) -> usize {
+    headers
+        .iter()
+        .map(|(name, value)| name.len() + value.len())
+        .sum()
+}
+
+/// Whether a header name starts with one of the prefixes, in any case.
+pub fn has_prefix(name: &[u8], prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| {
+        name.get(..prefix.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
+    })
+}
+
+pub fn copy(bytes: impl AsRef<[u8]>) -> Bytes {
+    Bytes::copy_from_slice(bytes.as_ref())
+}
+
+impl Values for Message {
+    fn subject(&self) -> &[u8] {
+        &self.subject
+    }
+
+    fn key(&self) -> Option<&[u8]> {
+        self.key.as_deref()
+    }
+
+    fn partition(&self) -> Option<i32> {
+        self.partition
+    }
+
+    fn header(&self, name: &str) -> Option<&[u8]> {
+        find_header(&self.headers, name).map(AsRef::as_ref)
+    }
+}

@@ -1,0 +1,138 @@
+//! What a bridge writes down before it publishes, so that its successor can tell what arrived.
+//!
+//! Each message of an attempt is conditional on its predecessor, so a stream holds a prefix of the attempt, at known
+//! sequences. The IDs of those messages name their positions at the source.
+
+use serde::{Deserialize, Serialize};
+
+use crate::position::{Position, Positions};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    pub positions: Positions,
+    pub in_doubt: Option<InDoubt>,
+}
+
+/// Messages of the bridge that `positions` lacks may be, or may yet arrive, after `base` and up to `horizon`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InDoubt {
+    /// Tells the stream from an earlier one.
+    pub stream_created: i64,
+    pub base: u64,
+    pub horizon: u64,
+    /// A subject that the stream captures.
+    pub subject: String,
+    /// The end of each log in the attempt, in publishing order. Empty if several attempts can write to the range.
+    pub runs: Vec<Position>,
+}
+
+impl Checkpoint {
+    /// Records an attempt to publish `positions`. The `runs` of `attempt` are filled in here.
+    pub fn begin<'a>(
+        &mut self,
+        mut attempt: InDoubt,
+        positions: impl Iterator<Item = &'a Position>,
+    ) {
+        for position in positions {
+            match attempt
+                .runs
+                .last_mut()
+                .filter(|run| run.log == position.log)
+            {
+                Some(run) => {
+                    (run.offset, run.time) = (position.offset, run.time.max(position.time))
+                }
+                None => {
+                    self.positions.forget_if_restarted(position);
+                    attempt.runs.push(position.clone());
+                }
+            }
+        }
+        if let Some(earlier) = self.in_doubt.take() {
+            attempt.base = attempt.base.min(earlier.base);
+            attempt.horizon = attempt.horizon.max(earlier.horizon);
+            attempt.runs.clear();
+        }
+        self.in_doubt = Some(attempt);
+    }
+
+    /// Records a message of the bridge that the stream has stored after `base`. It proves all before it in its
+    /// attempt, also those that a work queue has already removed. Returns whether those are known now.
+    pub fn found(&mut self, position: &Position) -> bool {
+        self.positions.include(position);
+        let runs = self
+            .in_doubt
+            .as_ref()
+            .map_or(&[][..], |in_doubt| &in_doubt.runs);
+        let Some(index) = runs.iter().position(|run| run.log == position.log) else {
+            return false;
+        };
+        runs[..index]
+            .iter()
+            .for_each(|run| self.positions.include(run));
+        let time = runs[index].time;
+        self.positions.include(&Position {
+            time,
+            ..position.clone()
+        });
+        true
+    }
+
+    /// Records that `positions` has every message of the bridge up to `sequence`.
+    pub fn settle_through(&mut self, sequence: u64) {
+        self.in_doubt.take_if(|in_doubt| {
+            in_doubt.base = sequence;
+            sequence >= in_doubt.horizon
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(log: &str, offset: u128) -> Position {
+        Position {
+            log: log.into(),
+            offset,
+            time: 0,
+        }
+    }
+
+    fn attempt(base: u64, horizon: u64) -> InDoubt {
+        InDoubt {
+            stream_created: 0,
+            base,
+            horizon,
+            subject: "s".to_owned(),
+            runs: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_last_stored_message_proves_its_predecessors_and_no_more() {
+        let batch = [at("a", 4), at("a", 5), at("b", 0), at("b", 1), at("c", 9)];
+        for stored in 1..=batch.len() {
+            let mut checkpoint = Checkpoint::default();
+            checkpoint.begin(attempt(10, 15), batch.iter());
+            assert!(checkpoint.found(&batch[stored - 1]));
+            let covered = batch
+                .iter()
+                .filter(|position| checkpoint.positions.covers(position));
+            assert!(covered.eq(&batch[..stored]));
+        }
+    }
+
+    #[test]
+    fn nothing_is_inferred_while_an_earlier_attempt_can_arrive() {
+        let mut checkpoint = Checkpoint::default();
+        checkpoint.begin(attempt(10, 12), [at("b", 0), at("c", 0)].iter());
+        checkpoint.begin(attempt(10, 11), [at("a", 0), at("b", 0)].iter());
+        assert!(!checkpoint.found(&at("b", 0)));
+        assert!(!checkpoint.positions.covers(&at("a", 0)));
+        checkpoint.settle_through(11);
+        assert!(checkpoint.in_doubt.is_some());
+        checkpoint.settle_through(12);
+        assert!(checkpoint.in_doubt.is_none());
+    }
+}

@@ -1,0 +1,383 @@
+//! Publishes into a stream: pipelined, in order and, with a lease, exactly once.
+//!
+//! Each message expects the ID of the one before it, so a failure rejects the rest of the window instead of reordering
+//! it. With a lease each also expects its exact sequence, which fences an instance that wakes up with an old window.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use async_nats::{HeaderMap, Subscriber, header};
+use async_trait::async_trait;
+use bridge_spec::BridgeId;
+use futures::{StreamExt, TryStreamExt};
+
+use super::api::{self, ApiError, PublishAck, StreamInfo, code};
+use super::checkpoint::{Checkpoint, InDoubt};
+use super::connection::{Connection, Nats};
+use super::headers;
+use super::lease::Lease;
+use crate::endpoint::{Sink, nonce};
+use crate::message::{Cause, Message, Receipt, State, find_header, pending};
+use crate::position::{Position, Positions};
+
+const MAX_WINDOW: usize = 4096;
+const MIN_WINDOW: usize = 16;
+/// After other publishers have taken the expected sequence this often in a row, one window goes without it.
+const MAX_CONFLICTS: u32 = 3;
+/// How many of their messages may come before such a window for a successor still to find it.
+const UNFENCED_SLACK: u64 = 4096;
+const CONCURRENT_READS: usize = 16;
+
+pub struct StreamSink {
+    connection: Connection,
+    bridge: String,
+    stream: String,
+    info: StreamInfo,
+    ordered: bool,
+    lease: Option<Arc<Lease>>,
+    checkpoint: Checkpoint,
+    inbox: String,
+    acks: Subscriber,
+    window: usize,
+    conflicts: u32,
+}
+
+impl StreamSink {
+    pub async fn open(
+        nats: &Nats,
+        id: &BridgeId,
+        spec: &bridge_spec::StreamSink,
+        lease: Option<Arc<Lease>>,
+        ordered: bool,
+    ) -> Result<StreamSink> {
+        let connection = nats.shared().await?;
+        let info = connection.stream_info(&spec.name).await?;
+        let filters = spec.target.filters();
+        let overlaps = |own: &String| {
+            filters
+                .iter()
+                .any(|filter| subject::overlaps(own.as_bytes(), filter.as_bytes()))
+        };
+        ensure!(
+            info.config.subjects.iter().any(overlaps),
+            "it does not capture {}",
+            filters.join(" or ")
+        );
+        let inbox = connection.client.new_inbox();
+        let mut sink = StreamSink {
+            acks: connection.client.subscribe(format!("{inbox}.*")).await?,
+            checkpoint: match &lease {
+                Some(lease) => lease.checkpoint().await,
+                None => Checkpoint::default(),
+            },
+            connection,
+            bridge: id.to_string(),
+            stream: spec.name.clone(),
+            info,
+            ordered,
+            lease,
+            inbox,
+            window: MAX_WINDOW,
+            conflicts: 0,
+        };
+        sink.resolve_doubt().await?;
+        Ok(sink)
+    }
+
+    async fn refresh(&mut self) -> Result<()> {
+        self.info = self.connection.stream_info(&self.stream).await?;
+        self.resolve_doubt().await
+    }
+
+    /// Finds out what the stream has stored of attempts whose acknowledgements were lost.
+    async fn resolve_doubt(&mut self) -> Result<()> {
+        let (last, created) = (self.info.state.last_seq, self.info.created);
+        self.checkpoint
+            .in_doubt
+            .take_if(|in_doubt| in_doubt.stream_created != created);
+        let Some(InDoubt {
+            base,
+            horizon,
+            subject,
+            ..
+        }) = self.checkpoint.in_doubt.clone()
+        else {
+            return Ok(());
+        };
+        let newest = if last > base {
+            self.last_position(subject).await?
+        } else {
+            None
+        };
+        if !newest.is_some_and(|position| self.checkpoint.found(&position)) {
+            let this = &*self;
+            let reads = futures::stream::iter(base + 1..=last.min(horizon))
+                .map(|sequence| this.position_at(sequence));
+            let found: Vec<_> = reads.buffered(CONCURRENT_READS).try_collect().await?;
+            for position in found.iter().flatten() {
+                self.checkpoint.found(position);
+            }
+        }
+        self.checkpoint.settle_through(last);
+        self.remember().await;
+        Ok(())
+    }
+
+    /// A stream tells the ID of its last message, even a removed one, when it rejects a publish that expects another.
+    async fn last_position(&self, subject: String) -> Result<Option<Position>> {
+        if !self.info.config.captures(&subject) {
+            return Ok(None);
+        }
+        let mut headers = HeaderMap::new();
+        headers.insert(header::NATS_EXPECTED_LAST_MESSAGE_ID, nonce());
+        let Err(error) = self
+            .connection
+            .store(subject, headers, Default::default())
+            .await
+        else {
+            return Ok(None);
+        };
+        let error: ApiError = error.downcast()?;
+        let id = error
+            .description
+            .split_once(": ")
+            .filter(|_| error.code == code::WRONG_LAST_ID);
+        Ok(id.and_then(|(_, id)| Position::from_id(id, &self.bridge)))
+    }
+
+    async fn position_at(&self, sequence: u64) -> Result<Option<Position>> {
+        let stored = self.connection.get_sequence(&self.stream, sequence).await?;
+        Ok(stored.and_then(|stored| {
+            let headers = headers::from_block(&stored.hdrs);
+            Position::from_id(
+                str::from_utf8(find_header(&headers, api::MESSAGE_ID)?).ok()?,
+                &self.bridge,
+            )
+        }))
+    }
+
+    async fn remember(&self) {
+        if let Some(lease) = &self.lease {
+            lease.remember(self.checkpoint.clone()).await;
+        }
+    }
+
+    /// The headers of the leading messages that the stream can take. The first that it cannot take is refused.
+    fn prepare(&self, attempt: &mut [&mut Message], fenced: bool) -> Vec<HeaderMap> {
+        let limit = self.info.config.size_limit(&self.connection);
+        let mut prepared = Vec::with_capacity(attempt.len());
+        let mut previous = None;
+        for (message, expected) in attempt.iter_mut().zip(self.info.state.last_seq..) {
+            let id = match message.outgoing.salt {
+                0 => message.id.clone(),
+                salt => format!("{}~{salt}", message.id),
+            };
+            let mut map = headers::outgoing(message);
+            map.insert(header::NATS_MESSAGE_ID, id.as_str());
+            match previous.replace(id).filter(|_| self.ordered) {
+                Some(previous) => map.insert(header::NATS_EXPECTED_LAST_MESSAGE_ID, previous),
+                None => map.insert(header::NATS_EXPECTED_STREAM, self.stream.as_str()),
+            }
+            if fenced {
+                map.insert(header::NATS_EXPECTED_LAST_SEQUENCE, expected.to_string());
+            }
+            let size = headers::wire_size(&map) + message.body().len();
+            if size > limit {
+                message.refuse(
+                    Cause::TooLarge,
+                    format_args!("{size} bytes with headers; the limit is {limit}"),
+                );
+                break;
+            }
+            if !self.info.config.captures(&message.outgoing.target) {
+                let detail = format!(
+                    "stream {} does not capture {}",
+                    self.stream, message.outgoing.target
+                );
+                message.refuse(Cause::Refused, detail);
+                break;
+            }
+            prepared.push(map);
+        }
+        prepared
+    }
+
+    /// Marks what the stream stores, and returns its first rejection. After an error the rest is in doubt.
+    async fn publish(
+        &mut self,
+        attempt: &mut [&mut Message],
+        prepared: Vec<HeaderMap>,
+    ) -> Result<Option<ApiError>> {
+        for (index, (message, headers)) in attempt.iter().zip(prepared).enumerate() {
+            let (subject, reply) = (
+                message.outgoing.target.clone(),
+                format!("{}.{index}", self.inbox),
+            );
+            self.connection
+                .client
+                .publish_with_reply_and_headers(subject, reply, headers, message.body())
+                .await?;
+        }
+        let mut rejections = Vec::new();
+        for _ in 0..attempt.len() {
+            let answer = tokio::time::timeout(api::TIMEOUT, self.acks.next())
+                .await
+                .ok()
+                .flatten();
+            let answer = answer.context("a publish was not acknowledged")?;
+            ensure!(answer.status.is_none(), "it has no leader, or was deleted");
+            let index = answer
+                .subject
+                .rsplit('.')
+                .next()
+                .and_then(|index| index.parse::<usize>().ok());
+            let index = index
+                .filter(|index| *index < attempt.len())
+                .context("an acknowledgement is for no message")?;
+            let ack: PublishAck = serde_json::from_slice(&answer.payload)
+                .context("a subscriber answers on its subjects")?;
+            let message = &mut *attempt[index];
+            match ack.error {
+                Some(error) => {
+                    match error.code {
+                        code::MESSAGE_TOO_LARGE | code::HEADERS_TOO_LARGE => {
+                            message.refuse(Cause::TooLarge, &error)
+                        }
+                        // A nats-server cluster keeps the ID of such a message reserved.
+                        code::WRONG_LAST_ID => message.outgoing.salt += 1,
+                        _ => {}
+                    }
+                    rejections.push((index, error));
+                }
+                None => {
+                    ensure!(ack.seq > 0, "a subscriber answers on its subjects");
+                    message.state = State::Confirmed(Some(Receipt {
+                        sequence: ack.seq,
+                        duplicate: ack.duplicate,
+                    }));
+                    if let Some(position) = &message.position {
+                        self.checkpoint.positions.include(position);
+                    }
+                }
+            }
+        }
+        Ok(rejections
+            .into_iter()
+            .min_by_key(|(index, _)| *index)
+            .map(|(_, error)| error))
+    }
+
+    async fn attempt(&mut self, messages: &mut [Message]) -> Result<()> {
+        let mut attempt: Vec<&mut Message> = pending(messages).collect();
+        let earlier = self.checkpoint.in_doubt.clone();
+        if earlier.is_some() {
+            // Within one log, a stored message proves its predecessors whichever attempt wrote it.
+            let log = |message: &&mut Message| {
+                message
+                    .position
+                    .as_ref()
+                    .map(|position| position.log.clone())
+            };
+            attempt.truncate(
+                attempt
+                    .chunk_by(|a, b| log(a) == log(b))
+                    .next()
+                    .map_or(0, <[_]>::len),
+            );
+        }
+        let fenced = self.lease.is_some() && self.conflicts < MAX_CONFLICTS;
+        let prepared = self.prepare(&mut attempt, fenced);
+        attempt.truncate(prepared.len());
+        let Some(first) = attempt.first() else {
+            return Ok(());
+        };
+        let base = self.info.state.last_seq;
+        let end = base + attempt.len() as u64;
+        if let Some(lease) = &self.lease {
+            let in_doubt = InDoubt {
+                stream_created: self.info.created,
+                base,
+                horizon: if fenced { end } else { end + UNFENCED_SLACK },
+                subject: first.outgoing.target.clone(),
+                runs: Vec::new(),
+            };
+            self.checkpoint.begin(
+                in_doubt,
+                attempt
+                    .iter()
+                    .filter_map(|message| message.position.as_ref()),
+            );
+            lease.save(self.checkpoint.clone()).await?;
+        }
+        let connection = self.connection.clone();
+        let rejection = connection.guard(self.publish(&mut attempt, prepared)).await;
+        if rejection.is_ok() {
+            self.checkpoint.in_doubt = earlier.map(|earlier| InDoubt {
+                runs: Vec::new(),
+                ..earlier
+            });
+        }
+        self.remember().await;
+        let rejection = rejection?;
+
+        let is_new = |message: &&&mut Message| matches!(&message.state, State::Confirmed(Some(receipt)) if !receipt.duplicate);
+        let stored = attempt.iter().take_while(is_new).count();
+        self.conflicts = match (fenced, stored) {
+            (true, 0) => self.conflicts + 1,
+            (true, _) => 0,
+            (false, _) => MAX_CONFLICTS - 1,
+        };
+        self.window = if rejection.is_none() {
+            self.window * 2
+        } else {
+            stored * 2
+        }
+        .clamp(MIN_WINDOW, MAX_WINDOW);
+        match rejection {
+            None if fenced && stored == attempt.len() => {
+                self.info.state.last_seq = end;
+                self.checkpoint.settle_through(end);
+                Ok(())
+            }
+            Some(error) if !is_harmless(&error) => Err(anyhow!(error)),
+            _ if self.lease.is_some() => self.refresh().await,
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Whether the next attempt can follow at once: another publisher came between, or one message was refused.
+fn is_harmless(error: &ApiError) -> bool {
+    use code::*;
+    [
+        WRONG_LAST_ID,
+        WRONG_LAST_SEQUENCE,
+        WRONG_LAST_SEQUENCE_IN_FLIGHT,
+        MESSAGE_TOO_LARGE,
+        HEADERS_TOO_LARGE,
+    ]
+    .contains(&error.code)
+}
+
+#[async_trait]
+impl Sink for StreamSink {
+    fn window(&self) -> usize {
+        self.window
+    }
+
+    fn positions(&self) -> Option<&Positions> {
+        self.lease.as_ref().map(|_| &self.checkpoint.positions)
+    }
+
+    async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
+        self.attempt(messages)
+            .await
+            .with_context(|| format!("stream {}", self.stream))
+    }
+
+    async fn probe(&mut self) -> Result<()> {
+        self.refresh()
+            .await
+            .with_context(|| format!("stream {}", self.stream))
+    }
+}

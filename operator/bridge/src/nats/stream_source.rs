@@ -1,0 +1,370 @@
+//! Reads a stream in order through a durable pull consumer.
+//!
+//! The consumer is reset on every open, so that unacknowledged messages come first. A gap in its deliveries is an
+//! error, which leads to the next reset.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail, ensure};
+use async_nats::{Subject, Subscriber};
+use async_trait::async_trait;
+use bridge_spec::{BridgeId, Start, StartPosition};
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::api::{self, Stored, StreamInfo, code, unless};
+use super::connection::{Connection, Nats};
+use super::headers;
+use crate::endpoint::{BATCH_BYTES, BATCH_MESSAGES, Batch, POLL, Source, within};
+use crate::message::Message;
+use crate::position::{Position, Positions};
+
+/// Redeliveries are only needed for acknowledgements that were lost.
+const ACK_WAIT_NANOSECONDS: u64 = 60_000_000_000;
+/// A batch in hand, one on its way, and one whose acknowledgements are.
+const MAX_ACK_PENDING: usize = 3 * BATCH_MESSAGES;
+/// What a server counts for a message beside its headers and payload, at most.
+const ENVELOPE_BYTES: usize = 8192;
+
+pub struct StreamSource {
+    nats: Arc<Nats>,
+    /// Only for deliveries, since a malformed header ends it.
+    connection: Connection,
+    stream: Arc<str>,
+    /// `STREAM.CONSUMER`.
+    consumer: String,
+    filters: Vec<String>,
+    inbox: String,
+    deliveries: Subscriber,
+    pull: Pull,
+    /// The consumer sequence of the last delivery.
+    delivered: u64,
+    /// The stream sequence of the newest message.
+    newest: u64,
+    unacknowledged: VecDeque<(u64, Subject)>,
+    /// The next message, if the client cannot receive it.
+    malformed: Option<Stored>,
+    /// Reported after the messages that came before it.
+    failure: Option<anyhow::Error>,
+}
+
+/// What the outstanding request may still deliver.
+#[derive(Default)]
+struct Pull {
+    number: u64,
+    messages: usize,
+    bytes: usize,
+}
+
+#[derive(Deserialize)]
+struct ConsumerInfo {
+    config: serde_json::Map<String, Value>,
+    num_pending: u64,
+    num_ack_pending: u64,
+    #[serde(default)]
+    reset_seq: u64,
+}
+
+impl StreamSource {
+    pub async fn open(
+        nats: Arc<Nats>,
+        id: &BridgeId,
+        spec: &bridge_spec::StreamSource,
+        start: &Start,
+        delivered: Option<&Positions>,
+    ) -> Result<StreamSource> {
+        let connection = nats.connect().await?;
+        let info = connection.stream_info(&spec.name).await?;
+        let consumer = format!("{}.{}", spec.name, id.consumer());
+        declare(&connection, &consumer, id, spec, start_policy(start, &info)).await?;
+        let inbox = connection.client.new_inbox();
+        let mut source = StreamSource {
+            deliveries: connection.client.subscribe(format!("{inbox}.*")).await?,
+            nats,
+            connection,
+            stream: spec.name.as_str().into(),
+            consumer,
+            filters: spec.subjects.clone(),
+            inbox,
+            pull: Pull::default(),
+            delivered: 0,
+            newest: 0,
+            unacknowledged: VecDeque::new(),
+            malformed: None,
+            failure: None,
+        };
+        let resume = match delivered.and_then(|positions| positions.get(&spec.name)) {
+            Some(position) => source.sequence_after(&position, &info).await?,
+            None => None,
+        };
+        source.reset(resume).await?;
+        Ok(source)
+    }
+
+    /// `None` if the position is in an earlier stream of the same name.
+    async fn sequence_after(&self, position: &Position, info: &StreamInfo) -> Result<Option<u64>> {
+        let sequence = u64::try_from(position.offset)?;
+        let is_same = match self.connection.get_sequence(&self.stream, sequence).await? {
+            Some(stored) => stored.time <= position.time,
+            None => sequence <= info.state.last_seq && info.created <= position.time,
+        };
+        Ok(is_same.then_some(sequence + 1))
+    }
+
+    /// Delivers from `sequence` on, or from the first unacknowledged message.
+    async fn reset(&mut self, sequence: Option<u64>) -> Result<()> {
+        const BELOW_START: u32 = 10204;
+        let operation = format!("CONSUMER.RESET.{}", self.consumer);
+        let reset = |body| {
+            self.connection
+                .call::<ConsumerInfo>(operation.clone(), body)
+        };
+        let info = match sequence {
+            Some(sequence) => unless(BELOW_START, reset(json!({"seq": sequence})).await)?,
+            None => None,
+        };
+        let info = match info {
+            Some(info) => info,
+            None => reset(Value::Null)
+                .await
+                .context("cannot reset the consumer, which needs Weir or nats-server 2.14")?,
+        };
+        self.delivered = 0;
+        let mut first: Option<Stored> = None;
+        let all = [">".to_owned()];
+        for filter in if self.filters.is_empty() {
+            &all[..]
+        } else {
+            &self.filters
+        } {
+            let selector = json!({"seq": info.reset_seq.max(1), "next_by_subj": filter});
+            let next = self.connection.get_message(&self.stream, selector).await?;
+            first = first
+                .into_iter()
+                .chain(next)
+                .min_by_key(|stored| stored.seq);
+        }
+        self.malformed = first.filter(|stored| !headers::is_receivable(&stored.hdrs));
+        Ok(())
+    }
+
+    fn locate(&self, message: Message, sequence: u64, time: i64) -> Message {
+        Message {
+            origin: Some(format!("{}:{sequence}", self.stream)),
+            position: Some(Position {
+                log: self.stream.clone(),
+                offset: sequence.into(),
+                time,
+            }),
+            ..message
+        }
+    }
+
+    async fn request(&mut self) -> Result<()> {
+        let client = &self.connection.client;
+        self.pull = Pull {
+            number: self.pull.number + 1,
+            messages: BATCH_MESSAGES,
+            bytes: BATCH_BYTES.max(client.max_payload() + ENVELOPE_BYTES),
+        };
+        let request = json!({"batch": self.pull.messages, "max_bytes": self.pull.bytes, "expires": POLL.as_nanos() as u64});
+        let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}", self.consumer);
+        let reply = format!("{}.{}", self.inbox, self.pull.number);
+        Ok(client
+            .publish_with_reply(subject, reply, request.to_string().into())
+            .await?)
+    }
+
+    async fn fill(&mut self, batch: &mut Batch) -> Result<()> {
+        if self.pull.messages == 0 {
+            self.request().await?;
+        }
+        let waiting = within(POLL + api::TIMEOUT, self.deliveries.next().map(anyhow::Ok));
+        let mut next = self.connection.guard(waiting).await?;
+        while let Some(delivery) = next {
+            self.take(delivery, batch).await?;
+            if self.pull.messages == 0 {
+                // The next batch arrives while the sink works on this one.
+                return self.request().await;
+            }
+            next = tokio::task::unconstrained(self.deliveries.next())
+                .now_or_never()
+                .flatten();
+        }
+        Ok(())
+    }
+
+    async fn take(&mut self, delivery: async_nats::Message, batch: &mut Batch) -> Result<()> {
+        let Some(reply) = delivery.reply else {
+            let status = delivery.status.map_or(0, |status| status.as_u16());
+            let description = delivery.description.unwrap_or_default();
+            let is_end = status == 408
+                || description.contains("MaxBytes")
+                || description == "Batch Completed";
+            ensure!(is_end, "the consumer answers {status} {description}");
+            if delivery
+                .subject
+                .ends_with(&format!(".{}", self.pull.number))
+            {
+                self.pull.messages = 0;
+            }
+            return Ok(());
+        };
+        let Some([sequence, consumer_sequence, time]) = metadata(&reply) else {
+            bail!("{reply} is not the reply subject of a consumer");
+        };
+        ensure!(
+            consumer_sequence == self.delivered + 1,
+            "deliveries were lost, or the consumer was reset"
+        );
+        self.delivered = consumer_sequence;
+        self.pull.bytes = self.pull.bytes.saturating_sub(delivery.length);
+        self.pull.messages = if self.pull.bytes == 0 {
+            0
+        } else {
+            self.pull.messages.saturating_sub(1)
+        };
+        if sequence <= self.newest {
+            if self
+                .unacknowledged
+                .front()
+                .is_none_or(|(oldest, _)| sequence < *oldest)
+            {
+                self.connection.client.publish(reply, Bytes::new()).await?;
+            }
+            return Ok(());
+        }
+        self.newest = sequence;
+        self.unacknowledged.push_back((sequence, reply));
+        let message = headers::incoming(
+            &delivery.subject,
+            headers::from_map(delivery.headers.as_ref()),
+            delivery.payload,
+        );
+        batch.push(self.locate(message, sequence, i64::try_from(time)?));
+        Ok(())
+    }
+}
+
+/// The stream sequence, consumer sequence and timestamp in the reply subject of a delivery.
+fn metadata(reply: &str) -> Option<[u64; 3]> {
+    const SHORT_FORM_TOKENS: usize = 9;
+    let skipped = if reply.split('.').count() == SHORT_FORM_TOKENS {
+        5
+    } else {
+        7
+    };
+    let mut numbers = reply
+        .split('.')
+        .skip(skipped)
+        .map(|token| token.parse().ok());
+    Some([numbers.next()??, numbers.next()??, numbers.next()??])
+}
+
+/// Only policies that allow a reset to a later sequence.
+fn start_policy(start: &Start, info: &StreamInfo) -> Value {
+    let latest =
+        (start.position == Some(StartPosition::Latest)).then(|| json!(info.state.last_seq + 1));
+    match (latest.or(start.sequence.map(Value::from)), &start.time) {
+        (Some(sequence), _) => {
+            json!({"deliver_policy": "by_start_sequence", "opt_start_seq": sequence})
+        }
+        (None, Some(time)) => json!({"deliver_policy": "by_start_time", "opt_start_time": time}),
+        (None, None) => json!({"deliver_policy": "all"}),
+    }
+}
+
+/// Creates the consumer, or updates its filters.
+async fn declare(
+    connection: &Connection,
+    consumer: &str,
+    id: &BridgeId,
+    spec: &bridge_spec::StreamSource,
+    mut config: Value,
+) -> Result<()> {
+    let existing = connection
+        .call::<ConsumerInfo>(format!("CONSUMER.INFO.{consumer}"), Value::Null)
+        .await;
+    match unless(code::CONSUMER_NOT_FOUND, existing)? {
+        Some(existing) => {
+            config = existing.config.into();
+            if Vec::<String>::deserialize(&config["filter_subjects"]).unwrap_or_default()
+                == spec.subjects
+            {
+                return Ok(());
+            }
+        }
+        None => {
+            config["durable_name"] = id.consumer().into();
+            config["description"] = format!("The position of bridge {id}").into();
+            config["ack_policy"] = "explicit".into();
+            config["ack_wait"] = ACK_WAIT_NANOSECONDS.into();
+            config["max_ack_pending"] = MAX_ACK_PENDING.into();
+        }
+    }
+    config["filter_subject"] = "".into();
+    config["filter_subjects"] = spec.subjects.clone().into();
+    let create = |config: &Value| {
+        connection.call::<ConsumerInfo>(
+            format!("CONSUMER.CREATE.{consumer}"),
+            json!({"stream_name": spec.name, "config": config}),
+        )
+    };
+    if unless(code::MAX_ACK_PENDING_EXCEEDED, create(&config).await)?.is_none() {
+        // The account's limit applies.
+        config["max_ack_pending"] = 0.into();
+        create(&config).await?;
+    }
+    Ok(())
+}
+
+#[async_trait]
+impl Source for StreamSource {
+    async fn receive(&mut self) -> Result<Vec<Message>> {
+        if let Some(stored) = self.malformed.take() {
+            let message = headers::incoming(
+                &stored.subject,
+                headers::from_block(&stored.hdrs),
+                stored.data.into(),
+            );
+            self.newest = stored.seq;
+            return Ok(vec![self.locate(message, stored.seq, stored.time)]);
+        }
+        let mut batch = Batch::default();
+        if self.failure.is_none() {
+            self.failure = self.fill(&mut batch).await.err();
+        }
+        match self.failure.take_if(|_| batch.is_empty()) {
+            Some(error) => Err(error.context(format!("stream {}", self.stream))),
+            None => Ok(batch.messages),
+        }
+    }
+
+    async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
+        if self.unacknowledged.is_empty() {
+            // It was a malformed message, which the consumer has not delivered.
+            return self.reset(Some(self.newest + 1)).await;
+        }
+        let connection = self.nats.shared().await?;
+        let replies = self.unacknowledged.drain(..messages.len());
+        let sending = async {
+            for (_, reply) in replies {
+                connection.client.publish(reply, Bytes::new()).await?;
+            }
+            Ok(())
+        };
+        connection.guard(sending).await
+    }
+
+    async fn probe(&mut self) -> Result<Option<u64>> {
+        let connection = self.nats.shared().await?;
+        let info = connection
+            .call::<ConsumerInfo>(format!("CONSUMER.INFO.{}", self.consumer), Value::Null)
+            .await;
+        let info = info.with_context(|| format!("stream {}", self.stream))?;
+        Ok(Some(info.num_pending + info.num_ack_pending))
+    }
+}

@@ -1,0 +1,254 @@
+//! The pipeline between a simulated log and a simulated transactional sink that fail at random.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use anyhow::{Result, ensure};
+use async_trait::async_trait;
+use bridge_spec::BridgeId;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use serde_json::json;
+
+use super::*;
+use crate::endpoint::POLL;
+use crate::position::Position;
+
+const MESSAGES: u128 = 300;
+
+struct World {
+    random: StdRng,
+    failure_rate: f64,
+    has_dead_letters: bool,
+    /// The sink refuses every message whose number is a multiple of this.
+    refuses: Option<u128>,
+    sink_is_down: bool,
+    acknowledged: u128,
+    sources_opened: u32,
+    stored: Vec<u128>,
+    positions: Positions,
+    dead: Vec<u128>,
+}
+
+#[derive(Clone)]
+struct Shared(Arc<Mutex<World>>);
+
+impl Shared {
+    fn new(seed: u64, failure_rate: f64) -> Shared {
+        Shared(Arc::new(Mutex::new(World {
+            random: StdRng::seed_from_u64(seed),
+            failure_rate,
+            has_dead_letters: true,
+            refuses: Some(17),
+            sink_is_down: false,
+            acknowledged: 0,
+            sources_opened: 0,
+            stored: Vec::new(),
+            positions: Positions::default(),
+            dead: Vec::new(),
+        })))
+    }
+
+    fn get(&self) -> MutexGuard<'_, World> {
+        self.0.lock().unwrap()
+    }
+
+    /// Also a point at which the pipeline can be killed.
+    async fn may_fail(&self) -> Result<()> {
+        sleep(Duration::from_millis(10)).await;
+        let world = &mut *self.get();
+        ensure!(!world.random.random_bool(world.failure_rate), "injected");
+        Ok(())
+    }
+
+    /// Runs one instance until it is killed after `lifetime` of simulated time.
+    async fn run_for(&self, lifetime: Duration) -> Status {
+        let status = Status::default();
+        let spec =
+            serde_json::from_value(json!({"source": {}, "sink": {"nats": {"subject": "s"}}}))
+                .unwrap();
+        let mapping = Mapping::new(&BridgeId::new("a", "b"), &spec).unwrap();
+        let (_stop, stopping) = watch::channel(false);
+        tokio::time::timeout(
+            lifetime,
+            Pipeline::new(self, mapping, &status, stopping).run(),
+        )
+        .await
+        .unwrap_err();
+        status
+    }
+}
+
+fn number(message: &Message) -> u128 {
+    message.position.as_ref().unwrap().offset
+}
+
+struct Log(Shared, u128);
+
+#[async_trait]
+impl Source for Log {
+    async fn receive(&mut self) -> Result<Vec<Message>> {
+        self.0.may_fail().await?;
+        if self.1 == MESSAGES {
+            sleep(POLL).await;
+        }
+        let first = self.1 + 1;
+        self.1 = MESSAGES.min(self.1 + self.0.get().random.random_range(1..30));
+        let position = |offset| {
+            Some(Position {
+                log: "log".into(),
+                offset,
+                time: 0,
+            })
+        };
+        Ok((first..=self.1)
+            .map(|offset| Message {
+                position: position(offset),
+                ..Message::default()
+            })
+            .collect())
+    }
+
+    async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
+        self.0.may_fail().await?;
+        let mut world = self.0.get();
+        for number in messages.iter().map(number) {
+            assert!(
+                world.stored.contains(&number) || world.dead.contains(&number),
+                "{number} was skipped"
+            );
+            assert_eq!(number, world.acknowledged + 1);
+            world.acknowledged = number;
+        }
+        Ok(())
+    }
+
+    async fn probe(&mut self) -> Result<Option<u64>> {
+        Ok(Some((MESSAGES - self.0.get().acknowledged) as u64))
+    }
+}
+
+struct Transactions(Shared, Positions);
+
+#[async_trait]
+impl Sink for Transactions {
+    fn window(&self) -> usize {
+        8
+    }
+
+    fn positions(&self) -> Option<&Positions> {
+        Some(&self.1)
+    }
+
+    async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
+        self.0.may_fail().await?;
+        {
+            let mut world = self.0.get();
+            ensure!(!world.sink_is_down, "down");
+            if let Some(bad) = pending(messages).find(|it| {
+                world
+                    .refuses
+                    .is_some_and(|step| number(it).is_multiple_of(step))
+            }) {
+                bad.refuse(Cause::Refused, "bad");
+                return Ok(());
+            }
+            world
+                .stored
+                .extend(pending(messages).map(|message| number(message)));
+            world
+                .positions
+                .advance(messages.last().unwrap().position.as_ref().unwrap());
+        }
+        self.0.may_fail().await?;
+        self.1 = self.0.get().positions.clone();
+        pending(messages).for_each(Message::confirm);
+        Ok(())
+    }
+
+    async fn probe(&mut self) -> Result<()> {
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Endpoints for Shared {
+    async fn acquire(&self) -> Result<bool> {
+        self.may_fail().await.map(|()| true)
+    }
+
+    async fn hold(&self) {
+        std::future::pending().await
+    }
+
+    async fn sink(&self) -> Result<Box<dyn Sink>> {
+        self.may_fail().await?;
+        Ok(Box::new(Transactions(
+            self.clone(),
+            self.get().positions.clone(),
+        )))
+    }
+
+    async fn source(&self, _: Option<&Positions>) -> Result<Box<dyn Source>> {
+        let mut world = self.get();
+        world.sources_opened += 1;
+        Ok(Box::new(Log(self.clone(), world.acknowledged)))
+    }
+
+    async fn dead_letter(&self, message: &Message) -> Result<bool> {
+        self.may_fail().await?;
+        let mut world = self.get();
+        if world.has_dead_letters {
+            world.dead.push(number(message));
+        }
+        Ok(world.has_dead_letters)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failures_and_kills_neither_lose_nor_repeat_a_message() {
+    for seed in 0..100 {
+        let world = Shared::new(seed, 0.1);
+        while world.get().acknowledged < MESSAGES {
+            let lifetime = Duration::from_millis(world.get().random.random_range(20..2000));
+            world.run_for(lifetime).await;
+        }
+        let (bad, good): (Vec<u128>, Vec<u128>) =
+            (1..=MESSAGES).partition(|number| number % 17 == 0);
+        let mut world = world.get();
+        world.dead.dedup();
+        assert_eq!((&world.stored, &world.dead), (&good, &bad), "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_dead_letters_a_refused_message_blocks_until_the_sink_takes_it() {
+    let world = Shared::new(0, 0.0);
+    world.get().has_dead_letters = false;
+    let report = world.run_for(Duration::from_secs(60)).await.report();
+    assert_eq!(
+        (report.phase, report.lag),
+        (Phase::Blocked, Some(MESSAGES as u64 - 16))
+    );
+    assert_eq!(world.get().stored, Vec::from_iter(1..=16));
+
+    let raise_limit = async {
+        sleep(Duration::from_secs(30)).await;
+        world.get().refuses = None;
+    };
+    let (status, ()) = tokio::join!(world.run_for(Duration::from_secs(60)), raise_limit);
+    assert_eq!(status.report().phase, Phase::Running);
+    assert_eq!(world.get().stored, Vec::from_iter(1..=MESSAGES));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sink_outage_keeps_the_batch_and_the_source() {
+    let world = Shared::new(0, 0.0);
+    world.get().sink_is_down = true;
+    let report = world.run_for(Duration::from_secs(600)).await.report();
+    assert_eq!(
+        (report.phase, report.lag),
+        (Phase::Retrying, Some(MESSAGES as u64))
+    );
+    assert_eq!(report.last_error.unwrap().reason, "SinkUnavailable");
+    assert_eq!(world.get().sources_opened, 1);
+}

@@ -1,0 +1,307 @@
+//! RabbitMQ, over AMQP 0.9.1. The bridge declares nothing: queues, exchanges and bindings are their owner's.
+
+mod properties;
+
+use std::collections::{HashSet, VecDeque};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use async_trait::async_trait;
+use bridge_spec::template::{SAME_SUBJECT, Template};
+use bridge_spec::{BridgeId, RabbitMqSink, RabbitMqSource, Server};
+use futures::{FutureExt, StreamExt};
+use lapin::options::{
+    BasicAckOptions, BasicPublishOptions, ExchangeDeclareOptions, QueueDeclareOptions,
+};
+use lapin::tcp::{OwnedIdentity, OwnedTLSConfig};
+use lapin::types::ShortString;
+use lapin::uri::AMQPUri;
+use lapin::{Channel, Connection, ConnectionProperties, Consumer, ExchangeKind};
+
+use crate::endpoint::{
+    Batch, CONFIRM_TIMEOUT, DEFAULT_PREFETCH, PEER_TIMEOUT, POLL, Sink, Source, within,
+};
+use crate::message::{Cause, Message, copy, pending};
+use crate::secrets::Secrets;
+use crate::tls::ClientPem;
+
+/// What a failure can repeat.
+const WINDOW: usize = 1024;
+const HEARTBEAT_SECONDS: u16 = 10;
+
+async fn connect(
+    id: &BridgeId,
+    server: &Server,
+    secrets: &Secrets,
+) -> Result<(Connection, Channel)> {
+    let mut uri: AMQPUri = server.url.parse().map_err(|error| anyhow!("{error}"))?;
+    if uri.vhost.is_empty() {
+        uri.vhost = "/".to_owned();
+    }
+    uri.query.heartbeat.get_or_insert(HEARTBEAT_SECONDS);
+    uri.query.connection_timeout = Some(PEER_TIMEOUT.as_millis() as u64);
+    if let Some(credentials) = &server.credentials {
+        let login = &mut uri.authority.userinfo;
+        (login.username, login.password) = secrets.username_and_password(credentials)?;
+    }
+    let pem = ClientPem::read(server.tls.as_ref(), secrets)?;
+    let tls = OwnedTLSConfig {
+        identity: pem.identity.map(|(chain, key)| OwnedIdentity::PKCS8 {
+            pem: chain.into(),
+            key: key.into(),
+        }),
+        cert_chain: pem.ca,
+    };
+    let properties = ConnectionProperties::default().with_connection_name(id.group().into());
+    let connection = Connection::connect_uri_with_config(
+        uri,
+        properties,
+        tls,
+        lapin::runtime::default_runtime()?,
+    )
+    .await?;
+    let channel = connection.create_channel().await?;
+    Ok((connection, channel))
+}
+
+pub struct QueueSource {
+    _connection: Connection,
+    channel: Channel,
+    queue: ShortString,
+    consumer: Consumer,
+    unacknowledged: VecDeque<u64>,
+}
+
+impl QueueSource {
+    pub async fn open(
+        id: &BridgeId,
+        spec: &RabbitMqSource,
+        secrets: &Secrets,
+    ) -> Result<QueueSource> {
+        let (connection, channel) = connect(id, &spec.server, secrets).await?;
+        let prefetch = spec.prefetch.map_or(Ok(DEFAULT_PREFETCH), u16::try_from)?;
+        channel.basic_qos(prefetch, Default::default()).await?;
+        let queue = ShortString::try_new(&spec.queue)?;
+        let consumer = channel
+            .basic_consume(
+                queue.clone(),
+                "".into(),
+                Default::default(),
+                Default::default(),
+            )
+            .await?;
+        Ok(QueueSource {
+            _connection: connection,
+            channel,
+            queue,
+            consumer,
+            unacknowledged: VecDeque::new(),
+        })
+    }
+}
+
+#[async_trait]
+impl Source for QueueSource {
+    async fn receive(&mut self) -> Result<Vec<Message>> {
+        let mut batch = Batch::default();
+        let mut next = tokio::time::timeout(POLL, self.consumer.next()).await.ok();
+        while let Some(delivery) = next {
+            let delivery = delivery.with_context(|| {
+                format!("queue {} was deleted, or its node stopped", self.queue)
+            })??;
+            self.unacknowledged.push_back(delivery.delivery_tag);
+            batch.push(Message {
+                subject: copy(delivery.routing_key.as_str()),
+                headers: properties::read(&delivery.properties),
+                payload: Some(delivery.data.into()),
+                ..Message::default()
+            });
+            next = if batch.is_full() {
+                None
+            } else {
+                self.consumer.next().now_or_never()
+            };
+        }
+        Ok(batch.messages)
+    }
+
+    async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
+        let last = self
+            .unacknowledged
+            .drain(..messages.len())
+            .next_back()
+            .unwrap_or_default();
+        within(
+            PEER_TIMEOUT,
+            self.channel
+                .basic_ack(last, BasicAckOptions { multiple: true }),
+        )
+        .await
+        .context("RabbitMQ")
+    }
+
+    async fn probe(&mut self) -> Result<Option<u64>> {
+        let passive = QueueDeclareOptions {
+            passive: true,
+            ..Default::default()
+        };
+        let queue = within(
+            PEER_TIMEOUT,
+            self.channel
+                .queue_declare(self.queue.clone(), passive, Default::default()),
+        );
+        Ok(Some(
+            u64::from(queue.await.context("RabbitMQ")?.message_count())
+                + self.unacknowledged.len() as u64,
+        ))
+    }
+}
+
+pub struct ExchangeSink {
+    _connection: Connection,
+    channel: Channel,
+    exchange: ShortString,
+    /// Then an unroutable message means a missing binding, which a person can add.
+    fixed_routing_key: bool,
+}
+
+impl ExchangeSink {
+    pub async fn open(
+        id: &BridgeId,
+        spec: &RabbitMqSink,
+        secrets: &Secrets,
+    ) -> Result<ExchangeSink> {
+        let (connection, channel) = connect(id, &spec.server, secrets).await?;
+        channel.confirm_select(Default::default()).await?;
+        let routing_key = Template::parse(spec.routing_key.as_deref().unwrap_or(SAME_SUBJECT));
+        let mut sink = ExchangeSink {
+            _connection: connection,
+            channel,
+            exchange: ShortString::try_new(spec.exchange.clone().unwrap_or_default())?,
+            fixed_routing_key: routing_key.is_ok_and(|template| template.constant().is_some()),
+        };
+        sink.probe().await?;
+        Ok(sink)
+    }
+
+    async fn publish(&self, messages: &mut [Message]) -> Result<()> {
+        let mandatory = BasicPublishOptions {
+            mandatory: true,
+            ..Default::default()
+        };
+        let mut sent = Vec::new();
+        let mut failure = None;
+        for message in pending(messages) {
+            let (routing_key, properties) = match properties::write(message) {
+                Ok(mapped) => mapped,
+                Err(detail) => {
+                    message.refuse(Cause::Unmappable, detail);
+                    break;
+                }
+            };
+            let id = properties.message_id().clone();
+            match self
+                .channel
+                .basic_publish(
+                    self.exchange.clone(),
+                    routing_key,
+                    mandatory,
+                    &message.body(),
+                    properties,
+                )
+                .await
+            {
+                Ok(confirm) => sent.push((message, id, confirm)),
+                Err(error) => {
+                    failure = Some(anyhow!(error));
+                    break;
+                }
+            }
+        }
+        // lapin may attach a returned message to the confirm of another, so they are matched by ID.
+        let (mut returned, mut acknowledged) = (HashSet::new(), Vec::new());
+        for (message, id, confirm) in sent {
+            match confirm.await {
+                Ok(confirmation) => {
+                    if confirmation.is_ack() {
+                        acknowledged.push((message, id));
+                    } else {
+                        failure.get_or_insert_with(|| anyhow!("a queue is full or unavailable"));
+                    }
+                    returned.extend(
+                        confirmation
+                            .take_message()
+                            .map(|it| it.delivery.properties.message_id().clone()),
+                    );
+                }
+                Err(error) => failure = Some(anyhow!(error)),
+            }
+        }
+        for (message, id) in acknowledged {
+            let detail = || {
+                format!(
+                    "no queue is bound to routing key {:?}",
+                    message.outgoing.target
+                )
+            };
+            if !returned.contains(&id) {
+                message.confirm();
+            } else if self.fixed_routing_key {
+                failure.get_or_insert_with(|| anyhow!(detail()));
+            } else {
+                message.refuse(Cause::Refused, detail());
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+}
+
+/// RabbitMQ closes the channel with `message size N is larger than [configured] max size LIMIT`.
+fn size_limit(error: &anyhow::Error) -> Option<usize> {
+    let text = format!("{error:#}");
+    let (_, rest) = text.split_once("max size ")?;
+    rest.split(|c: char| !c.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
+}
+
+#[async_trait]
+impl Sink for ExchangeSink {
+    fn window(&self) -> usize {
+        WINDOW
+    }
+
+    async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
+        let result = within(CONFIRM_TIMEOUT, self.publish(messages)).await;
+        if let Some(limit) = result.as_ref().err().and_then(size_limit) {
+            for message in pending(messages).filter(|message| message.body().len() > limit) {
+                message.refuse(
+                    Cause::TooLarge,
+                    format_args!("RabbitMQ takes at most {limit} bytes"),
+                );
+            }
+        }
+        result.context("RabbitMQ")
+    }
+
+    async fn probe(&mut self) -> Result<()> {
+        ensure!(
+            self.channel.status().connected(),
+            "the connection to RabbitMQ was lost"
+        );
+        if self.exchange.is_empty() {
+            return Ok(());
+        }
+        let passive = ExchangeDeclareOptions {
+            passive: true,
+            ..Default::default()
+        };
+        let declaring = self.channel.exchange_declare(
+            self.exchange.clone(),
+            ExchangeKind::Direct,
+            passive,
+            Default::default(),
+        );
+        within(PEER_TIMEOUT, declaring).await.context("RabbitMQ")
+    }
+}
