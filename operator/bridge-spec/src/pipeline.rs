@@ -38,7 +38,7 @@ pub struct Source {
     /// A JetStream stream, read through a durable consumer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stream: Option<StreamSource>,
-    /// A core NATS subscription. At most once.
+    /// A core NATS subscription, which misses what is published while the bridge is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nats: Option<NatsSource>,
     /// Kafka topics, read as a consumer group.
@@ -69,7 +69,7 @@ pub struct Sink {
     /// A JetStream stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stream: Option<StreamSink>,
-    /// Core NATS subjects. At most once.
+    /// Core NATS subjects, which confirm nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nats: Option<NatsSink>,
     /// Kafka topics.
