@@ -29,7 +29,8 @@ class Valkey(Server):
             save ""
             appendonly yes
             appendfsync always
-            user default off
+            # Without its permissions, Valkey 9.1 drops all transactions and scripts when it replays its log.
+            user default off ~* &* +@all
             user {USER} on >{PASSWORD} ~* &* +@all
         """)
         self.process = Process(directory / "valkey.log", [TOOLS / "conda/bin/valkey-server", config])
