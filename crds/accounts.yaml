@@ -35,6 +35,9 @@ spec:
       name: Key
       priority: 1
       type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -537,17 +540,32 @@ spec:
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
+                  maxConnections:
+                    description: The same as `connections`.
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
                   maxPayload:
                     description: Maximum message payload size.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
+                  maxSubscriptions:
+                    description: The same as `subscriptions`.
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
                   subscriptions:
                     description: Maximum number of subscriptions per connection.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                 type: object
+                x-kubernetes-validations:
+                - message: connections and maxConnections are the same limit; set only one
+                  rule: '!has(self.connections) || !has(self.maxConnections)'
+                - message: subscriptions and maxSubscriptions are the same limit; set only one
+                  rule: '!has(self.subscriptions) || !has(self.maxSubscriptions)'
               managementPolicy:
                 default: Full
                 description: |-

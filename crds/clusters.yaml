@@ -250,13 +250,45 @@ spec:
                 - Never
                 type: string
               imagePullSecrets:
-                description: Names of image pull Secrets.
+                description: |-
+                  Image pull Secrets in this namespace, each as `NAME` or `{name: NAME}`. Default: without `image`, the names in
+                  the Helm value `imagePullSecrets`.
                 items:
-                  maxLength: 253
-                  minLength: 1
-                  type: string
+                  x-kubernetes-preserve-unknown-fields: true
                 maxItems: 16
                 type: array
+              ipFamilyPolicy:
+                description: 'IP family policy of the Services that clients and other clusters connect to. Default: `SingleStack`.'
+                enum:
+                - SingleStack
+                - PreferDualStack
+                - RequireDualStack
+                - null
+                type: string
+              issuedCertificates:
+                description: Settings of the Certificates that the operator requests for listeners with an `issuerRef`.
+                properties:
+                  commonName:
+                    description: 'Common name, which a Vault role requires unless it has `require_cn=false`. Default: none.'
+                    maxLength: 64
+                    minLength: 1
+                    type: string
+                  duration:
+                    description: 'Requested lifetime, at least `1h`. Default: cert-manager''s, 90 days.'
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  keyType:
+                    default: ECDSA256
+                    description: Algorithm and size of the private key. A Vault role takes RSA keys by default.
+                    enum:
+                    - ECDSA256
+                    - ECDSA384
+                    - RSA2048
+                    - RSA3072
+                    - RSA4096
+                    type: string
+                type: object
               jetstream:
                 default: {}
                 description: JetStream settings and storage limits of each broker.
@@ -532,14 +564,14 @@ spec:
                     type: integer
                   maxPayload:
                     description: 'Maximum message payload size, at most `maxPending`. Default: 1Mi.'
-                    maxLength: 32
+                    minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
-                    type: string
+                    x-kubernetes-int-or-string: true
                   maxPending:
                     description: 'Maximum bytes buffered for one connection before it is a slow consumer. Default: 64Mi.'
-                    maxLength: 32
+                    minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
-                    type: string
+                    x-kubernetes-int-or-string: true
                   maxSubscriptions:
                     description: 'Maximum number of subscriptions per connection. Default: unlimited.'
                     maximum: 4294967295.0
@@ -553,7 +585,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: 'maxPayload must not exceed maxPending: raise maxPending (default 64Mi) or lower maxPayload (default 1Mi)'
-                  rule: '(has(self.maxPayload) ? quantity(self.maxPayload) : quantity(''1Mi'')).compareTo(has(self.maxPending) ? quantity(self.maxPending) : quantity(''64Mi'')) <= 0'
+                  rule: '(!has(self.maxPayload) ? 1048576.0 : self.maxPayload != string(self.maxPayload) ? double(self.maxPayload) : quantity(self.maxPayload).asApproximateFloat()) <= (!has(self.maxPending) ? 67108864.0 : self.maxPending != string(self.maxPending) ? double(self.maxPending) : quantity(self.maxPending).asApproximateFloat())'
               listeners:
                 default:
                   client: {}
@@ -1276,6 +1308,11 @@ spec:
                   enabled: true
                 description: NetworkPolicy for broker pods. Traffic between brokers is always allowed.
                 properties:
+                  ambientMesh:
+                    description: |-
+                      Admit the tunnel (port 15008) and health probes of Istio's ambient mode. The other fields do not restrict
+                      tunnelled traffic; use an AuthorizationPolicy for that.
+                    type: boolean
                   clientsFrom:
                     description: 'Peers that may connect to the client and WebSocket ports. Default: all.'
                     items:
@@ -1744,7 +1781,7 @@ spec:
                     type: boolean
                 type: object
               podTemplate:
-                description: Additional metadata and scheduling settings of broker pods.
+                description: Metadata, scheduling, environment, volumes, sidecars, security context and ServiceAccount of broker pods.
                 properties:
                   annotations:
                     additionalProperties:
@@ -1752,6 +1789,35 @@ spec:
                     description: Pod annotations.
                     maxProperties: 32
                     type: object
+                  containerSecurityContext:
+                    description: |-
+                      The main container's security context. Each field replaces its default: non-root, no privilege escalation, no
+                      capabilities, a read-only root file system and the `RuntimeDefault` seccomp profile.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  env:
+                    description: Additional environment variables of the main container, as in a Pod.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 64
+                    type: array
+                  envFrom:
+                    description: ConfigMaps and Secrets to take environment variables from, as in a Pod.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 16
+                    type: array
+                  initContainers:
+                    description: |-
+                      Init containers, as in a Pod. One with `restartPolicy: Always` is a sidecar that starts before the main
+                      container and stops after it.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
                   labels:
                     additionalProperties:
                       type: string
@@ -1882,11 +1948,42 @@ spec:
                       Never schedule two brokers on the same node (required pod anti-affinity). Default: anti-affinity is only
                       preferred.
                     type: boolean
+                  platformIds:
+                    description: |-
+                      Omit the default `runAsUser`, `runAsGroup` and `fsGroup`, for platforms that assign them, such as OpenShift.
+                      Default: the Helm value `platformIds`.
+                    type: boolean
                   priorityClassName:
                     description: Name of the pods' PriorityClass.
                     maxLength: 253
                     minLength: 1
                     type: string
+                  securityContext:
+                    description: |-
+                      The pod's security context. Each field replaces its default: `runAsNonRoot`, the `RuntimeDefault` seccomp
+                      profile, and 65532 as `runAsUser`, `runAsGroup` and `fsGroup`.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  serviceAccountAnnotations:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      Annotations of the ServiceAccount that the operator creates, such as `eks.amazonaws.com/role-arn`. A change
+                      restarts the brokers. Not with `serviceAccountName`.
+                    maxProperties: 32
+                    type: object
+                  serviceAccountName:
+                    description: An existing ServiceAccount to run as. Its API token is not mounted.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  sidecars:
+                    description: Additional containers, as in a Pod's `containers`.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
                   spreadOver:
                     description: 'Topology keys (node labels) to spread brokers across. Default: `topology.kubernetes.io/zone`.'
                     items:
@@ -1900,7 +1997,24 @@ spec:
                     maximum: 3600.0
                     minimum: 10.0
                     type: integer
+                  volumeMounts:
+                    description: Additional volume mounts of the main container, as in a Pod.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                  volumes:
+                    description: Additional volumes, as in a Pod.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
                 type: object
+                x-kubernetes-validations:
+                - message: serviceAccountAnnotations apply only to the ServiceAccount that the operator creates; with serviceAccountName, annotate that ServiceAccount yourself
+                  rule: '!has(self.serviceAccountName) || !has(self.serviceAccountAnnotations)'
               pools:
                 default: []
                 description: Additional broker pools, each with its own tags, scheduling, resources and storage.
@@ -1942,8 +2056,14 @@ spec:
                     storage:
                       description: 'Persistent volume of each broker in the pool. Default: `spec.storage`.'
                       properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: Annotations of the PVCs. Changes apply to existing PVCs too, without a restart.
+                          maxProperties: 32
+                          type: object
                         className:
-                          description: 'StorageClass name. Immutable. Default: the Kubernetes cluster''s default StorageClass.'
+                          description: 'StorageClass name. Immutable once a volume is bound. Default: the Kubernetes cluster''s default StorageClass.'
                           maxLength: 253
                           minLength: 1
                           type: string
@@ -1980,8 +2100,6 @@ spec:
                           type: string
                       type: object
                       x-kubernetes-validations:
-                      - message: storage.className is immutable; add a pool with the new class and scale the old one down
-                        rule: has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)
                       - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
                         rule: quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0
                     tags:
@@ -2104,8 +2222,14 @@ spec:
                   size: 10Gi
                 description: Persistent volume of each broker.
                 properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of the PVCs. Changes apply to existing PVCs too, without a restart.
+                    maxProperties: 32
+                    type: object
                   className:
-                    description: 'StorageClass name. Immutable. Default: the Kubernetes cluster''s default StorageClass.'
+                    description: 'StorageClass name. Immutable once a volume is bound. Default: the Kubernetes cluster''s default StorageClass.'
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -2141,9 +2265,6 @@ spec:
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string
                 type: object
-                x-kubernetes-validations:
-                - message: storage.className is immutable; add a pool with the new class and scale the old one down
-                  rule: has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)
               tolerations:
                 description: Tolerations of the default pool and of pools that set none.
                 items:
@@ -2172,6 +2293,7 @@ spec:
                 default:
                   progressDeadline: 10m
                   requireQuorum: true
+                  respread: true
                   strategy: Rolling
                 description: Rolling update settings, for changes that require a restart.
                 properties:
@@ -2228,6 +2350,12 @@ spec:
                       Restart a broker only if the meta group and every stream with three or more replicas keep quorum without it.
                       Streams with one or two replicas are unavailable during the restart and do not block it, except a two-replica
                       stream whose other replica is not current. Ignored in clusters of fewer than three brokers.
+                    type: boolean
+                  respread:
+                    default: true
+                    description: |-
+                      Restart a broker that shares its node with another one when a suitable node is free, as after a drain. Requires
+                      strategy `Rolling`.
                     type: boolean
                   strategy:
                     default: Rolling
@@ -2486,6 +2614,28 @@ spec:
                 description: Number of ready brokers across all pools.
                 format: int32
                 type: integer
+              rebalance:
+                description: The latest `kubectl weir rebalance`.
+                properties:
+                  done:
+                    default: false
+                    description: Whether it has finished.
+                    type: boolean
+                  message:
+                    default: ''
+                    description: The current step, or the result.
+                    type: string
+                  request:
+                    default: ''
+                    description: The value of the annotation `weir.dev/rebalance` that requested it.
+                    type: string
+                  steps:
+                    default: 0
+                    description: Number of replica moves started so far.
+                    maximum: 4294967295.0
+                    minimum: 0.0
+                    type: integer
+                type: object
               replicas:
                 default: 0
                 description: Number of existing pods in the default pool.
@@ -2499,6 +2649,13 @@ spec:
                 default: ''
                 description: Ready and desired brokers, such as `3/3`.
                 type: string
+              unboundPools:
+                description: Pools none of whose PVCs is bound. Their `storage.className` can still be corrected.
+                items:
+                  maxLength: 15
+                  type: string
+                maxItems: 17
+                type: array
               update:
                 description: The rolling update or evacuation in progress.
                 properties:
@@ -2530,6 +2687,10 @@ spec:
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 36
         - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
           rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0)
+        - message: storage.className is immutable once a volume is bound; add a pool with the new class and scale the old one down
+          rule: '(has(self.spec.storage.className) ? self.spec.storage.className : '''') == (has(oldSelf.spec.storage.className) ? oldSelf.spec.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && ''default'' in self.status.unboundPools)'
+        - message: a pool's storage.className is immutable once a volume is bound; add a pool with the new class and scale the old one down
+          rule: 'oldSelf.spec.pools.all(old, self.spec.pools.all(new, new.name != old.name || !has(new.storage) || !has(old.storage) || (has(new.storage.className) ? new.storage.className : '''') == (has(old.storage.className) ? old.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && new.name in self.status.unboundPools)))'
         - message: 'gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name'
           rule: '!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)'
     served: true

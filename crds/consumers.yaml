@@ -16,7 +16,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .spec.streamRef.name
+    - jsonPath: .status.stream
       name: Stream
       type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
@@ -28,6 +28,9 @@ spec:
     - jsonPath: .status.ackPending
       name: Unacked
       type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -40,7 +43,9 @@ spec:
             description: Desired state of the consumer.
             properties:
               accountRef:
-                description: The Account that owns the consumer. Immutable. Set exactly one of `accountRef` and `connection`.
+                description: |-
+                  The Account that owns the consumer. Immutable. Default: with `streamRef` and no `connection`, the Stream's
+                  `accountRef` or `connection`, and its `domain`.
                 properties:
                   name:
                     description: Name of the Account.
@@ -92,10 +97,14 @@ spec:
                     - all
                     - none
                     - flowControl
+                    - Explicit
+                    - All
+                    - None
+                    - FlowControl
                     type: string
                     x-kubernetes-validations:
                     - message: ack.policy is immutable; create a new Consumer with another name
-                      rule: self == oldSelf
+                      rule: self.lowerAscii() == oldSelf.lowerAscii()
                   wait:
                     description: 'How long to wait for an acknowledgement before redelivering. Default: `30s`.'
                     maxLength: 64
@@ -108,9 +117,9 @@ spec:
                 - message: ack.maxDeliver must be at least the number of steps in ack.backoff; raise it or remove steps
                   rule: '!has(self.backoff) || !has(self.maxDeliver) || self.maxDeliver >= size(self.backoff)'
                 - message: 'ack.policy: none does not allow wait, maxPending, maxDeliver or backoff; remove them'
-                  rule: self.policy != 'none' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff) && !has(self.maxPending))
+                  rule: self.policy.lowerAscii() != 'none' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff) && !has(self.maxPending))
                 - message: 'ack.policy: flowControl never redelivers and does not allow wait, maxDeliver or backoff; remove them'
-                  rule: self.policy != 'flowControl' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff))
+                  rule: self.policy.lowerAscii() != 'flowcontrol' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff))
               adoptionPolicy:
                 default: IfIdentical
                 description: |-
@@ -194,6 +203,12 @@ spec:
                     - last
                     - new
                     - lastPerSubject
+                    - ByStartSequence
+                    - ByStartTime
+                    - All
+                    - Last
+                    - New
+                    - LastPerSubject
                     type: string
                   startSequence:
                     description: Stream sequence to start at, for policy `byStartSequence`.
@@ -206,9 +221,9 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: 'startSequence and deliver.policy: byStartSequence must be set together'
-                  rule: has(self.startSequence) == (self.policy == 'byStartSequence')
+                  rule: has(self.startSequence) == (self.policy.lowerAscii() == 'bystartsequence')
                 - message: 'startTime and deliver.policy: byStartTime must be set together'
-                  rule: has(self.startTime) == (self.policy == 'byStartTime')
+                  rule: has(self.startTime) == (self.policy.lowerAscii() == 'bystarttime')
               description:
                 description: Description of the consumer.
                 maxLength: 4096
@@ -300,6 +315,9 @@ spec:
                     - overflow
                     - pinnedClient
                     - prioritized
+                    - Overflow
+                    - PinnedClient
+                    - Prioritized
                     type: string
                 required:
                 - groups
@@ -307,7 +325,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: 'priority.pinnedTTL requires policy: pinnedClient; set it or remove pinnedTTL'
-                  rule: '!has(self.pinnedTTL) || self.policy == ''pinnedClient'''
+                  rule: '!has(self.pinnedTTL) || self.policy.lowerAscii() == ''pinnedclient'''
               pull:
                 description: Pull request limits, for type `Pull`. Omitted limits are unlimited, except `maxWaiting`.
                 properties:
@@ -374,10 +392,12 @@ spec:
                 enum:
                 - instant
                 - original
+                - Instant
+                - Original
                 type: string
                 x-kubernetes-validations:
                 - message: replayPolicy is immutable; create a new Consumer with another name
-                  rule: self == oldSelf
+                  rule: self.lowerAscii() == oldSelf.lowerAscii()
               replicas:
                 description: 'Number of replicas of the consumer''s state. Default: the stream''s replica count.'
                 maximum: 5.0
@@ -421,22 +441,20 @@ spec:
               rule: has(self.streamRef) != has(self.streamName)
             - message: streamRef and streamName are immutable; create a new Consumer
               rule: has(self.streamRef) == has(oldSelf.streamRef) && (!has(self.streamRef) || self.streamRef == oldSelf.streamRef) && (!has(self.streamName) || !has(oldSelf.streamName) || self.streamName == oldSelf.streamName)
-            - message: 'name is immutable: consumers cannot be renamed; create a new Consumer with the new name'
-              rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
             - message: 'type: Push requires push.subject and does not allow pull; type: Pull does not allow push'
               rule: 'self.type == ''Push'' ? has(self.push) && !has(self.pull) : !has(self.push)'
             - message: 'ack.policy: flowControl is for push consumers that feed a mirror or source; set type: Push or another ack.policy'
-              rule: self.ack.policy != 'flowControl' || self.type == 'Push'
+              rule: self.ack.policy.lowerAscii() != 'flowcontrol' || self.type == 'Push'
             - message: 'priority requires type: Pull; set it or remove priority'
               rule: '!has(self.priority) || self.type == ''Pull'''
             - message: deliver is immutable; create a new Consumer with another name
-              rule: '!has(self.deliver) == !has(oldSelf.deliver) && (!has(self.deliver) || self.deliver == oldSelf.deliver)'
+              rule: has(self.deliver) == has(oldSelf.deliver) && (!has(self.deliver) || (self.deliver.policy.lowerAscii() == oldSelf.deliver.policy.lowerAscii() && (!has(self.deliver.startSequence) || self.deliver.startSequence == oldSelf.deliver.startSequence) && (!has(self.deliver.startTime) || self.deliver.startTime == oldSelf.deliver.startTime)))
             - message: pull.maxWaiting is immutable; create a new Consumer with another name
               rule: '(has(self.pull) && has(self.pull.maxWaiting) ? self.pull.maxWaiting : 512) == (has(oldSelf.pull) && has(oldSelf.pull.maxWaiting) ? oldSelf.pull.maxWaiting : 512)'
-            - message: set exactly one of accountRef (an Account) and connection (external NATS servers)
-              rule: has(self.accountRef) != has(self.connection)
+            - message: set exactly one of accountRef (an Account) and connection (external NATS servers), or neither with streamRef
+              rule: 'has(self.accountRef) ? !has(self.connection) : has(self.connection) || has(self.streamRef)'
             - message: 'accountRef is immutable: a consumer cannot move between accounts; create a new Consumer'
-              rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)
+              rule: 'has(self.accountRef) && has(oldSelf.accountRef) ? self.accountRef == oldSelf.accountRef : has(self.accountRef) == has(oldSelf.accountRef) || (has(self.streamRef) && !has(self.connection) && !has(oldSelf.connection))'
             - message: 'domain is immutable: a consumer cannot move between domains; create a new Consumer'
               rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
           status:
@@ -530,6 +548,9 @@ spec:
                 description: Number of redelivered messages not yet acknowledged.
                 minimum: 0.0
                 type: integer
+              stream:
+                description: Name of the consumer's stream on the server.
+                type: string
               waiting:
                 description: Number of waiting pull requests.
                 minimum: 0.0
@@ -539,6 +560,10 @@ spec:
         - spec
         title: Consumer
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec
+          message: 'name is immutable: consumers cannot be renamed; create a new Consumer with the new name'
+          rule: 'has(oldSelf.spec.name) ? has(self.spec.name) && self.spec.name == oldSelf.spec.name : !has(self.spec.name) || self.metadata.name.contains(''.'')'
     served: true
     storage: true
     subresources:

@@ -16,7 +16,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .spec.bucket
+    - jsonPath: .status.bucket
       name: Bucket
       type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
@@ -28,6 +28,9 @@ spec:
     - jsonPath: .status.values
       name: Values
       type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -79,6 +82,8 @@ spec:
                 enum:
                 - none
                 - s2
+                - None
+                - S2
                 type: string
               connection:
                 description: External NATS servers that no Cluster manages, instead of `accountRef`.
@@ -160,6 +165,15 @@ spec:
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
+              limits:
+                description: Limits, written as in a Stream.
+                properties:
+                  maxBytes:
+                    description: The same as `spec.maxBytes`.
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                type: object
               managementPolicy:
                 default: Full
                 description: |-
@@ -316,10 +330,12 @@ spec:
                 enum:
                 - file
                 - memory
+                - File
+                - Memory
                 type: string
                 x-kubernetes-validations:
                 - message: storage is immutable; create a new KVBucket with another name and copy the values
-                  rule: self == oldSelf
+                  rule: self.lowerAscii() == oldSelf.lowerAscii()
               ttl:
                 description: 'Age at which values expire. Default: never.'
                 maxLength: 64
@@ -327,8 +343,6 @@ spec:
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: 'bucket is immutable: buckets cannot be renamed; create a new KVBucket with the new name'
-              rule: has(self.bucket) == has(oldSelf.bucket) && (!has(self.bucket) || self.bucket == oldSelf.bucket)
             - message: limitMarkerTTL can be changed but not removed; create a new KVBucket with another name
               rule: '!has(oldSelf.limitMarkerTTL) || has(self.limitMarkerTTL)'
             - message: set exactly one of accountRef (an Account) and connection (external NATS servers)
@@ -341,9 +355,14 @@ spec:
               rule: 'has(oldSelf.mirror) ? !has(self.mirror) || self.mirror == oldSelf.mirror : !has(self.mirror)'
             - message: mirror and sources are mutually exclusive; remove one of them
               rule: '!has(self.mirror) || !has(self.sources)'
+            - message: maxBytes and limits.maxBytes are the same limit; set only one
+              rule: '!has(self.maxBytes) || !has(self.limits) || !has(self.limits.maxBytes)'
           status:
             description: Observed state of the bucket.
             properties:
+              bucket:
+                description: Name of the bucket on the server.
+                type: string
               bytes:
                 description: Size in bytes per replica.
                 minimum: 0.0
@@ -439,6 +458,10 @@ spec:
         - spec
         title: KVBucket
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec
+          message: 'bucket is immutable: buckets cannot be renamed; create a new KVBucket with the new name'
+          rule: 'has(oldSelf.spec.bucket) ? has(self.spec.bucket) && self.spec.bucket == oldSelf.spec.bucket : !has(self.spec.bucket) || self.metadata.name.contains(''.'')'
     served: true
     storage: true
     subresources:

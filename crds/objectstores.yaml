@@ -16,7 +16,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .spec.bucket
+    - jsonPath: .status.bucket
       name: Bucket
       type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
@@ -28,6 +28,9 @@ spec:
     - jsonPath: .status.bytes
       name: Bytes
       type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -79,6 +82,8 @@ spec:
                 enum:
                 - none
                 - s2
+                - None
+                - S2
                 type: string
               connection:
                 description: External NATS servers that no Cluster manages, instead of `accountRef`.
@@ -147,6 +152,15 @@ spec:
                 minLength: 1
                 pattern: ^[^\s.*>]+$
                 type: string
+              limits:
+                description: Limits, written as in a Stream.
+                properties:
+                  maxBytes:
+                    description: The same as `spec.maxBytes`.
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                type: object
               managementPolicy:
                 default: Full
                 description: |-
@@ -200,10 +214,12 @@ spec:
                 enum:
                 - file
                 - memory
+                - File
+                - Memory
                 type: string
                 x-kubernetes-validations:
                 - message: storage is immutable; create a new ObjectStore with another name and copy the objects
-                  rule: self == oldSelf
+                  rule: self.lowerAscii() == oldSelf.lowerAscii()
               ttl:
                 description: 'Age at which objects expire. Default: never.'
                 maxLength: 64
@@ -211,17 +227,20 @@ spec:
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: 'bucket is immutable: object stores cannot be renamed; create a new ObjectStore with the new name'
-              rule: has(self.bucket) == has(oldSelf.bucket) && (!has(self.bucket) || self.bucket == oldSelf.bucket)
             - message: set exactly one of accountRef (an Account) and connection (external NATS servers)
               rule: has(self.accountRef) != has(self.connection)
             - message: 'accountRef is immutable: an object store cannot move between accounts; create a new ObjectStore'
               rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)
             - message: 'domain is immutable: an object store cannot move between domains; create a new ObjectStore'
               rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
+            - message: maxBytes and limits.maxBytes are the same limit; set only one
+              rule: '!has(self.maxBytes) || !has(self.limits) || !has(self.limits.maxBytes)'
           status:
             description: Observed state of the object store.
             properties:
+              bucket:
+                description: Name of the bucket on the server.
+                type: string
               bytes:
                 description: Size in bytes per replica.
                 minimum: 0.0
@@ -313,6 +332,10 @@ spec:
         - spec
         title: ObjectStore
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec
+          message: 'bucket is immutable: object stores cannot be renamed; create a new ObjectStore with the new name'
+          rule: 'has(oldSelf.spec.bucket) ? has(self.spec.bucket) && self.spec.bucket == oldSelf.spec.bucket : !has(self.spec.bucket) || self.metadata.name.contains(''.'')'
     served: true
     storage: true
     subresources:

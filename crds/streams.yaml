@@ -16,7 +16,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .spec.name
+    - jsonPath: .status.stream
       name: Stream
       type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
@@ -31,6 +31,9 @@ spec:
     - jsonPath: .status.leader
       name: Leader
       priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
@@ -117,6 +120,8 @@ spec:
                 enum:
                 - none
                 - s2
+                - None
+                - S2
                 type: string
               connection:
                 description: External NATS servers that no Cluster manages, instead of `accountRef`.
@@ -220,11 +225,13 @@ spec:
                     enum:
                     - old
                     - new
+                    - Old
+                    - New
                     type: string
                 type: object
                 x-kubernetes-validations:
                 - message: 'discard.perSubject requires discard.policy: new; set it or remove perSubject'
-                  rule: '!self.perSubject || self.policy == ''new'''
+                  rule: '!self.perSubject || self.policy.lowerAscii() == ''new'''
               domain:
                 description: 'JetStream domain. Immutable. Default: the servers'' own domain.'
                 maxLength: 255
@@ -403,10 +410,12 @@ spec:
                 enum:
                 - default
                 - async
+                - Default
+                - Async
                 type: string
                 x-kubernetes-validations:
                 - message: persistMode is immutable; create a new Stream with another name and move the messages
-                  rule: self == oldSelf
+                  rule: self.lowerAscii() == oldSelf.lowerAscii()
               placement:
                 description: Placement constraints for the replicas.
                 properties:
@@ -459,10 +468,13 @@ spec:
                 - limits
                 - interest
                 - workqueue
+                - Limits
+                - Interest
+                - Workqueue
                 type: string
                 x-kubernetes-validations:
                 - message: retention cannot be changed to or from workqueue; create a new Stream with another name and move the messages
-                  rule: (self == 'workqueue') == (oldSelf == 'workqueue')
+                  rule: (self.lowerAscii() == 'workqueue') == (oldSelf.lowerAscii() == 'workqueue')
               sealed:
                 default: false
                 description: 'Seal the stream: messages can no longer be added or removed. Cannot be undone.'
@@ -578,10 +590,12 @@ spec:
                 enum:
                 - file
                 - memory
+                - File
+                - Memory
                 type: string
                 x-kubernetes-validations:
                 - message: storage is immutable; create a new Stream with another name and move the messages
-                  rule: self == oldSelf
+                  rule: self.lowerAscii() == oldSelf.lowerAscii()
               subjectDeleteMarkerTTL:
                 description: |-
                   How long a delete marker is kept after the last message of a subject expires, at least `1s`. Requires
@@ -618,8 +632,6 @@ spec:
                 type: array
             type: object
             x-kubernetes-validations:
-            - message: 'name is immutable: streams cannot be renamed; create a new Stream with the new name'
-              rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
             - message: discard.perSubject requires limits.maxMessagesPerSubject; set that limit or remove perSubject
               rule: '!has(self.discard) || !self.discard.perSubject || (has(self.limits) && has(self.limits.maxMessagesPerSubject))'
             - message: allow.rollup and denyPurge are mutually exclusive, because a rollup purges messages; remove one of them
@@ -647,7 +659,7 @@ spec:
             - message: allow.schedules requires allow.rollup; set it or remove schedules
               rule: '!has(self.allow) || !self.allow.schedules || self.allow.rollup'
             - message: 'persistMode: async requires replicas: 1, storage: file and no allow.atomicPublish; change these or remove persistMode'
-              rule: self.persistMode != 'async' || (self.replicas == 1 && self.storage == 'file' && (!has(self.allow) || !self.allow.atomicPublish))
+              rule: self.persistMode.lowerAscii() != 'async' || (self.replicas == 1 && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))
           status:
             description: Observed state of the stream.
             properties:
@@ -812,11 +824,18 @@ spec:
                       type: string
                   type: object
                 type: array
+              stream:
+                description: Name of the stream on the server.
+                type: string
             type: object
         required:
         - spec
         title: Stream
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec
+          message: 'name is immutable: streams cannot be renamed; create a new Stream with the new name'
+          rule: 'has(oldSelf.spec.name) ? has(self.spec.name) && self.spec.name == oldSelf.spec.name : !has(self.spec.name) || self.metadata.name.contains(''.'')'
     served: true
     storage: true
     subresources:

@@ -28,6 +28,9 @@ spec:
     - jsonPath: .status.expiresAt
       name: Expires
       type: date
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -104,6 +107,12 @@ spec:
                       - LEAFNODE_WS
                       - MQTT
                       - MQTT_WS
+                      - Standard
+                      - Websocket
+                      - Leafnode
+                      - LeafnodeWs
+                      - Mqtt
+                      - MqttWs
                       type: string
                     maxItems: 6
                     type: array
@@ -141,6 +150,11 @@ spec:
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
+                  maxSubscriptions:
+                    description: The same as `subscriptions`.
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
                   subscriptions:
                     description: Maximum number of subscriptions.
                     maximum: 4294967295.0
@@ -156,6 +170,8 @@ spec:
                 x-kubernetes-validations:
                 - message: timeZone requires allowedTimes; set it or remove timeZone
                   rule: '!has(self.timeZone) || has(self.allowedTimes)'
+                - message: subscriptions and maxSubscriptions are the same limit; set only one
+                  rule: '!has(self.subscriptions) || !has(self.maxSubscriptions)'
               permissions:
                 description: 'Publish and subscribe permissions. Default: the account''s `defaultPermissions`, or unrestricted if it has none.'
                 properties:

@@ -12,6 +12,8 @@ spec:
   serverTags:
     fromNodeLabels:
       zone: topology.kubernetes.io/zone
+  # In production, with at least three nodes:
+  # podTemplate: {onePerNode: true}
   resources:
     requests:
       cpu: 100m

@@ -1,3 +1,12 @@
+# Not used by this chart. It lets an umbrella chart set `condition: weir.enabled`.
+enabled: true
+# Replaces `weir` in the names of the chart's objects, which become RELEASE-NAME.
+nameOverride: ""
+# Replaces the whole name of the chart's objects.
+fullnameOverride: ""
+# Additional labels of the chart's objects, except CRDs, and of its pods.
+commonLabels: {}
+
 # Number of operator replicas. One is the leader; the others are standbys that take over when its Lease expires.
 replicas: 2
 
@@ -6,13 +15,20 @@ image:
   repository: weir
   # Image tag. Default: the chart's appVersion.
   tag: ""
+  # Image digest, such as `sha256:...`. It takes precedence over the tag.
+  digest: ""
   # Pull policy of the operator's image.
   pullPolicy: IfNotPresent
-# Image pull Secrets of the operator, as a list of `{name: ...}`. Brokers use their Cluster's `imagePullSecrets`.
+# Image pull Secrets, each as `NAME` or `{name: NAME}`; `global.imagePullSecrets` is added. Pods that the operator creates with
+# the default image use the same names, so create the Secrets in their namespaces too.
 imagePullSecrets: []
 
 # Broker image for Clusters that do not set `image`. Default: the operator's image.
 brokerImage: ""
+
+# Omit user and group IDs from all pods, those that the operator creates included, for platforms that assign them, such as
+# OpenShift.
+platformIds: false
 
 # Namespaces to watch. The operator's namespaced RBAC permissions are limited to these. Empty: all namespaces.
 watchNamespaces: []
@@ -28,6 +44,14 @@ concurrency: 8
 logLevel: info
 # Additional arguments for `weir-operator run`.
 extraArgs: []
+# Additional environment variables of the operator, as in a Pod's `env`.
+extraEnv: []
+# ConfigMaps and Secrets to take environment variables from, as in a Pod's `envFrom`.
+extraEnvFrom: []
+# Additional volumes of the operator's pods.
+extraVolumes: []
+# Additional volume mounts of the operator's container.
+extraVolumeMounts: []
 
 crds:
   # Install and upgrade the CRDs with the chart.
@@ -41,10 +65,17 @@ deletionProtection:
   # can be deleted.
   admissionPolicy: true
 
+podTemplatePolicy:
+  # Install a ValidatingAdmissionPolicy that lets only those who may create pods set env, volumes, containers, security
+  # contexts and the ServiceAccount in a `podTemplate`. Without it, whoever may write a Cluster can read every Secret of its namespace.
+  enabled: true
+
 uninstall:
   # Remove Weir's finalizers in a pre-delete hook Job that runs the operator's image. Without it, Users and resources with
   # `deletionPolicy: Delete` cannot be deleted until the operator is reinstalled.
   freeResources: true
+  # Run that Job even if kubectl created it. Only for rendering the Job by hand before an uninstall.
+  force: false
 
 serviceAccount:
   # Create the operator's ServiceAccount.
@@ -60,6 +91,14 @@ rbac:
   # Aggregate access to Weir's resources into the built-in view, edit and admin ClusterRoles.
   aggregate: true
 
+# Annotations of the operator's Deployment.
+deploymentAnnotations: {}
+# Security context of the operator's pods. Each field replaces its default: `runAsNonRoot`, the `RuntimeDefault` seccomp profile,
+# and 65532 as `runAsUser` and `runAsGroup`.
+podSecurityContext: {}
+# Security context of the operator's container. Each field replaces its default: no privilege escalation, no capabilities and a
+# read-only root file system.
+securityContext: {}
 # Annotations of the operator's pods.
 podAnnotations: {}
 # Additional labels of the operator's pods.
@@ -90,6 +129,8 @@ networkPolicy:
   enabled: true
   # Peers that may scrape the operator's metrics, in the format of a NetworkPolicy's `from`. Empty: all.
   metricsFrom: []
+  # Admit the tunnel (port 15008) and health probes of Istio's ambient mode.
+  ambientMesh: false
 
 monitoring:
   serviceMonitor:

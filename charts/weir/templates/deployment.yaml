@@ -4,38 +4,29 @@ metadata:
   name: {{ include "weir.name" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weir.labels" . | nindent 4 }}
+  {{- with .Values.deploymentAnnotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   replicas: {{ .Values.replicas }}
   selector:
     matchLabels: {{- include "weir.selector" . | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "weir.selector" . | nindent 8 }}
-        {{- with .Values.podLabels }}{{- toYaml . | nindent 8 }}{{- end }}
+      labels: {{- include "weir.podLabels" (list . "operator") | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ include "weir.serviceAccount" . }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "weir.podSettings" . | nindent 6 }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
       # Lets running reconciliations finish.
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: {{ include "weir.image" . }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [/usr/bin/weir-operator]
+          {{- include "weir.containerSettings" . | nindent 10 }}
           args:
             - run
             - --metrics-address=0.0.0.0:8080
@@ -51,12 +42,19 @@ spec:
             {{- with .Values.watchNamespaces }}
             - --watch-namespace={{ join "," . }}
             {{- end }}
+            {{- with include "weir.pullSecrets" . }}
+            - --image-pull-secrets={{ . }}
+            {{- end }}
+            {{- if .Values.platformIds }}
+            - --platform-ids
+            {{- end }}
             {{- with .Values.extraArgs }}{{- toYaml . | nindent 12 }}{{- end }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            {{- with .Values.extraEnv }}{{- toYaml . | nindent 12 }}{{- end }}
           ports:
             - {name: metrics, containerPort: 8080}
           livenessProbe:
@@ -68,17 +66,6 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 7
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          resources: {{- toYaml .Values.resources | nindent 12 }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}

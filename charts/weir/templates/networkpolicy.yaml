@@ -16,4 +16,13 @@ spec:
       {{- with .Values.networkPolicy.metricsFrom }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if .Values.networkPolicy.ambientMesh }}
+    - ports:
+        - {port: 15008}
+    - ports:
+        - {port: metrics}
+      from:
+        - ipBlock: {cidr: 169.254.7.127/32}
+        - ipBlock: {cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"}
+    {{- end }}
 {{- end }}

@@ -44,6 +44,10 @@
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
+# Only Events say why a pod was not created or a volume not provisioned.
+- apiGroups: [""]
+  resources: [events]
+  verbs: [list]
 {{- end }}
 {{- if .Values.rbac.create }}
 {{- $name := include "weir.name" . }}
@@ -64,6 +68,10 @@ rules:
     resources: [leases]
     resourceNames: [{{ $name }}]
     verbs: [get, update, patch]
+  # The uninstall Job checks who created it.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -86,6 +94,10 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]
+  # Whether a broker's volume can follow it to a free node.
+  - apiGroups: [""]
+    resources: [persistentvolumes]
+    verbs: [get]
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get, list, watch]

@@ -8,4 +8,4 @@ metadata:
 spec:
   selector: {{- include "weir.selector" . | nindent 4 }}
   ports:
-    - {name: metrics, port: 8080, targetPort: metrics}
+    - {name: metrics, port: 8080, targetPort: metrics, appProtocol: http}

@@ -1,9 +1,43 @@
+{{- define "weir.uninstallPod" -}}
+metadata:
+  labels: {{- include "weir.podLabels" (list . "uninstall") | nindent 4 }}
+  annotations:
+    # A mesh sidecar would keep the Job from completing.
+    sidecar.istio.io/inject: "false"
+    linkerd.io/inject: disabled
+spec:
+  restartPolicy: Never
+  {{- include "weir.podSettings" . | nindent 2 }}
+  containers:
+    - name: uninstall
+      {{- include "weir.containerSettings" . | nindent 6 }}
+      args:
+        - free
+        - --lease-name={{ include "weir.name" . }}
+        - --lease-namespace={{ .Release.Namespace }}
+        - --log-level={{ .Values.logLevel }}
+        {{- with .Values.watchNamespaces }}
+        - --watch-namespace={{ join "," . }}
+        {{- end }}
+        {{- if and .Values.crds.enabled (not .Values.crds.keep) }}
+        - --before-deletion
+        {{- end }}
+      env:
+        {{- if not .Values.uninstall.force }}
+        # The Job does nothing if kubectl created it, as after `helm template | kubectl apply`.
+        - name: WEIR_UNINSTALL_HOOK
+          valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}
+        {{- end }}
+        {{- with .Values.extraEnv }}{{- toYaml . | nindent 8 }}{{- end }}
+{{- end }}
 {{- /* What only the operator could clean up after would hang at its deletion once the operator is gone. */}}
 {{- if .Values.uninstall.freeResources }}
+{{- $pod := include "weir.uninstallPod" . }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "weir.name" . }}-uninstall
+  # A Job's pod is immutable, so each version of it has its own name.
+  name: {{ include "weir.name" . | trunc 44 | trimSuffix "-" }}-uninstall-{{ sha256sum $pod | trunc 8 }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weir.labels" . | nindent 4 }}
   annotations:
@@ -12,48 +46,6 @@ metadata:
 spec:
   backoffLimit: 2
   activeDeadlineSeconds: 240
-  template:
-    metadata:
-      labels:
-        app.kubernetes.io/name: weir
-        app.kubernetes.io/instance: {{ .Release.Name }}
-        app.kubernetes.io/component: uninstall
-    spec:
-      restartPolicy: Never
-      serviceAccountName: {{ include "weir.serviceAccount" . }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
-      containers:
-        - name: uninstall
-          image: {{ include "weir.image" . }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [/usr/bin/weir-operator]
-          args:
-            - free
-            - --lease-name={{ include "weir.name" . }}
-            - --lease-namespace={{ .Release.Namespace }}
-            - --log-level={{ .Values.logLevel }}
-            {{- with .Values.watchNamespaces }}
-            - --watch-namespace={{ join "," . }}
-            {{- end }}
-            {{- if and .Values.crds.enabled (not .Values.crds.keep) }}
-            - --before-deletion
-            {{- end }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          resources: {{- toYaml .Values.resources | nindent 12 }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+  ttlSecondsAfterFinished: 3600
+  template: {{- $pod | nindent 4 }}
 {{- end }}

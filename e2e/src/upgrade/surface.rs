@@ -72,6 +72,9 @@ fn schema(path: &str, node: &Value, names: &mut Names) {
             Some(types) => names.extend(strings(types).map(|kind| format!("{path}: {kind}"))),
             None => names.extend([path.clone()]),
         }
+        if field["x-kubernetes-int-or-string"] == true {
+            names.insert(format!("{path}: string"));
+        }
         schema(&path, field, names);
     }
     for element in ["items", "additionalProperties"]

@@ -66,6 +66,11 @@ pub use exchange::{
         priority = "1"
     ),
     printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
+    ),
+    printcolumn(
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp"
@@ -186,10 +191,12 @@ pub struct AccountLimits {
     /// Maximum number of client connections. The operator uses one while the account has JetStream enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
+    #[serde(alias = "maxConnections")]
     pub connections: Option<u32>,
     /// Maximum number of subscriptions per connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
+    #[serde(alias = "maxSubscriptions")]
     pub subscriptions: Option<u32>,
     /// Maximum message payload size.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Duration;
 
-pub use expose::{Expose, ServiceType, TrafficPolicy, host_of};
+pub use expose::{Expose, IpFamilyPolicy, ServiceType, TrafficPolicy, host_of};
 pub use links::{
     Gateway, GatewayRemote, GatewayTls, KeysFrom, LeafnodeListener, LeafnodeRemote,
     LinkCompression, LinkStatus, LinkType,
@@ -32,10 +32,15 @@ pub use settings::{
 };
 pub use status::{
     AVAILABLE, CERTIFICATE_EXPIRING, CONFIG_APPLIED, CertificateStatus, ClusterStatus, Endpoints,
-    LINKS_CONNECTED, Member, QUORUM_HEALTHY, RESIZING, ROUTES_AUTHENTICATED, SAFE_TO_RESTART,
-    SERVERS_APART, UPGRADING, UpdateStatus,
+    LINKS_CONNECTED, Member, QUORUM_HEALTHY, RESIZING, ROUTES_AUTHENTICATED, RebalanceStatus,
+    SAFE_TO_RESTART, SERVERS_APART, UPGRADING, UpdateStatus,
 };
-pub use tls::{ClientTls, IssuerRef, ROTATE_CA_ANNOTATION, RouteTls};
+pub use tls::{ClientTls, IssuedCertificates, IssuerRef, KeyType, ROTATE_CA_ANNOTATION, RouteTls};
+
+/// On a Cluster: the comma-separated UIDs of broker pods that a rolling update is to replace.
+pub const RESTART_ANNOTATION: &str = "weir.dev/restart-pods";
+/// On a Cluster: each new value evens out stream replicas across the brokers once.
+pub const REBALANCE_ANNOTATION: &str = "weir.dev/rebalance";
 
 /// Desired state of the cluster.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -61,6 +66,13 @@ pub use tls::{ClientTls, IssuerRef, ROTATE_CA_ANNOTATION, RouteTls};
     ),
     validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0)").message(
         "storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down"
+    ),
+    validation = Rule::new(pods::SAME_CLASS).message(
+        "storage.className is immutable once a volume is bound; add a pool with the new class and scale the old one down"
+    ),
+    validation = Rule::new(pods::SAME_CLASS_OF_POOLS).message(
+        "a pool's storage.className is immutable once a volume is bound; add a pool with the new class and scale the \
+         old one down"
     ),
     validation = Rule::new("!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)").message(
         "gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name"
@@ -122,9 +134,14 @@ pub struct ClusterSpec {
     /// Image pull policy: `Always`, `IfNotPresent` or `Never`. Default: the Kubernetes default for the image tag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_pull_policy: Option<PullPolicy>,
-    /// Names of image pull Secrets.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16), inner(length(min = 1, max = 253)))]
+    /// Image pull Secrets in this namespace, each as `NAME` or `{name: NAME}`. Default: without `image`, the names in
+    /// the Helm value `imagePullSecrets`.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "crate::pod::pull_secrets"
+    )]
+    #[schemars(schema_with = "crate::pod::pull_secrets_schema")]
     pub image_pull_secrets: Vec<String>,
     /// Number of brokers in the default pool. 3 tolerate one failure, 5 tolerate two. May be 0 if `pools` is set.
     #[serde(default = "three")]
@@ -147,6 +164,12 @@ pub struct ClusterSpec {
     /// Client, route, WebSocket, MQTT and leafnode listeners.
     #[serde(default)]
     pub listeners: Listeners,
+    /// Settings of the Certificates that the operator requests for listeners with an `issuerRef`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issued_certificates: Option<IssuedCertificates>,
+    /// IP family policy of the Services that clients and other clusters connect to. Default: `SingleStack`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ip_family_policy: Option<IpFamilyPolicy>,
     /// Outbound leafnode connections, each of which joins one Account to an account of another cluster. Changes need no
     /// restart.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -162,7 +185,8 @@ pub struct ClusterSpec {
     pub keys_from: Option<KeysFrom>,
     /// Connection limits of each broker. Omitted limits use nats-server's defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = Rule::new("(has(self.maxPayload) ? quantity(self.maxPayload) : quantity('1Mi')).compareTo(has(self.maxPending) ? quantity(self.maxPending) : quantity('64Mi')) <= 0").message(
+    // An integer differs from its string; the local rule evaluator has no `type()`.
+    #[x_kube(validation = Rule::new("(!has(self.maxPayload) ? 1048576.0 : self.maxPayload != string(self.maxPayload) ? double(self.maxPayload) : quantity(self.maxPayload).asApproximateFloat()) <= (!has(self.maxPending) ? 67108864.0 : self.maxPending != string(self.maxPending) ? double(self.maxPending) : quantity(self.maxPending).asApproximateFloat())").message(
         "maxPayload must not exceed maxPending: raise maxPending (default 64Mi) or lower maxPayload (default 1Mi)"
     ))]
     pub limits: Option<Limits>,
@@ -190,8 +214,12 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub tolerations: Vec<k8s_openapi::api::core::v1::Toleration>,
-    /// Additional metadata and scheduling settings of broker pods.
+    /// Metadata, scheduling, environment, volumes, sidecars, security context and ServiceAccount of broker pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = Rule::new("!has(self.serviceAccountName) || !has(self.serviceAccountAnnotations)").message(
+        "serviceAccountAnnotations apply only to the ServiceAccount that the operator creates; with \
+         serviceAccountName, annotate that ServiceAccount yourself"
+    ))]
     pub pod_template: Option<PodTemplate>,
     /// PodDisruptionBudget for voluntary disruptions such as node drains. It allows one unavailable broker, and none
     /// while a restarted broker is catching up.
@@ -247,6 +275,9 @@ pub struct Update {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub maintenance_windows: Vec<MaintenanceWindow>,
+    /// Restart a broker that shares its node with another one when a suitable node is free, as after a drain. Requires
+    /// strategy `Rolling`.
+    pub respread: bool,
 }
 
 /// A recurring maintenance window.
@@ -317,6 +348,7 @@ impl Default for Update {
             require_quorum: true,
             progress_deadline: Duration::from_secs(600),
             maintenance_windows: Vec::new(),
+            respread: true,
         }
     }
 }

@@ -25,7 +25,10 @@ use crate::{
     derive = "PartialEq",
     shortname = "wcon",
     category = "weir",
-    printcolumn(name = "Stream", type_ = "string", json_path = ".spec.streamRef.name"),
+    validation = Rule::new("has(oldSelf.spec.name) ? has(self.spec.name) && self.spec.name == oldSelf.spec.name : !has(self.spec.name) || self.metadata.name.contains('.')").message(
+        "name is immutable: consumers cannot be renamed; create a new Consumer with the new name"
+    ).field_path(".spec"),
+    printcolumn(name = "Stream", type_ = "string", json_path = ".status.stream"),
     printcolumn(
         name = "Ready",
         type_ = "string",
@@ -33,6 +36,11 @@ use crate::{
     ),
     printcolumn(name = "Pending", type_ = "integer", json_path = ".status.pending"),
     printcolumn(name = "Unacked", type_ = "integer", json_path = ".status.ackPending"),
+    printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
+    ),
     printcolumn(
         name = "Age",
         type_ = "date",
@@ -45,20 +53,21 @@ use crate::{
 #[x_kube(validation = Rule::new(
     "has(self.streamRef) == has(oldSelf.streamRef) && (!has(self.streamRef) || self.streamRef == oldSelf.streamRef) && (!has(self.streamName) || !has(oldSelf.streamName) || self.streamName == oldSelf.streamName)"
 ).message("streamRef and streamName are immutable; create a new Consumer"))]
-#[x_kube(validation = Rule::new("has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)").message(
-    "name is immutable: consumers cannot be renamed; create a new Consumer with the new name"
-))]
 #[x_kube(validation = Rule::new("self.type == 'Push' ? has(self.push) && !has(self.pull) : !has(self.push)").message(
     "type: Push requires push.subject and does not allow pull; type: Pull does not allow push"
 ))]
-#[x_kube(validation = Rule::new("self.ack.policy != 'flowControl' || self.type == 'Push'").message(
+#[x_kube(validation = Rule::new("self.ack.policy.lowerAscii() != 'flowcontrol' || self.type == 'Push'").message(
     "ack.policy: flowControl is for push consumers that feed a mirror or source; set type: Push or another \
      ack.policy"
 ))]
 #[x_kube(validation = Rule::new("!has(self.priority) || self.type == 'Pull'").message(
     "priority requires type: Pull; set it or remove priority"
 ))]
-#[x_kube(validation = Rule::new("!has(self.deliver) == !has(oldSelf.deliver) && (!has(self.deliver) || self.deliver == oldSelf.deliver)").message(
+#[x_kube(validation = Rule::new(
+    "has(self.deliver) == has(oldSelf.deliver) && (!has(self.deliver) || (self.deliver.policy.lowerAscii() == oldSelf.deliver.policy.lowerAscii() \
+     && (!has(self.deliver.startSequence) || self.deliver.startSequence == oldSelf.deliver.startSequence) \
+     && (!has(self.deliver.startTime) || self.deliver.startTime == oldSelf.deliver.startTime)))"
+).message(
     "deliver is immutable; create a new Consumer with another name"
 ))]
 #[x_kube(validation = Rule::new(
@@ -66,11 +75,11 @@ use crate::{
 ).message(
     "pull.maxWaiting is immutable; create a new Consumer with another name"
 ))]
-#[x_kube(validation = Rule::new("has(self.accountRef) != has(self.connection)").message(
-    "set exactly one of accountRef (an Account) and connection (external NATS servers)"
+#[x_kube(validation = Rule::new("has(self.accountRef) ? !has(self.connection) : has(self.connection) || has(self.streamRef)").message(
+    "set exactly one of accountRef (an Account) and connection (external NATS servers), or neither with streamRef"
 ))]
 #[x_kube(validation = Rule::new(
-    "has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)"
+    "has(self.accountRef) && has(oldSelf.accountRef) ? self.accountRef == oldSelf.accountRef : has(self.accountRef) == has(oldSelf.accountRef) || (has(self.streamRef) && !has(self.connection) && !has(oldSelf.connection))"
 ).message(
     "accountRef is immutable: a consumer cannot move between accounts; create a new Consumer"
 ))]
@@ -79,7 +88,8 @@ use crate::{
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ConsumerSpec {
-    /// The Account that owns the consumer. Immutable. Set exactly one of `accountRef` and `connection`.
+    /// The Account that owns the consumer. Immutable. Default: with `streamRef` and no `connection`, the Stream's
+    /// `accountRef` or `connection`, and its `domain`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_ref: Option<AccountRef>,
     /// External NATS servers that no Cluster manages, instead of `accountRef`.
@@ -125,7 +135,7 @@ pub struct ConsumerSpec {
     pub ack: Ack,
     /// `instant` delivers stored messages as fast as possible, `original` at the rate they were published. Immutable.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("self == oldSelf").message(
+    #[x_kube(validation = Rule::new("self.lowerAscii() == oldSelf.lowerAscii()").message(
         "replayPolicy is immutable; create a new Consumer with another name"
     ))]
     pub replay_policy: ReplayPolicy,
@@ -195,10 +205,10 @@ pub enum ConsumerType {
 
 /// Which message comes first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[x_kube(validation = Rule::new("has(self.startSequence) == (self.policy == 'byStartSequence')").message(
+#[x_kube(validation = Rule::new("has(self.startSequence) == (self.policy.lowerAscii() == 'bystartsequence')").message(
     "startSequence and deliver.policy: byStartSequence must be set together"
 ))]
-#[x_kube(validation = Rule::new("has(self.startTime) == (self.policy == 'byStartTime')").message(
+#[x_kube(validation = Rule::new("has(self.startTime) == (self.policy.lowerAscii() == 'bystarttime')").message(
     "startTime and deliver.policy: byStartTime must be set together"
 ))]
 #[serde(rename_all = "camelCase")]
@@ -220,17 +230,24 @@ pub struct Deliver {
 /// Which message comes first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::spelling::also_pascal_case)]
 pub enum DeliverPolicy {
     /// The oldest.
     #[default]
+    #[serde(alias = "All")]
     All,
     /// The newest that matches.
+    #[serde(alias = "Last")]
     Last,
     /// The first that is kept after the consumer was created.
+    #[serde(alias = "New")]
     New,
+    #[serde(alias = "ByStartSequence")]
     ByStartSequence,
+    #[serde(alias = "ByStartTime")]
     ByStartTime,
     /// The newest of each subject, then everything kept later.
+    #[serde(alias = "LastPerSubject")]
     LastPerSubject,
 }
 
@@ -242,10 +259,10 @@ pub enum DeliverPolicy {
 #[x_kube(validation = Rule::new("!has(self.backoff) || !has(self.maxDeliver) || self.maxDeliver >= size(self.backoff)").message(
     "ack.maxDeliver must be at least the number of steps in ack.backoff; raise it or remove steps"
 ))]
-#[x_kube(validation = Rule::new("self.policy != 'none' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff) && !has(self.maxPending))").message(
+#[x_kube(validation = Rule::new("self.policy.lowerAscii() != 'none' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff) && !has(self.maxPending))").message(
     "ack.policy: none does not allow wait, maxPending, maxDeliver or backoff; remove them"
 ))]
-#[x_kube(validation = Rule::new("self.policy != 'flowControl' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff))").message(
+#[x_kube(validation = Rule::new("self.policy.lowerAscii() != 'flowcontrol' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff))").message(
     "ack.policy: flowControl never redelivers and does not allow wait, maxDeliver or backoff; remove them"
 ))]
 #[serde(rename_all = "camelCase")]
@@ -254,7 +271,7 @@ pub struct Ack {
     /// messages. `none`: no acknowledgements. `flowControl`: a mirror or source acknowledges through flow control (see
     /// `consumer` in a Stream's `mirror` and `sources`); implies `push.flowControl` and a 1s heartbeat. Immutable.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("self == oldSelf").message(
+    #[x_kube(validation = Rule::new("self.lowerAscii() == oldSelf.lowerAscii()").message(
         "ack.policy is immutable; create a new Consumer with another name"
     ))]
     pub policy: AckPolicy,
@@ -278,26 +295,34 @@ pub struct Ack {
 /// What an acknowledgement means.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::spelling::also_pascal_case)]
 pub enum AckPolicy {
     /// Each message is acknowledged on its own.
     #[default]
+    #[serde(alias = "Explicit")]
     Explicit,
     /// An acknowledgement covers every earlier message too.
+    #[serde(alias = "All")]
     All,
     /// Delivered is done.
+    #[serde(alias = "None")]
     None,
     /// The stream that copies through the consumer acknowledges as it keeps pace; see `consumer` of a Stream's `mirror`
     /// and `sources`. Implies `push.flowControl` and a heartbeat of 1s.
+    #[serde(alias = "FlowControl")]
     FlowControl,
 }
 
 /// How fast kept messages are delivered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::spelling::also_pascal_case)]
 pub enum ReplayPolicy {
     #[default]
+    #[serde(alias = "Instant")]
     Instant,
     /// With the pauses with which they were kept.
+    #[serde(alias = "Original")]
     Original,
 }
 
@@ -352,7 +377,7 @@ pub struct Pull {
 
 /// How messages are shared among clients that ask for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[x_kube(validation = Rule::new("!has(self.pinnedTTL) || self.policy == 'pinnedClient'").message(
+#[x_kube(validation = Rule::new("!has(self.pinnedTTL) || self.policy.lowerAscii() == 'pinnedclient'").message(
     "priority.pinnedTTL requires policy: pinnedClient; set it or remove pinnedTTL"
 ))]
 #[serde(rename_all = "camelCase")]
@@ -375,13 +400,17 @@ pub struct Priority {
 /// Which client gets the next message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::spelling::also_pascal_case)]
 pub enum PriorityPolicy {
     /// Clients say from how many waiting messages on they help.
     #[default]
+    #[serde(alias = "Overflow")]
     Overflow,
     /// One client gets all, until it stops asking.
+    #[serde(alias = "PinnedClient")]
     PinnedClient,
     /// Those that ask with the lowest number first.
+    #[serde(alias = "Prioritized")]
     Prioritized,
 }
 
@@ -391,6 +420,9 @@ pub enum PriorityPolicy {
 pub struct ConsumerStatus {
     #[serde(flatten)]
     pub sync: SyncStatus,
+    /// Name of the consumer's stream on the server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stream: Option<String>,
     /// Number of messages not yet delivered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pending: Option<u64>,

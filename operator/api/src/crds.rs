@@ -57,6 +57,7 @@ fn adapted(mut definition: CustomResourceDefinition) -> CustomResourceDefinition
         let schema = version.schema.as_mut();
         if let Some(schema) = schema.and_then(|schema| schema.open_api_v3_schema.as_mut()) {
             adapt(schema);
+            crate::spelling::add_limit_aliases(&definition.spec.names.kind, schema);
         }
     }
     definition

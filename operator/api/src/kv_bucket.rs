@@ -27,7 +27,10 @@ use crate::{
     derive = "PartialEq",
     shortname = "wkv",
     category = "weir",
-    printcolumn(name = "Bucket", type_ = "string", json_path = ".spec.bucket"),
+    validation = Rule::new("has(oldSelf.spec.bucket) ? has(self.spec.bucket) && self.spec.bucket == oldSelf.spec.bucket : !has(self.spec.bucket) || self.metadata.name.contains('.')").message(
+        "bucket is immutable: buckets cannot be renamed; create a new KVBucket with the new name"
+    ).field_path(".spec"),
+    printcolumn(name = "Bucket", type_ = "string", json_path = ".status.bucket"),
     printcolumn(
         name = "Ready",
         type_ = "string",
@@ -36,14 +39,16 @@ use crate::{
     printcolumn(name = "Replicas", type_ = "integer", json_path = ".spec.replicas"),
     printcolumn(name = "Values", type_ = "integer", json_path = ".status.values"),
     printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
+    ),
+    printcolumn(
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp"
     )
 )]
-#[x_kube(validation = Rule::new("has(self.bucket) == has(oldSelf.bucket) && (!has(self.bucket) || self.bucket == oldSelf.bucket)").message(
-    "bucket is immutable: buckets cannot be renamed; create a new KVBucket with the new name"
-))]
 #[x_kube(validation = Rule::new("!has(oldSelf.limitMarkerTTL) || has(self.limitMarkerTTL)").message(
     "limitMarkerTTL can be changed but not removed; create a new KVBucket with another name"
 ))]
@@ -64,6 +69,9 @@ use crate::{
 ))]
 #[x_kube(validation = Rule::new("!has(self.mirror) || !has(self.sources)").message(
     "mirror and sources are mutually exclusive; remove one of them"
+))]
+#[x_kube(validation = Rule::new("!has(self.maxBytes) || !has(self.limits) || !has(self.limits.maxBytes)").message(
+    "maxBytes and limits.maxBytes are the same limit; set only one"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct KVBucketSpec {
@@ -95,6 +103,9 @@ pub struct KVBucketSpec {
     /// Maximum size of the bucket per replica. Writes beyond it are rejected. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<Quantity>,
+    /// Limits, written as in a Stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<BucketLimits>,
     /// Age at which values expire. Default: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<Duration>,
@@ -108,7 +119,7 @@ pub struct KVBucketSpec {
     pub limit_marker_ttl: Option<Duration>,
     /// Storage type: `file` or `memory`. Immutable.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("self == oldSelf").message(
+    #[x_kube(validation = Rule::new("self.lowerAscii() == oldSelf.lowerAscii()").message(
         "storage is immutable; create a new KVBucket with another name and copy the values"
     ))]
     pub storage: Storage,
@@ -179,6 +190,9 @@ pub struct BucketSource {
 pub struct KVBucketStatus {
     #[serde(flatten)]
     pub sync: SyncStatus,
+    /// Name of the bucket on the server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<String>,
     /// Number of values, including history and delete markers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub values: Option<u64>,
@@ -193,7 +207,22 @@ pub struct KVBucketStatus {
     pub moving: Option<Moving>,
 }
 
+/// Limits of a bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct BucketLimits {
+    /// The same as `spec.maxBytes`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<Quantity>,
+}
+
 impl KVBucketSpec {
+    /// `maxBytes` or `limits.maxBytes`.
+    pub fn size_limit(&self) -> Option<Quantity> {
+        self.max_bytes
+            .or(self.limits.and_then(|limits| limits.max_bytes))
+    }
+
     pub fn policies(&self) -> Policies {
         Policies {
             management: self.management_policy,

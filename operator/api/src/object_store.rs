@@ -6,6 +6,7 @@ use kube::{CustomResource, KubeSchema, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::kv_bucket::BucketLimits;
 use crate::status::Moving;
 use crate::stream::{Compression, Placement, Storage};
 use crate::{
@@ -26,7 +27,10 @@ use crate::{
     derive = "PartialEq",
     shortname = "wobj",
     category = "weir",
-    printcolumn(name = "Bucket", type_ = "string", json_path = ".spec.bucket"),
+    validation = Rule::new("has(oldSelf.spec.bucket) ? has(self.spec.bucket) && self.spec.bucket == oldSelf.spec.bucket : !has(self.spec.bucket) || self.metadata.name.contains('.')").message(
+        "bucket is immutable: object stores cannot be renamed; create a new ObjectStore with the new name"
+    ).field_path(".spec"),
+    printcolumn(name = "Bucket", type_ = "string", json_path = ".status.bucket"),
     printcolumn(
         name = "Ready",
         type_ = "string",
@@ -35,14 +39,16 @@ use crate::{
     printcolumn(name = "Replicas", type_ = "integer", json_path = ".spec.replicas"),
     printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.bytes"),
     printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
+    ),
+    printcolumn(
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp"
     )
 )]
-#[x_kube(validation = Rule::new("has(self.bucket) == has(oldSelf.bucket) && (!has(self.bucket) || self.bucket == oldSelf.bucket)").message(
-    "bucket is immutable: object stores cannot be renamed; create a new ObjectStore with the new name"
-))]
 #[x_kube(validation = Rule::new("has(self.accountRef) != has(self.connection)").message(
     "set exactly one of accountRef (an Account) and connection (external NATS servers)"
 ))]
@@ -53,6 +59,9 @@ use crate::{
 ))]
 #[x_kube(validation = Rule::new("has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)").message(
     "domain is immutable: an object store cannot move between domains; create a new ObjectStore"
+))]
+#[x_kube(validation = Rule::new("!has(self.maxBytes) || !has(self.limits) || !has(self.limits.maxBytes)").message(
+    "maxBytes and limits.maxBytes are the same limit; set only one"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ObjectStoreSpec {
@@ -80,9 +89,12 @@ pub struct ObjectStoreSpec {
     /// Maximum size of the object store per replica. Writes beyond it are rejected. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<Quantity>,
+    /// Limits, written as in a Stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<BucketLimits>,
     /// Storage type: `file` or `memory`. Immutable.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("self == oldSelf").message(
+    #[x_kube(validation = Rule::new("self.lowerAscii() == oldSelf.lowerAscii()").message(
         "storage is immutable; create a new ObjectStore with another name and copy the objects"
     ))]
     pub storage: Storage,
@@ -123,6 +135,9 @@ pub struct ObjectStoreSpec {
 pub struct ObjectStoreStatus {
     #[serde(flatten)]
     pub sync: SyncStatus,
+    /// Name of the bucket on the server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<String>,
     /// Size in bytes per replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
@@ -135,6 +150,12 @@ pub struct ObjectStoreStatus {
 }
 
 impl ObjectStoreSpec {
+    /// `maxBytes` or `limits.maxBytes`.
+    pub fn size_limit(&self) -> Option<Quantity> {
+        self.max_bytes
+            .or(self.limits.and_then(|limits| limits.max_bytes))
+    }
+
     pub fn policies(&self) -> Policies {
         Policies {
             management: self.management_policy,

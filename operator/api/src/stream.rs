@@ -30,7 +30,10 @@ pub use source::{External, SourceConsumer, SourceStatus, StreamSource};
     derive = "PartialEq",
     shortname = "wstr",
     category = "weir",
-    printcolumn(name = "Stream", type_ = "string", json_path = ".spec.name"),
+    validation = Rule::new("has(oldSelf.spec.name) ? has(self.spec.name) && self.spec.name == oldSelf.spec.name : !has(self.spec.name) || self.metadata.name.contains('.')").message(
+        "name is immutable: streams cannot be renamed; create a new Stream with the new name"
+    ).field_path(".spec"),
+    printcolumn(name = "Stream", type_ = "string", json_path = ".status.stream"),
     printcolumn(
         name = "Ready",
         type_ = "string",
@@ -45,14 +48,16 @@ pub use source::{External, SourceConsumer, SourceStatus, StreamSource};
         priority = "1"
     ),
     printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
+    ),
+    printcolumn(
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp"
     )
 )]
-#[x_kube(validation = Rule::new("has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)").message(
-    "name is immutable: streams cannot be renamed; create a new Stream with the new name"
-))]
 #[x_kube(validation = Rule::new(
     "!has(self.discard) || !self.discard.perSubject || (has(self.limits) && has(self.limits.maxMessagesPerSubject))"
 ).message(
@@ -100,7 +105,7 @@ pub use source::{External, SourceConsumer, SourceStatus, StreamSource};
     "allow.schedules requires allow.rollup; set it or remove schedules"
 ))]
 #[x_kube(validation = Rule::new(
-    "self.persistMode != 'async' || (self.replicas == 1 && self.storage == 'file' && (!has(self.allow) || !self.allow.atomicPublish))"
+    "self.persistMode.lowerAscii() != 'async' || (self.replicas == 1 && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))"
 ).message(
     "persistMode: async requires replicas: 1, storage: file and no allow.atomicPublish; change these or \
      remove persistMode"
@@ -136,14 +141,14 @@ pub struct StreamSpec {
     /// Retention policy. `limits` keeps messages until a limit removes them, `interest` until all interested consumers
     /// have acknowledged them, `workqueue` until one consumer has. Cannot be changed to or from `workqueue`.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("(self == 'workqueue') == (oldSelf == 'workqueue')").message(
+    #[x_kube(validation = Rule::new("(self.lowerAscii() == 'workqueue') == (oldSelf.lowerAscii() == 'workqueue')").message(
         "retention cannot be changed to or from workqueue; create a new Stream with another name and move the \
          messages"
     ))]
     pub retention: Retention,
     /// Storage type: `file` or `memory`. Immutable.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("self == oldSelf").message(
+    #[x_kube(validation = Rule::new("self.lowerAscii() == oldSelf.lowerAscii()").message(
         "storage is immutable; create a new Stream with another name and move the messages"
     ))]
     pub storage: Storage,
@@ -169,7 +174,7 @@ pub struct StreamSpec {
     /// `default` acknowledges messages once they are persisted. `async` acknowledges them on receipt, so a crash may
     /// lose the latest. Immutable.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("self == oldSelf").message(
+    #[x_kube(validation = Rule::new("self.lowerAscii() == oldSelf.lowerAscii()").message(
         "persistMode is immutable; create a new Stream with another name and move the messages"
     ))]
     pub persist_mode: PersistMode,
@@ -249,56 +254,72 @@ pub struct StreamSpec {
 /// How long messages are kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::spelling::also_pascal_case)]
 pub enum Retention {
     /// Until a limit removes them.
     #[default]
+    #[serde(alias = "Limits")]
     Limits,
     /// Until every consumer that wants them has acknowledged them.
+    #[serde(alias = "Interest")]
     Interest,
     /// Until one consumer has acknowledged them.
+    #[serde(alias = "Workqueue")]
     Workqueue,
 }
 
 /// Where messages are kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::spelling::also_pascal_case)]
 pub enum Storage {
     #[default]
+    #[serde(alias = "File")]
     File,
     /// Lost when the servers that keep them stop.
+    #[serde(alias = "Memory")]
     Memory,
 }
 
 /// How messages are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::spelling::also_pascal_case)]
 pub enum Compression {
     /// As they came.
     #[default]
+    #[serde(alias = "None")]
     None,
     /// Compressed.
+    #[serde(alias = "S2")]
     S2,
 }
 
 /// When messages count as stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::spelling::also_pascal_case)]
 pub enum PersistMode {
     /// When the servers are sure to have them.
     #[default]
+    #[serde(alias = "Default")]
     Default,
     /// When they are received: a crash may lose the latest.
+    #[serde(alias = "Async")]
     Async,
 }
 
 /// What happens when a limit is reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = crate::spelling::also_pascal_case)]
 pub enum DiscardPolicy {
     /// The oldest messages are removed.
     #[default]
+    #[serde(alias = "Old")]
     Old,
     /// New messages are refused.
+    #[serde(alias = "New")]
     New,
 }
 
@@ -345,7 +366,7 @@ pub struct StreamLimits {
 
 /// What happens when a limit is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[x_kube(validation = Rule::new("!self.perSubject || self.policy == 'new'").message(
+#[x_kube(validation = Rule::new("!self.perSubject || self.policy.lowerAscii() == 'new'").message(
     "discard.perSubject requires discard.policy: new; set it or remove perSubject"
 ))]
 #[serde(rename_all = "camelCase")]
@@ -436,6 +457,9 @@ pub struct ConsumerLimits {
 pub struct StreamStatus {
     #[serde(flatten)]
     pub sync: SyncStatus,
+    /// Name of the stream on the server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stream: Option<String>,
     /// Number of messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub messages: Option<u64>,

@@ -40,6 +40,11 @@ const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
     printcolumn(name = "Secret", type_ = "string", json_path = ".status.credentials"),
     printcolumn(name = "Expires", type_ = "date", json_path = ".status.expiresAt"),
     printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
+    ),
+    printcolumn(
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp"
@@ -196,6 +201,7 @@ pub struct UserLimits {
     /// Maximum number of subscriptions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
+    #[serde(alias = "maxSubscriptions")]
     pub subscriptions: Option<u32>,
     /// Maximum message payload size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -225,12 +231,19 @@ pub struct UserLimits {
 /// A NATS connection type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+#[schemars(transform = crate::spelling::also_pascal_case)]
 pub enum ConnectionType {
+    #[serde(alias = "Standard")]
     Standard,
+    #[serde(alias = "Websocket")]
     Websocket,
+    #[serde(alias = "Leafnode")]
     Leafnode,
+    #[serde(alias = "LeafnodeWs")]
     LeafnodeWs,
+    #[serde(alias = "Mqtt")]
     Mqtt,
+    #[serde(alias = "MqttWs")]
     MqttWs,
 }
 

@@ -42,3 +42,18 @@ fn files_are_what_the_types_say() {
         }
     }
 }
+
+/// A client-side `kubectl apply` stores the whole object in an annotation, and annotations may total 256 KiB.
+#[test]
+fn definitions_fit_a_client_side_apply() {
+    for definition in crds::definitions() {
+        let json = serde_json::to_string(&definition).expect("a definition is plain data");
+        // kubectl escapes these as six characters each.
+        let bytes = json.len() + 5 * json.matches(['<', '>', '&']).count();
+        assert!(
+            bytes < 200 << 10,
+            "{:?} has {bytes} bytes",
+            definition.metadata.name
+        );
+    }
+}

@@ -8,7 +8,8 @@
 //! 3. `observe`: what the brokers say;
 //! 4. `scale`, `route_tls`, `build`: how many servers there are now, how they authenticate each other, and all objects; no I/O;
 //! 5. `apply`: makes the Kubernetes API hold them;
-//! 6. `fleet`, `config_sync`, `roll`, `volumes`: what running servers need next; pure; `act` does it;
+//! 6. `fleet`, `config_sync`, `roll`, `volumes`: what running servers need next; pure; `act` does it; `upkeep` adds
+//!    restarts on request, spreading over nodes and rebalancing;
 //! 7. `status`: conditions out of all that.
 
 mod act;
@@ -17,9 +18,11 @@ mod archive_keys;
 mod build;
 mod catching_up;
 pub(crate) mod certificates;
+mod claim_settings;
 pub(crate) mod conditions;
 mod config_sync;
 mod dereference;
+mod diagnosis;
 mod fleet;
 mod guard;
 mod issue;
@@ -30,12 +33,15 @@ mod observe;
 mod overrides;
 mod pages;
 mod quantity;
+mod rebalance;
 mod roll;
 mod route_tls;
 mod scale;
+mod spread;
 mod status;
 mod storage_keys;
 mod trouble;
+mod upkeep;
 mod validate;
 mod volumes;
 
@@ -274,6 +280,14 @@ struct Pass<'a> {
 impl Pass<'_> {
     async fn run(&self) -> Result<Action, Error> {
         let valid = &self.valid;
+        let acts = Acts::new(self.context, self.cluster, valid, &self.found.roots);
+        if let Some(obsolete) = claim_settings::obsolete(&valid.pools, &self.found) {
+            acts.delete_obsolete(&obsolete).await?;
+            let message = "replacing unbound PVCs that have another StorageClass";
+            let status = status::waiting(self.cluster, "ReplacingClaims", message, self.now);
+            report(self.cluster, self.context, status).await?;
+            return Ok(Action::requeue(WORKING));
+        }
         let observed = observe::observe(&self.found.pods, &valid.spec).await;
         let mut plan = scale::plan(valid, &self.found, &observed);
         let catching_up = CatchingUp::of(&self.found.pods, &observed);
@@ -298,7 +312,7 @@ impl Pass<'_> {
             }
             Err(error) => return Err(error.into()),
         };
-        let servers = match valid.spec.hibernated {
+        let mut servers = match valid.spec.hibernated {
             true => Vec::new(),
             false => fleet::assess(
                 valid,
@@ -309,10 +323,10 @@ impl Pass<'_> {
                 &built.config_hashes,
             ),
         };
-        let acts = Acts::new(self.context, self.cluster, valid, &self.found.roots);
         acts.tell_of_repairs(&applied.repaired).await;
         acts.note_caught_up(&catching_up.done).await?;
         acts.resize(&mut plan).await?;
+        let rebalance = self.upkeep(&acts, &mut servers, &plan).await?;
         let unreloaded = self
             .sync_configs(
                 &acts,
@@ -339,9 +353,12 @@ impl Pass<'_> {
             config_hash: config_hash(&built.config_hashes),
             operator_key: self.found.roots.operator_key(),
         };
-        let status = status::compute(self.cluster, &situation, self.now);
+        let mut status = status::compute(self.cluster, &situation, self.now);
+        status.unbound_pools = claim_settings::unbound_pools(&valid.pools, &self.found);
+        let is_rebalancing = rebalance.as_ref().is_some_and(|progress| !progress.done);
+        status.rebalance = rebalance.or(status.rebalance);
         let is_idle = valid.spec.hibernated || matches!(roll, Decision::Later { .. });
-        let is_settled = is_ready(&status) && !catching_up.is_any();
+        let is_settled = is_ready(&status) && !catching_up.is_any() && !is_rebalancing;
         let is_linked = status.links.iter().all(|link| link.reason.is_none());
         let wait = match is_idle || is_settled {
             true if !is_linked && !valid.spec.hibernated => LINKING,
@@ -364,6 +381,9 @@ impl Pass<'_> {
         acts.delete_claims(&plan.clear).await?;
         acts.own_claims(&changes.owners).await?;
         acts.delete_claims(&changes.delete).await?;
+        for (claim, patch) in claim_settings::annotation_patches(&self.valid.pools, &self.found) {
+            acts.annotate_claim(&claim, &patch).await?;
+        }
         let not_growing = acts.grow_claims(&changes.grow).await?;
         Ok((changes.growing, not_growing))
     }

@@ -10,6 +10,7 @@ use reconcile::Environment;
 use crate::explain::chain;
 use crate::metrics::Metrics;
 use crate::options::Options;
+use crate::pod::PodDefaults;
 
 /// The name under which fields are owned and events are reported.
 pub const MANAGER: &str = "weir-operator";
@@ -23,6 +24,7 @@ pub struct Context {
     pub environment: Environment,
     /// The brokers' image where a Cluster names none.
     pub broker_image: String,
+    pub pods: PodDefaults,
     recorder: Recorder,
     /// What is watched; all if empty.
     namespaces: Vec<String>,
@@ -62,6 +64,10 @@ impl Context {
             metrics,
             environment: Environment::system(),
             broker_image: options.broker_image.clone(),
+            pods: PodDefaults {
+                pull_secrets: options.image_pull_secrets.clone(),
+                platform_ids: options.platform_ids,
+            },
             namespaces: options.watch_namespace.clone(),
             concurrency: options.concurrency,
             installation: options.installation.clone(),

@@ -5,6 +5,7 @@
 
 use anyhow::{Context as _, bail};
 use api::Kind;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
@@ -20,6 +21,10 @@ use crate::topology::FINALIZER;
 const PAGE: u32 = 500;
 /// How often an object is tried that others change at the same time.
 const ATTEMPTS: u32 = 10;
+/// The chart sets this to the name of its uninstall hook, unless `uninstall.force` is set.
+const HOOK_VARIABLE: &str = "WEIR_UNINSTALL_HOOK";
+/// Prefixes of the field managers that apply rendered manifests, and so run Helm hooks at the wrong time.
+const APPLIERS: [&str; 3] = ["kubectl", "kustomize-controller", "kapp"];
 
 /// # Errors
 /// If the API server refuses something, or a Cluster must not be deleted.
@@ -28,6 +33,13 @@ pub async fn run(options: FreeOptions) -> anyhow::Result<()> {
         .await
         .context("cannot load Kubernetes client configuration; set KUBECONFIG or run in a pod")?;
     let operator = &options.operator;
+    if let Some(applier) = applied_by(&client, &operator.lease_namespace(&client)).await {
+        tracing::info!(
+            "nothing to do: {applier} created this Job from rendered manifests, so this is no uninstall; to run it \
+             anyway, render it with uninstall.force=true"
+        );
+        return Ok(());
+    }
     let context = Context::new(client.clone(), Metrics::new()?, operator);
     if options.before_deletion {
         refuse_protected(&context).await?;
@@ -49,6 +61,28 @@ pub async fn run(options: FreeOptions) -> anyhow::Result<()> {
         outcome = freeing => outcome,
         () = election.lose() => bail!("lost the leader election Lease to a running operator; stop the operator first"),
     }
+}
+
+/// The tool that applied the hook Job as an ordinary manifest, if one did.
+async fn applied_by(client: &Client, namespace: &str) -> Option<String> {
+    let name = std::env::var(HOOK_VARIABLE).ok()?;
+    let jobs = ApiResource::from_gvk(&GroupVersionKind::gvk("batch", "v1", "Job"));
+    let jobs: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &jobs);
+    match jobs.get(&name).await {
+        Ok(job) => applier(&job.metadata),
+        // RBAC that the user wrote may not allow it, which must not block an uninstall.
+        Err(error) => {
+            let error = crate::explain::chain(&error);
+            tracing::warn!(error, "cannot read Job {name}; assuming an uninstall");
+            None
+        }
+    }
+}
+
+fn applier(job: &ObjectMeta) -> Option<String> {
+    let entries = job.managed_fields.iter().flatten();
+    let mut managers = entries.filter_map(|entry| entry.manager.clone());
+    managers.find(|manager| APPLIERS.iter().any(|name| manager.starts_with(name)))
 }
 
 /// Fails if people want a Cluster to stay.
@@ -146,6 +180,28 @@ mod tests {
     use crate::kubernetes::Kubernetes;
 
     const API: &str = "/apis/weir.dev/v1alpha1/namespaces/shop";
+
+    #[test]
+    fn the_hook_runs_for_helm_and_argo_cd_but_not_for_kubectl() {
+        let is_applied = |manager: &str| {
+            let fields = json!({"managedFields": [{"manager": manager}, {"manager": "kube-controller-manager"}]});
+            applier(&serde_json::from_value(fields).expect("metadata")).is_some()
+        };
+        assert!(
+            [
+                "kubectl-client-side-apply",
+                "kubectl",
+                "kustomize-controller"
+            ]
+            .into_iter()
+            .all(is_applied)
+        );
+        assert!(
+            !["helm", "helm-controller", "argocd-controller"]
+                .into_iter()
+                .any(is_applied)
+        );
+    }
 
     #[tokio::test]
     async fn everything_can_be_deleted_afterwards() {

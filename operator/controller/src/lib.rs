@@ -28,6 +28,7 @@ pub mod manager;
 pub mod metrics;
 pub mod misread;
 pub mod options;
+pub mod pod;
 pub mod secrets;
 pub mod stop;
 pub mod topology;

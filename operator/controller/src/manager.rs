@@ -6,13 +6,12 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use futures::future::{BoxFuture, join_all};
 use kube::Client;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cluster;
 use crate::context::Context;
 use crate::election::Election;
-use crate::http::Pages;
+use crate::http::{self, Pages};
 use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::stop::{self, Stop, Stopper};
@@ -35,8 +34,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     let (stopper, stop) = stop::channel();
     stop_on_signals(stopper)?;
     let pages = Pages::new(Arc::clone(&context));
-    let listener = TcpListener::bind(options.metrics_address)
-        .await
+    let listener = http::listen(options.metrics_address)
         .with_context(|| format!("cannot listen on {}", options.metrics_address))?;
     tokio::spawn(pages.clone().serve(listener, stop.clone()));
     // A replica that waits for its turn is in order too.

@@ -37,7 +37,7 @@ pub struct Options {
     /// Comma-separated namespaces to watch. Default: all.
     #[arg(long, value_name = "NAMESPACES", value_delimiter = ',')]
     pub watch_namespace: Vec<String>,
-    /// Listen address for /metrics, /healthz and /readyz.
+    /// Listen address for /metrics, /healthz and /readyz. 0.0.0.0 includes IPv6.
     #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:8080")]
     pub metrics_address: SocketAddr,
     /// Enable leader election through a Lease, so that several replicas can run.
@@ -63,6 +63,12 @@ pub struct Options {
         default_value = concat!("weir:", env!("CARGO_PKG_VERSION"))
     )]
     pub broker_image: String,
+    /// Comma-separated image pull Secrets for pods that run the default image and name none.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub image_pull_secrets: Vec<String>,
+    /// Create pods without user and group IDs, for platforms that assign them, such as OpenShift.
+    #[arg(long)]
+    pub platform_ids: bool,
     /// Maximum concurrent reconciliations per kind.
     #[arg(long, value_name = "NUMBER", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
     pub concurrency: u16,

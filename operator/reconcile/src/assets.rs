@@ -49,10 +49,41 @@ impl Reconciled {
 /// Makes the server hold an asset.
 pub(crate) async fn reconcile(session: Session<'_>, wanted: ValidatedAsset) -> Reconciled {
     let kind = wanted.id.kind;
-    match try_reconcile(session, wanted).await {
+    let mirror = wanted.config.get("mirror").cloned().unwrap_or_default();
+    let mut reconciled = match try_reconcile(session, wanted).await {
         Ok(reconciled) => reconciled,
-        Err(error) => Reconciled::new(kind, Verdict::of_request(&error)),
+        Err(error) => return Reconciled::new(kind, Verdict::of_request(&error)),
+    };
+    if matches!(reconciled.verdict, Verdict::Synced | Verdict::Changed(_))
+        && let Some(origin) = mirror["name"].as_str()
+        && is_origin_missing(session, &mirror, &reconciled.status).await
+    {
+        let message = format!("stream {origin}, which this one mirrors, does not exist");
+        reconciled.verdict = Verdict::retrying("OriginNotFound", &message);
     }
+    reconciled
+}
+
+/// An origin that is only out of reach does not count: edge sites are offline by design.
+async fn is_origin_missing(session: Session<'_>, mirror: &Value, status: &Status) -> bool {
+    if mirror["external"].is_object() {
+        let Status::Stream(StreamStatus {
+            mirror: Some(copied),
+            ..
+        }) = status
+        else {
+            return false;
+        };
+        return copied
+            .error
+            .as_ref()
+            .is_some_and(|error| error.contains("stream not found"));
+    }
+    let origin = Address::Stream(mirror["name"].as_str().unwrap_or_default().to_owned());
+    matches!(
+        session.observer.info(&origin, Freshness::Listed).await,
+        Ok(None)
+    )
 }
 
 /// Does to the server what the deletion of a resource asks for.
@@ -320,6 +351,7 @@ fn status(kind: Kind, info: Option<&Value>) -> Status {
     let moving = moving(&info["cluster"]["desired"]);
     match kind {
         Kind::Consumer => Status::Consumer(ConsumerStatus {
+            stream: info["stream_name"].as_str().map(str::to_owned),
             pending: info["num_pending"].as_u64(),
             ack_pending: info["num_ack_pending"].as_u64(),
             redelivered: info["num_redelivered"].as_u64(),

@@ -103,6 +103,10 @@ impl Config {
         self.0.insert(name.to_owned(), value.into());
     }
 
+    pub(crate) fn get(&self, name: &str) -> Option<&Value> {
+        self.0.get(name)
+    }
+
     /// The owner, if the configuration is marked.
     pub(crate) fn mark(&self) -> Option<Mark> {
         self.label(OWNER_KEY).map(Mark::read)

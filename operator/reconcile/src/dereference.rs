@@ -99,6 +99,34 @@ pub(crate) enum DereferenceError {
     Nowhere,
 }
 
+/// A Consumer that names only its Stream, completed with that Stream's account or connection, and its domain. `None` for
+/// any other resource, and while the Stream is missing.
+pub fn inherit(lookup: &dyn Lookup, resource: &Resource) -> Option<Resource> {
+    let (Resource::Consumer(consumer), (None, None)) = (resource, resource.target()) else {
+        return None;
+    };
+    let Resource::Stream(stream) = lookup.find(&stream_id(resource)?)? else {
+        return None;
+    };
+    let mut consumer = consumer.clone();
+    consumer.spec.account_ref = stream.spec.account_ref;
+    consumer.spec.connection = stream.spec.connection;
+    consumer.spec.domain = consumer.spec.domain.take().or(stream.spec.domain);
+    Some(Resource::Consumer(consumer))
+}
+
+/// The Stream in a Consumer's `streamRef`.
+pub fn stream_id(resource: &Resource) -> Option<ResourceId> {
+    let Resource::Consumer(consumer) = resource else {
+        return None;
+    };
+    Some(ResourceId {
+        kind: Kind::Stream,
+        namespace: resource.id().namespace,
+        name: consumer.spec.stream_ref.as_ref()?.name.clone(),
+    })
+}
+
 /// Follows the references of a resource.
 pub(crate) fn dereference(
     lookup: &dyn Lookup,
@@ -117,7 +145,11 @@ pub(crate) fn dereference(
             user_keys: BTreeMap::new(),
             max_ack_pending: AckCeilings::default(),
         },
-        (None, None) => return Err(DereferenceError::Nowhere),
+        (None, None) => {
+            return Err(
+                stream_id(resource).map_or(DereferenceError::Nowhere, DereferenceError::NotFound)
+            );
+        }
     };
     if let Resource::Consumer(consumer) = resource {
         references.stream = stream(lookup, &namespace, consumer, resource)?;
@@ -215,13 +247,8 @@ fn stream(
     consumer: &Consumer,
     resource: &Resource,
 ) -> Result<Option<String>, DereferenceError> {
-    let Some(points) = &consumer.spec.stream_ref else {
+    let Some(id) = stream_id(resource) else {
         return Ok(consumer.spec.stream_name.clone());
-    };
-    let id = ResourceId {
-        kind: Kind::Stream,
-        namespace: namespace.to_owned(),
-        name: points.name.clone(),
     };
     let Some(found) = lookup.find(&id) else {
         return Err(DereferenceError::NotFound(id));

@@ -14,6 +14,7 @@ mod passwords;
 mod permissions;
 mod quota;
 mod resolver;
+mod retained;
 mod revocations;
 mod rotation;
 mod signing;

@@ -5,7 +5,7 @@ use api::{FieldDiff, Kind, Resource, SyncStatus, UserStatus};
 use crate::assets::{self, Session};
 use crate::bootstrap::RootsError;
 use crate::broker::{Broker, Caller};
-use crate::dereference::{DereferenceError, Place, dereference};
+use crate::dereference::{DereferenceError, Place, dereference, inherit};
 use crate::environment::Environment;
 use crate::identities::{Registry, accounts, mqtt, usage, users};
 use crate::observe::{Listings, Observer};
@@ -13,7 +13,7 @@ use crate::owner::OwnerId;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
 use crate::status::{Verdict, mqtt_condition, sync_status};
-use crate::validate::{Validated, ValidatedAccount, ValidatedAsset, validate};
+use crate::validate::{Approval, Validated, ValidatedAccount, ValidatedAsset, validate};
 
 /// What judging a resource needs.
 #[derive(Clone, Copy)]
@@ -84,6 +84,7 @@ fn outcome(
 ) -> Outcome {
     let mut status = judged.status;
     status.keep_known(resource);
+    status.name_asset(resource);
     *status.sync_mut() = sync_status(
         &judged.verdict,
         judged.diff,
@@ -121,6 +122,11 @@ pub enum Obstacle {
         reason: &'static str,
         message: String,
     },
+    /// Until a resource that it refers to is created.
+    Waiting {
+        reason: &'static str,
+        message: String,
+    },
     /// Until people let the servers run again.
     Asleep { message: String },
     /// It is being deleted, and what it stood for is out of reach for good.
@@ -132,6 +138,7 @@ pub fn held_up(resource: &Resource, obstacle: Obstacle, environment: &Environmen
     let verdict = match obstacle {
         Obstacle::Stalled { reason, message } => Verdict::Stalled { reason, message },
         Obstacle::Retrying { reason, message } => Verdict::Retrying { reason, message },
+        Obstacle::Waiting { reason, message } => Verdict::Waiting { reason, message },
         Obstacle::Asleep { message } => Verdict::Asleep(message),
         Obstacle::Gone => Verdict::Gone(None),
     };
@@ -142,12 +149,17 @@ pub fn held_up(resource: &Resource, obstacle: Obstacle, environment: &Environmen
 impl Judge<'_> {
     async fn resource(self, resource: &Resource) -> Judged {
         let kind = resource.kind();
+        let inherited = inherit(self.lookup, resource);
+        let resource = inherited.as_ref().unwrap_or(resource);
         let references = dereference(self.lookup, resource);
         // Without its account nothing of it can be reached, and nothing may be held up.
         let may_go = resource.is_deleted()
             && matches!(references, Ok(_) | Err(DereferenceError::NotFound(_)));
         let validated = match references {
             Ok(to) => validate(resource, to).map_err(|error| Verdict::stalled("Invalid", &error)),
+            Err(error @ DereferenceError::NotFound(_)) => {
+                Err(Verdict::waiting("ReferenceNotUsable", &error))
+            }
             Err(error) => Err(Verdict::stalled("ReferenceNotUsable", &error)),
         };
         match (validated, self.site, resource) {
@@ -176,7 +188,7 @@ impl Judge<'_> {
         wanted: &ValidatedAccount,
     ) -> Judged {
         if resource.is_deleted() {
-            let verdict = accounts::delete(registry, wanted).await;
+            let verdict = accounts::delete(registry, wanted, &Approval::of(resource)).await;
             return Judged::plain(Kind::Account, verdict);
         }
         let mut reconciled = accounts::reconcile(registry, wanted).await;

@@ -40,6 +40,7 @@ mod validate;
 
 pub use bootstrap::{Bootstrap, Roots, RootsError, system_creds};
 pub use broker::{Broker, Caller, RequestError, Servers, Tls, call};
+pub use dereference::{inherit, stream_id};
 pub use environment::Environment;
 pub use export::{Export, Exported, Target, export};
 pub use identities::{Ledgers, Password};

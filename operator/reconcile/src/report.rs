@@ -143,6 +143,29 @@ impl Status {
         }
     }
 
+    /// Adds the name on the server, which the spec may leave to its default.
+    pub(crate) fn name_asset(&mut self, resource: &Resource) {
+        match (self, resource) {
+            (Status::Stream(status), Resource::Stream(stream)) => {
+                status.stream = Some(stream.stream_name())
+            }
+            (Status::KVBucket(status), Resource::KVBucket(bucket)) => {
+                status.bucket = Some(bucket.bucket_name())
+            }
+            (Status::ObjectStore(status), Resource::ObjectStore(store)) => {
+                status.bucket = Some(store.bucket_name())
+            }
+            (Status::Consumer(status), Resource::Consumer(consumer)) if status.stream.is_none() => {
+                let before = consumer
+                    .status
+                    .as_ref()
+                    .and_then(|before| before.stream.clone());
+                status.stream = consumer.spec.stream_name.clone().or(before);
+            }
+            _ => {}
+        }
+    }
+
     pub fn sync(&self) -> &SyncStatus {
         match self {
             Status::Account(status) => &status.sync,

@@ -36,6 +36,11 @@ pub(crate) enum Verdict {
         reason: &'static str,
         message: String,
     },
+    /// Another resource has yet to be created or changed, which triggers a reconciliation.
+    Waiting {
+        reason: &'static str,
+        message: String,
+    },
     /// The servers are stopped because people want it so.
     Asleep(String),
 }
@@ -50,6 +55,13 @@ impl Verdict {
 
     pub(crate) fn retrying(reason: &'static str, error: &impl ToString) -> Verdict {
         Verdict::Retrying {
+            reason,
+            message: error.to_string(),
+        }
+    }
+
+    pub(crate) fn waiting(reason: &'static str, error: &impl ToString) -> Verdict {
+        Verdict::Waiting {
             reason,
             message: error.to_string(),
         }
@@ -97,6 +109,7 @@ impl Verdict {
             Verdict::Reported(message)
             | Verdict::Conflict(message)
             | Verdict::Stalled { message, .. }
+            | Verdict::Waiting { message, .. }
             | Verdict::Retrying { message, .. } => Some(message),
         }
     }
@@ -204,7 +217,9 @@ fn conditions(verdict: &Verdict) -> Vec<Say> {
         Verdict::Reported(_) => ("True", "False", "False", "False", "True", "False"),
         Verdict::Conflict(_) => ("False", "False", "True", "False", "False", "True"),
         Verdict::Stalled { .. } => ("False", "False", "True", "False", "False", "False"),
-        Verdict::Retrying { .. } => ("False", "True", "False", "Unknown", "Unknown", "Unknown"),
+        Verdict::Retrying { .. } | Verdict::Waiting { .. } => {
+            ("False", "True", "False", "Unknown", "Unknown", "Unknown")
+        }
         Verdict::Asleep(_) => ("False", "False", "False", "Unknown", "Unknown", "Unknown"),
     };
     vec![
@@ -232,9 +247,9 @@ fn reason(verdict: &Verdict) -> (&'static str, String) {
         Verdict::Reported(message) => ("ManagementPolicy", message.as_str()),
         Verdict::Conflict(message) => ("Conflict", message.as_str()),
         Verdict::Asleep(message) => ("Hibernated", message.as_str()),
-        Verdict::Stalled { reason, message } | Verdict::Retrying { reason, message } => {
-            (*reason, message.as_str())
-        }
+        Verdict::Stalled { reason, message }
+        | Verdict::Waiting { reason, message }
+        | Verdict::Retrying { reason, message } => (*reason, message.as_str()),
     };
     (reason, message.to_owned())
 }

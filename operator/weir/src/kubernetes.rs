@@ -109,7 +109,7 @@ pub async fn read(place: &Where) -> anyhow::Result<Vec<Found>> {
     Ok(all)
 }
 
-fn found(kind: &'static str, mut object: DynamicObject) -> Found {
+pub fn found(kind: &'static str, mut object: DynamicObject) -> Found {
     Found {
         kind,
         namespace: object.metadata.namespace.unwrap_or_default(),

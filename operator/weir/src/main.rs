@@ -17,6 +17,7 @@ mod lifetime;
 mod manifests;
 mod migrate;
 mod notice;
+mod operations;
 mod output;
 mod status;
 mod system;
@@ -49,6 +50,10 @@ enum Command {
     Status(kubernetes::Where),
     /// Show drift between resources and the configuration on the servers.
     Diff(kubernetes::Where),
+    /// Restart the brokers of a Cluster one at a time, as a rolling update does.
+    Restart(operations::Restart),
+    /// Spread a Cluster's brokers over free nodes, and stream replicas evenly over its brokers.
+    Rebalance(operations::Target),
     /// Print system account credentials for a Cluster, for use with `nats server` commands.
     Creds(system::Options),
     /// Export existing streams, consumers and buckets as Weir manifests.
@@ -94,6 +99,8 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Up(options) => up::run(&options).await,
         Command::Status(place) => status::run(&place).await,
         Command::Diff(place) => diff::run(&place).await,
+        Command::Restart(options) => operations::restart(&options).await,
+        Command::Rebalance(target) => operations::rebalance(&target).await,
         Command::Creds(options) => system::run(&options).await,
         Command::Export(options) => export::run(&options).await,
         Command::Migrate(options) => migrate::run(*options).await,

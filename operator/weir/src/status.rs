@@ -73,7 +73,8 @@ fn member(member: &Value) -> [String; 6] {
     } else {
         "not ready"
     }];
-    if member["upToDate"] == false {
+    // A broker that does not run cannot say whether it is up to date.
+    if member["upToDate"] == false && member["healthy"] == true {
         states.push("restart pending");
     }
     if member["evacuating"] == true {

@@ -59,7 +59,11 @@ fn section(spec: &Value) -> String {
 fn field(path: &str, name: &str, node: &Value, parent: &Value, rows: &mut Vec<[String; 5]>) {
     let is_required = items(&parent["required"]).any(|required| required == name);
     let mut description = describe(string(&node["description"]), node);
-    if items(&node["x-kubernetes-validations"]).any(|rule| rule["rule"] == "self == oldSelf") {
+    let forbids_change = |rule: &Value| {
+        rule["rule"] == "self == oldSelf"
+            || rule["rule"] == "self.lowerAscii() == oldSelf.lowerAscii()"
+    };
+    if items(&node["x-kubernetes-validations"]).any(forbids_change) {
         description += " Immutable.";
     }
     rows.push([

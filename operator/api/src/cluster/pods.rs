@@ -10,6 +10,7 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
+use crate::pod::PodExtensions;
 use crate::{Quantity, quantity};
 
 const DEFAULT_VOLUME: Quantity = Quantity::from_bytes(10 << 30);
@@ -20,6 +21,17 @@ pub(super) const SAME_VOLUMES: &str = "oldSelf.pools.all(old, self.pools.all(new
      (has(new.storage) ? (has(new.storage.className) ? new.storage.className : '') : (has(self.storage.className) ? self.storage.className : '')) == \
      (has(old.storage) ? (has(old.storage.className) ? old.storage.className : '') : (has(oldSelf.storage.className) ? oldSelf.storage.className : '')) && \
      quantity(has(new.storage) ? new.storage.size : self.storage.size).compareTo(quantity(has(old.storage) ? old.storage.size : oldSelf.storage.size)) >= 0)))";
+
+/// `storage.className` changes only while the default pool has no volume.
+pub(super) const SAME_CLASS: &str = "(has(self.spec.storage.className) ? self.spec.storage.className : '') == \
+     (has(oldSelf.spec.storage.className) ? oldSelf.spec.storage.className : '') || \
+     (has(self.status) && has(self.status.unboundPools) && 'default' in self.status.unboundPools)";
+
+/// The same for pools with `storage` of their own.
+pub(super) const SAME_CLASS_OF_POOLS: &str = "oldSelf.spec.pools.all(old, self.spec.pools.all(new, \
+     new.name != old.name || !has(new.storage) || !has(old.storage) || \
+     (has(new.storage.className) ? new.storage.className : '') == (has(old.storage.className) ? old.storage.className : '') || \
+     (has(self.status) && has(self.status.unboundPools) && new.name in self.status.unboundPools)))";
 
 /// A pool of brokers with its own settings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -63,10 +75,7 @@ pub struct Pool {
 }
 
 /// The volume of each server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[x_kube(validation = Rule::new("has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)").message(
-    "storage.className is immutable; add a pool with the new class and scale the old one down"
-))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
     /// Volume size. Memory streams use the volume too. Can be increased if the StorageClass allows volume expansion,
@@ -74,10 +83,14 @@ pub struct Storage {
     #[serde(default = "default_volume")]
     #[schemars(schema_with = "quantity::short_text")]
     pub size: Quantity,
-    /// StorageClass name. Immutable. Default: the Kubernetes cluster's default StorageClass.
+    /// StorageClass name. Immutable once a volume is bound. Default: the Kubernetes cluster's default StorageClass.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub class_name: Option<String>,
+    /// Annotations of the PVCs. Changes apply to existing PVCs too, without a restart.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub annotations: BTreeMap<String, String>,
     /// PVC retention policy.
     #[serde(default)]
     pub retention: VolumeRetention,
@@ -168,6 +181,13 @@ pub struct PodTemplate {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4), inner(length(min = 1, max = 317)))]
     pub spread_over: Option<Vec<String>>,
+    /// Annotations of the ServiceAccount that the operator creates, such as `eks.amazonaws.com/role-arn`. A change
+    /// restarts the brokers. Not with `serviceAccountName`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub service_account_annotations: BTreeMap<String, String>,
+    #[serde(flatten)]
+    pub extensions: PodExtensions,
 }
 
 /// How many servers others, such as a node's drain, may stop at once: one, and none while one that was stopped still
@@ -205,6 +225,10 @@ pub struct NetworkPolicy {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub gateways_from: Vec<NetworkPolicyPeer>,
+    /// Admit the tunnel (port 15008) and health probes of Istio's ambient mode. The other fields do not restrict
+    /// tunnelled traffic; use an AuthorizationPolicy for that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ambient_mesh: bool,
 }
 
 impl fmt::Display for Amount {
@@ -248,6 +272,7 @@ impl Default for Storage {
         Storage {
             size: DEFAULT_VOLUME,
             class_name: None,
+            annotations: BTreeMap::new(),
             retention: VolumeRetention::default(),
         }
     }
@@ -268,6 +293,7 @@ impl Default for NetworkPolicy {
             mqtt_from: Vec::new(),
             leafnodes_from: Vec::new(),
             gateways_from: Vec::new(),
+            ambient_mesh: false,
         }
     }
 }
@@ -328,6 +354,24 @@ mod tests {
         }
         assert!(!check("{size: 5Gi, className: a}", true));
         assert!(!check("{size: 20Gi, className: a}", false));
+    }
+
+    #[test]
+    fn a_storage_class_can_be_corrected_until_a_volume_is_bound() {
+        let cluster = |(class, of_pool): (&str, &str), unbound: &str| -> Cluster {
+            let text = format!(
+                "{{apiVersion: weir.dev/v1alpha1, kind: Cluster, metadata: {{name: shop}}, spec: {{storage: {{className: {class}}}, \
+                 pools: [{{name: fast, replicas: 1, storage: {{className: {of_pool}}}}}]}}, status: {{unboundPools: [{unbound}]}}}}"
+            );
+            serde_yaml::from_str(&text).expect("a Cluster")
+        };
+        let allows = |classes, unbound| {
+            let old = cluster(("a", "a"), unbound);
+            cluster(classes, unbound).validate_cel_update(&old).is_ok()
+        };
+        assert!(allows(("b", "a"), "default") && allows(("a", "b"), "fast"));
+        assert!(!allows(("b", "a"), "fast") && !allows(("a", "b"), "default"));
+        assert!(!allows(("b", "a"), "") && !allows(("a", "b"), ""));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ClientTls, Expose, LeafnodeListener, MqttListener, RouteTls};
-use crate::{Duration, Quantity, quantity};
+use crate::{Duration, Quantity};
 
 /// Tags of servers, by which streams are placed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -240,11 +240,9 @@ pub struct Limits {
     pub max_connections: Option<u32>,
     /// Maximum message payload size, at most `maxPending`. Default: 1Mi.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "quantity::short_text")]
     pub max_payload: Option<Quantity>,
     /// Maximum bytes buffered for one connection before it is a slow consumer. Default: 64Mi.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "quantity::short_text")]
     pub max_pending: Option<Quantity>,
     /// Maximum number of subscriptions per connection. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -82,6 +82,13 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "quantity::short_text")]
     pub volume_size: Option<Quantity>,
+    /// Pools none of whose PVCs is bound. Their `storage.className` can still be corrected.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 17), inner(length(max = 15)))]
+    pub unbound_pools: Vec<String>,
+    /// The latest `kubectl weir rebalance`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebalance: Option<RebalanceStatus>,
 }
 
 /// Status of one broker.
@@ -169,6 +176,20 @@ pub struct Endpoints {
     /// Node port of the gateway listener, if it is exposed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gateway_node_port: Option<i32>,
+}
+
+/// Progress of a rebalance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct RebalanceStatus {
+    /// The value of the annotation `weir.dev/rebalance` that requested it.
+    pub request: String,
+    /// Whether it has finished.
+    pub done: bool,
+    /// Number of replica moves started so far.
+    pub steps: u32,
+    /// The current step, or the result.
+    pub message: String,
 }
 
 /// A TLS certificate in use.

@@ -1,6 +1,7 @@
 //! Certificates that servers show.
 
 use kube::KubeSchema;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// On a Cluster: each new value rotates the managed route CA and retires all previous route certificates.
@@ -84,6 +85,33 @@ pub struct IssuerRef {
     #[serde(default = "cert_manager")]
     #[schemars(length(min = 1, max = 253))]
     pub group: String,
+}
+
+/// What the operator's Certificates ask of their issuers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct IssuedCertificates {
+    /// Common name, which a Vault role requires unless it has `require_cn=false`. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub common_name: Option<String>,
+    /// Algorithm and size of the private key. A Vault role takes RSA keys by default.
+    pub key_type: KeyType,
+    /// Requested lifetime, at least `1h`. Default: cert-manager's, 90 days.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub duration: Option<crate::Duration>,
+}
+
+/// Algorithm and size of a private key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum KeyType {
+    #[default]
+    Ecdsa256,
+    Ecdsa384,
+    Rsa2048,
+    Rsa3072,
+    Rsa4096,
 }
 
 fn issuer() -> String {

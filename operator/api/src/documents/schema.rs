@@ -176,7 +176,8 @@ impl Checker<'_> {
             let message = "is an empty list item; give it a value or remove it".to_owned();
             return self.complain(field, message);
         }
-        if schema["x-kubernetes-preserve-unknown-fields"] == true && value.is_object() {
+        let is_free_form = schema["x-kubernetes-preserve-unknown-fields"] == true;
+        if is_free_form && (value.is_object() || schema["type"].is_null()) {
             return;
         }
         if schema["x-kubernetes-int-or-string"] == true {

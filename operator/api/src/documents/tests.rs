@@ -214,7 +214,7 @@ fn values_that_do_not_fit_are_refused() {
     field(
         "retention: workQueue",
         "retention",
-        "did you mean \"workqueue\"?",
+        "did you mean \"Workqueue\"?",
     );
     field("name: a.b", "name", "pattern");
     field("metadata: {a: 1}", "metadata.a", "quotes");

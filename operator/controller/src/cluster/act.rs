@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::cluster::Cluster;
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::policy::v1 as policy;
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -12,19 +13,25 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::runtime::events::EventType;
-use kube::{Api, Resource};
+use kube::{Api, Resource, ResourceExt};
 use reconcile::{RequestError, Roots, Servers};
 use serde_json::{Value, json};
 
 use super::certificates::Listener;
+use super::claim_settings::Obsolete;
 use super::fleet::Server;
 use super::names;
+use super::rebalance::Move;
 use super::scale::{Next, Plan};
+use super::trouble;
 use super::validate::ValidCluster;
 use super::volumes::Growth;
 use crate::context::{Context, MANAGER};
 
 const TOO_MANY_REQUESTS: u16 = 429;
+/// How often a StatefulSet whose pods are rejected tries again.
+const RETRY_REJECTED_S: i64 = 30;
+const MOVE: &str = "$JS.API.ACCOUNT.STREAM.MOVE";
 const EVACUATE: &str = "$JS.API.SERVER.EVACUATE";
 const REMOVE: &str = "$JS.API.SERVER.REMOVE";
 
@@ -87,6 +94,34 @@ impl<'a> Acts<'a> {
         }
     }
 
+    /// Reports a broker's OOM kill once. It may be ready again before any condition shows it.
+    pub async fn tell_of_oom_kill(&self, server: &str, pod: &Pod) -> Result<(), Error> {
+        let at = trouble::oom_killed_at(pod).map(|at| at.to_string());
+        if at.is_none() || at.as_ref() == pod.annotations().get(names::OOM_REPORTED_ANNOTATION) {
+            return Ok(());
+        }
+        let cause = trouble::oom_kill(trouble::memory_limit(pod).as_deref());
+        let note = format!("broker {server} exited: {cause}; raise resources.limits.memory");
+        self.event(EventType::Warning, "OOMKilled", &note).await;
+        self.annotate(server, &json!({ names::OOM_REPORTED_ANNOTATION: at }))
+            .await
+    }
+
+    /// Has a StatefulSet try again to create its pods. By itself it waits for up to 16 minutes.
+    pub async fn retry_pods(&self, pool: &str, now: Timestamp) -> Result<(), Error> {
+        let name = names::stateful_set(&self.valid.name, pool);
+        let round = (now.as_second() / RETRY_REJECTED_S).to_string();
+        let annotations = json!({ names::RETRY_ANNOTATION: round });
+        let outcome = annotate(&self.stateful_sets(), &name, &annotations).await;
+        outcome.map_err(|source| failed("annotating StatefulSet", &name, source))
+    }
+
+    /// Asks the meta leader to move a replica to another broker.
+    pub async fn move_replica(&self, one: &Move<'_>) -> Result<(), RequestError> {
+        let subject = format!("{MOVE}.{}.{}", one.account, one.stream);
+        self.ask(&subject, &json!({ "server": one.from })).await
+    }
+
     /// Has the kubelet update a pod's files.
     pub async fn update_files(
         &self,
@@ -111,21 +146,8 @@ impl<'a> Acts<'a> {
     }
 
     async fn annotate(&self, server: &str, annotations: &Value) -> Result<(), Error> {
-        let patch = json!({ "metadata": { "annotations": annotations } });
-        let params = PatchParams {
-            field_manager: Some(MANAGER.to_owned()),
-            ..PatchParams::default()
-        };
-        let outcome = self
-            .pods()
-            .patch(server, &params, &Patch::Merge(&patch))
-            .await;
-        match outcome {
-            Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
-            outcome => outcome
-                .map(drop)
-                .map_err(|source| failed("annotating pod", server, source)),
-        }
+        let outcome = annotate(&self.pods(), server, annotations).await;
+        outcome.map_err(|source| failed("annotating pod", server, source))
     }
 
     /// Asks a server to read its configuration; whether that may still help.
@@ -189,6 +211,37 @@ impl<'a> Acts<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Deletes what has the wrong StorageClass. A claim that changed since it was read may be bound now, and stays.
+    pub async fn delete_obsolete(&self, obsolete: &Obsolete<'_>) -> Result<(), Error> {
+        let (name, outcome) = match obsolete {
+            Obsolete::StatefulSet(name) => {
+                let params = DeleteParams::background();
+                let outcome = self.stateful_sets().delete(name, &params).await;
+                ((*name).to_owned(), outcome.map(drop))
+            }
+            Obsolete::Claim(claim) => {
+                let params = DeleteParams::default().preconditions(kube::api::Preconditions {
+                    resource_version: claim.resource_version(),
+                    uid: claim.uid(),
+                });
+                let outcome = self.claims().delete(&claim.name_any(), &params).await;
+                (claim.name_any(), outcome.map(drop))
+            }
+        };
+        match outcome {
+            Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {
+                Ok(())
+            }
+            outcome => outcome.map_err(|source| failed("replacing", &name, source)),
+        }
+    }
+
+    /// Merges annotations into those of a claim.
+    pub async fn annotate_claim(&self, name: &str, annotations: &Value) -> Result<(), Error> {
+        let outcome = annotate(&self.claims(), name, annotations).await;
+        outcome.map_err(|source| failed("annotating PVC", name, source))
     }
 
     /// Says whom claims belong to.
@@ -274,7 +327,7 @@ impl<'a> Acts<'a> {
         answer.map(drop)
     }
 
-    async fn event(&self, type_: EventType, reason: &str, note: &str) {
+    pub async fn event(&self, type_: EventType, reason: &str, note: &str) {
         let reference = self.cluster.object_ref(&());
         self.context.event(&reference, type_, reason, note).await;
     }
@@ -285,6 +338,26 @@ impl<'a> Acts<'a> {
 
     fn pods(&self) -> Api<Pod> {
         Api::namespaced(self.context.client.clone(), &self.valid.namespace)
+    }
+
+    fn stateful_sets(&self) -> Api<StatefulSet> {
+        Api::namespaced(self.context.client.clone(), &self.valid.namespace)
+    }
+}
+
+/// Merges annotations into those of an object, unless it is gone.
+async fn annotate<K>(api: &Api<K>, name: &str, annotations: &Value) -> kube::Result<()>
+where
+    K: Clone + serde::de::DeserializeOwned + std::fmt::Debug,
+{
+    let patch = json!({ "metadata": { "annotations": annotations } });
+    let params = PatchParams {
+        field_manager: Some(MANAGER.to_owned()),
+        ..PatchParams::default()
+    };
+    match api.patch(name, &params, &Patch::Merge(&patch)).await {
+        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+        outcome => outcome.map(drop),
     }
 }
 

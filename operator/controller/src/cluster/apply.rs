@@ -97,7 +97,9 @@ pub async fn apply(
         stateful_sets,
     } = objects;
     let mut to = Target::new(client, cluster, is_settled);
-    to.hold::<ServiceAccount>(service_account).await?;
+    if let Some(account) = service_account {
+        to.hold::<ServiceAccount>(account).await?;
+    }
     // The CA is stored before any broker trusts it. Creating it is no repair: an upgraded Cluster has none yet.
     match route_ca {
         Some(ca) => drop(Target::new(client, cluster, false).hold(ca).await?),

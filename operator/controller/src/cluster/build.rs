@@ -25,11 +25,13 @@ use super::validate::{ValidCluster, ValidPool};
 
 pub use config::sample as sample_config;
 pub use issued::certificates as issued;
+pub use stateful_set::check_extensions;
 
 /// Everything that a cluster consists of. What is `None` must not exist.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Objects {
-    pub service_account: ServiceAccount,
+    /// `None` if it is the user's, and then left alone.
+    pub service_account: Option<ServiceAccount>,
     pub config: Secret,
     pub certificates: Option<Secret>,
     pub route_ca: Option<Secret>,

@@ -19,6 +19,7 @@ use super::names;
 use super::scale::SERVERS_ANNOTATION;
 use super::storage_keys::StorageKeys;
 use crate::context::Context;
+use crate::pod::PodDefaults;
 use crate::secrets::{OPERATOR_KEY, SYSTEM_KEY, Secrets};
 
 /// What was found.
@@ -38,6 +39,7 @@ pub struct Found {
     /// The same for the archive.
     pub archive_keys: Option<ArchiveKeys>,
     pub links: References,
+    pub pod_defaults: PodDefaults,
     pub stateful_sets: BTreeMap<String, StatefulSet>,
     /// Servers that there were when the status was written last.
     pub members: Vec<String>,
@@ -115,6 +117,7 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
         issuance: issuance(client, &namespace, &labelled).await?,
         stateful_sets,
         members: members(cluster),
+        pod_defaults: context.pods.clone(),
         claims,
         pods: by_name(pods),
         nodes,
@@ -403,10 +406,15 @@ impl Found {
         })
     }
 
-    /// The size in the template of claims of a StatefulSet that exists.
-    pub fn template_size(&self, stateful_set: &str) -> Option<String> {
+    /// The template of claims of a StatefulSet that exists. It is immutable.
+    pub fn claim_template(&self, stateful_set: &str) -> Option<&PersistentVolumeClaim> {
         let spec = self.stateful_sets.get(stateful_set)?.spec.as_ref()?;
-        let template = spec.volume_claim_templates.as_ref()?.first()?;
+        spec.volume_claim_templates.as_ref()?.first()
+    }
+
+    /// The size in that template.
+    pub fn template_size(&self, stateful_set: &str) -> Option<String> {
+        let template = self.claim_template(stateful_set)?;
         let requests = template.spec.as_ref()?.resources.as_ref()?;
         let size = requests.requests.as_ref()?.get("storage")?;
         Some(size.0.clone())

@@ -27,7 +27,7 @@ pub struct Server {
     pub trouble: Option<Trouble>,
     /// The pod's uid, so that never another one of that name is deleted.
     pub uid: Option<String>,
-    /// Its pod is not what the StatefulSet says now.
+    /// Its pod is not what the StatefulSet says now, or its restart was requested.
     pub outdated: bool,
     pub config: ConfigState,
     /// It was asked to read the configuration that it should have.
@@ -105,7 +105,7 @@ pub fn assess(
                 pool: pool.name.clone(),
                 node: found.nodes.get(&name).cloned(),
                 pod: pod.map_or(PodState::Missing, state),
-                trouble: pod.and_then(Trouble::of),
+                trouble: pod.map_or(Some(Trouble::NoPod), Trouble::of),
                 uid: pod.and_then(|pod| pod.metadata.uid.clone()),
                 outdated: pod.zip(set).is_some_and(|(pod, set)| is_outdated(pod, set)),
                 config,

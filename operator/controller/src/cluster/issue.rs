@@ -25,6 +25,10 @@ use super::validate::Invalid;
 #[serde(rename_all = "camelCase", default)]
 pub struct CertificateSpec {
     pub secret_name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub common_name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub duration: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dns_names: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]

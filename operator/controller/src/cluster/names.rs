@@ -27,6 +27,10 @@ pub const CONFIG_SINCE_ANNOTATION: &str = "weir.dev/config-since";
 pub const CONFIG_REFUSED_ANNOTATION: &str = "weir.dev/config-refused";
 /// On pods: the start of the broker after which it has caught up with the others.
 pub const CAUGHT_UP_ANNOTATION: &str = "weir.dev/caught-up";
+/// On pods: the time of the last OOM kill that was reported in an Event.
+pub const OOM_REPORTED_ANNOTATION: &str = "weir.dev/oom-reported";
+/// On StatefulSets whose pods are rejected. A change makes their controller try again, whatever its backoff.
+pub const RETRY_ANNOTATION: &str = "weir.dev/retry";
 /// What the configuration is called in a server's metadata.
 pub const CONFIG_METADATA: &str = "weir_config";
 /// The revision of the route certificates in a server's metadata.

@@ -279,7 +279,7 @@ impl Observed {
     }
 }
 
-fn address(pod: &Pod) -> Option<IpAddr> {
+pub fn address(pod: &Pod) -> Option<IpAddr> {
     if pod.metadata.deletion_timestamp.is_some() {
         return None;
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use super::fleet::{PodState, Server};
 use super::scale::Next;
+use super::trouble::Trouble;
 
 #[cfg(test)]
 mod tests;
@@ -51,7 +52,10 @@ pub fn decide(servers: &[Server], config: &BTreeSet<String>, rules: Rules) -> De
         .iter()
         .find(|server| matches!(server.pod, PodState::Stopping | PodState::Missing));
     if let Some(server) = stopping {
-        return wait(server, "its pod is being recreated");
+        return match &server.trouble {
+            Some(rejected @ Trouble::Rejected { .. }) => wait(server, &rejected.to_string()),
+            _ => wait(server, "its pod is being recreated"),
+        };
     }
     if let Some(server) = waiting.iter().find(|server| server.pod == PodState::Down) {
         return Decision::Restart {
@@ -68,7 +72,13 @@ pub fn decide(servers: &[Server], config: &BTreeSet<String>, rules: Rules) -> De
             .reliance
             .as_ref()
             .is_some_and(|reliance| reliance.safe);
-        if is_only_one && goes_on && waiting.iter().any(|waiting| waiting.name == server.name) {
+        // A failing sidecar makes all pods unready at once, although their brokers work.
+        let has_failing_sidecar = matches!(server.trouble, Some(Trouble::Container { .. }));
+        let may_stop = match has_failing_sidecar {
+            true => goes_on || servers.len() < 3,
+            false => is_only_one && goes_on,
+        };
+        if may_stop && waiting.iter().any(|waiting| waiting.name == server.name) {
             return Decision::Restart {
                 server: server.name.clone(),
             };

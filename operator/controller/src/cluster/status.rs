@@ -113,6 +113,8 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         operator_key: Some(situation.operator_key.clone()),
         update,
         volume_size: valid.pools.first().map(|pool| pool.volume),
+        unbound_pools: before.unbound_pools,
+        rebalance: before.rebalance,
     }
 }
 

@@ -1,6 +1,7 @@
 //! What keeps a server's pod from running, as Kubernetes says. Pure.
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::jiff::Timestamp;
 
 use super::names;
 
@@ -8,6 +9,7 @@ use super::names;
 const MAX_REASON_CHARACTERS: usize = 512;
 /// What a kubelet that waits before it tries again puts before the reason.
 const LAST_ATTEMPT: &str = "ErrImagePull: ";
+const CRASH_LOOP: &str = "CrashLoopBackOff";
 
 /// What keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,6 +20,29 @@ pub enum Trouble {
     NoImage(String),
     #[error("pod is in CrashLoopBackOff; see `kubectl logs --previous`")]
     Crashes,
+    #[error("{}; raise resources.limits.memory", oom_kill(.limit.as_deref()))]
+    OutOfMemory {
+        limit: Option<String>,
+        /// Kubernetes delays its restarts by now.
+        repeatedly: bool,
+    },
+    #[error("it has no pod")]
+    NoPod,
+    /// By a ResourceQuota or an admission policy, for example.
+    #[error("its pod cannot be created: {message}")]
+    Rejected {
+        message: String,
+        /// For longer than a quota takes to notice that the previous pod is gone.
+        lasts: bool,
+    },
+    #[error("PVC {claim} is not bound: {why}")]
+    NoVolume { claim: String, why: String },
+    /// It needs a Secret or volume that is missing, for example.
+    #[error("pod cannot start: {0}")]
+    CannotStart(String),
+    /// A sidecar or init container.
+    #[error("container {name} is failing: {why}")]
+    Container { name: String, why: String },
 }
 
 impl Trouble {
@@ -30,21 +55,96 @@ impl Trouble {
         if let Some(refused) = refused {
             return Some(Trouble::NotPlaced(reason(refused.message.as_deref())));
         }
-        let mut containers = status.container_statuses.iter().flatten();
-        let broker = containers.find(|container| container.name == names::CONTAINER)?;
-        let waiting = broker.state.as_ref()?.waiting.as_ref()?;
-        match waiting.reason.as_deref()? {
-            "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => {
-                Some(Trouble::NoImage(reason(waiting.message.as_deref())))
+        let containers = [&status.init_container_statuses, &status.container_statuses];
+        let mut others = containers.into_iter().flatten().flatten();
+        let own = broker(pod).and_then(|broker| Trouble::of_broker(pod, broker));
+        own.or_else(|| others.find_map(Trouble::of_other))
+    }
+
+    fn of_broker(pod: &Pod, broker: &ContainerStatus) -> Option<Trouble> {
+        let waiting = broker.state.as_ref()?.waiting.as_ref();
+        let why = waiting.and_then(|waiting| waiting.reason.as_deref());
+        let message = || reason(waiting.and_then(|waiting| waiting.message.as_deref()));
+        match why {
+            Some(
+                "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull",
+            ) => Some(Trouble::NoImage(message())),
+            Some("CreateContainerConfigError" | "CreateContainerError" | "RunContainerError") => {
+                Some(Trouble::CannotStart(message()))
             }
-            "CrashLoopBackOff" => Some(Trouble::Crashes),
+            _ if !broker.ready && oom_killed_at(pod).is_some() => Some(Trouble::OutOfMemory {
+                limit: memory_limit(pod),
+                repeatedly: why == Some(CRASH_LOOP),
+            }),
+            Some(CRASH_LOOP) => Some(Trouble::Crashes),
+            _ => None,
+        }
+    }
+
+    fn of_other(container: &ContainerStatus) -> Option<Trouble> {
+        let state = container.state.as_ref()?;
+        let why = match (&state.waiting, &state.terminated) {
+            _ if container.name == names::CONTAINER => return None,
+            (Some(waiting), _) => match waiting.reason.as_deref()? {
+                "ContainerCreating" | "PodInitializing" => return None,
+                CRASH_LOOP => CRASH_LOOP.to_owned(),
+                _ => reason(waiting.message.as_deref()),
+            },
+            (_, Some(ended)) if ended.exit_code != 0 => format!("exit code {}", ended.exit_code),
+            _ => return None,
+        };
+        let name = container.name.clone();
+        Some(Trouble::Container { name, why })
+    }
+
+    /// The reason of `Stalled`, if this does not pass without a person.
+    pub fn stalls(&self) -> Option<&'static str> {
+        match self {
+            Trouble::Rejected {
+                message,
+                lasts: true,
+            } => Some(match message.contains(" quota: ") {
+                true => "ResourceQuotaExceeded",
+                false => "PodRejected",
+            }),
+            Trouble::OutOfMemory {
+                repeatedly: true, ..
+            } => Some("OutOfMemory"),
             _ => None,
         }
     }
 }
 
+fn broker(pod: &Pod) -> Option<&ContainerStatus> {
+    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
+    containers.find(|container| container.name == names::CONTAINER)
+}
+
+/// When the broker last exited, if that was an OOM kill.
+pub fn oom_killed_at(pod: &Pod) -> Option<Timestamp> {
+    let broker = broker(pod)?;
+    let mut states = broker.state.iter().chain(&broker.last_state);
+    let exit = states.find_map(|state| state.terminated.as_ref())?;
+    let at = exit.finished_at.as_ref()?.0;
+    (exit.reason.as_deref() == Some("OOMKilled")).then_some(at)
+}
+
+pub fn memory_limit(pod: &Pod) -> Option<String> {
+    let mut containers = pod.spec.as_ref()?.containers.iter();
+    let broker = containers.find(|container| container.name == names::CONTAINER)?;
+    let limits = broker.resources.as_ref()?.limits.as_ref()?;
+    Some(limits.get("memory")?.0.clone())
+}
+
+pub fn oom_kill(limit: Option<&str>) -> String {
+    match limit {
+        Some(limit) => format!("it was OOMKilled with a memory limit of {limit}"),
+        None => "it was OOMKilled because its node ran out of memory".to_owned(),
+    }
+}
+
 /// The same words while it is tried and while the next attempt is waited for.
-fn reason(message: Option<&str>) -> String {
+pub fn reason(message: Option<&str>) -> String {
     let message = message.unwrap_or("no reason reported by Kubernetes");
     let reason = match message.split_once(LAST_ATTEMPT) {
         Some((_, reason)) => reason,
@@ -77,6 +177,43 @@ mod tests {
         assert_eq!(waiting("ErrImagePull", "a:1: not found"), missing);
         let later = "Back-off pulling image \"a:1\": ErrImagePull: a:1: not found";
         assert_eq!(waiting("ImagePullBackOff", later), missing);
+    }
+
+    #[test]
+    fn an_oom_kill_is_named_and_stalls_when_it_repeats() {
+        let killed = json!({"terminated": {"reason": "OOMKilled", "exitCode": 137, "finishedAt": "2030-01-01T00:00:00Z"}});
+        let with = |state: Value, ready: bool| {
+            let pod = json!({
+                "spec": {"containers": [{"name": "broker", "resources": {"limits": {"memory": "256Mi"}}}]},
+                "status": {"containerStatuses": [{"name": "broker", "ready": ready, "state": state, "lastState": killed}]},
+            });
+            Trouble::of(&serde_json::from_value(pod).expect("a pod"))
+        };
+        let restarting = with(json!({"running": {}}), false).expect("a trouble");
+        assert!(
+            restarting
+                .to_string()
+                .contains("OOMKilled with a memory limit of 256Mi")
+        );
+        assert_eq!(restarting.stalls(), None);
+        let looping = with(json!({"waiting": {"reason": CRASH_LOOP}}), false).expect("a trouble");
+        assert_eq!(looping.stalls(), Some("OutOfMemory"));
+        assert_eq!(with(json!({"running": {}}), true), None);
+    }
+
+    #[test]
+    fn failing_sidecars_and_missing_secrets_are_named() {
+        let status = json!({"initContainerStatuses": [
+            {"name": "done", "state": {"terminated": {"exitCode": 0}}},
+            {"name": "prepare", "state": {"waiting": {"reason": CRASH_LOOP}}},
+        ]});
+        let text = of(status).expect("a trouble").to_string();
+        assert_eq!(text, "container prepare is failing: CrashLoopBackOff");
+        let missing = waiting("CreateContainerConfigError", "secret not found");
+        assert_eq!(
+            missing,
+            Some(Trouble::CannotStart("secret not found".to_owned()))
+        );
     }
 
     #[test]

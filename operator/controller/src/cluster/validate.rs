@@ -15,7 +15,9 @@ use super::dereference::Found;
 use super::links::{self, Login, Remote};
 use super::maintenance::Window;
 use super::storage_keys::StorageKeys;
-use super::{names, quantity, volumes};
+use super::trouble::Trouble;
+use super::{build, claim_settings, names, quantity, volumes};
+use crate::pod::{Extensions, PodDefaults};
 
 /// More replicas than this in one cluster are a mistake.
 const MAX_SERVERS: u16 = 64;
@@ -27,6 +29,9 @@ pub struct ValidCluster {
     pub namespace: String,
     pub owner: OwnerReference,
     pub image: String,
+    /// With the pull Secrets that this Cluster's pods get.
+    pub pod_defaults: PodDefaults,
+    pub extensions: Extensions,
     pub pools: Vec<ValidPool>,
     pub bootstrap: Bootstrap,
     pub certificates: Certificates,
@@ -64,6 +69,8 @@ pub struct ValidPool {
     pub volume: api::Quantity,
     /// The size in the template of claims, which can not change once the StatefulSet exists.
     pub template_size: String,
+    /// Its annotations, likewise.
+    pub template_annotations: Option<BTreeMap<String, String>>,
 }
 
 /// Why nothing can be done until a person changes something.
@@ -119,6 +126,8 @@ pub enum Invalid {
          add brokers"
     )]
     MqttReplicas { replicas: u16, brokers: u16 },
+    #[error("{0}")]
+    Field(String),
     #[error("duplicate pool name {0}; pool names must be unique")]
     SamePool(String),
     #[error(
@@ -139,6 +148,7 @@ impl Invalid {
             Invalid::NoCertificate { .. } => "CertificateUnusable",
             Invalid::NoAmount { .. }
             | Invalid::NoWindow(_)
+            | Invalid::Field(_)
             | Invalid::TooMany(_)
             | Invalid::MqttReplicas { .. }
             | Invalid::SamePool(_) => "InvalidSpec",
@@ -176,7 +186,10 @@ pub fn validate(
         kept: &found.kept_tls,
     };
     let status = cluster.status.as_ref();
-    Ok(ValidCluster {
+    let template = spec.pod_template.clone().unwrap_or_default();
+    let valid = ValidCluster {
+        pod_defaults: pod_defaults(spec, found, default_image),
+        extensions: Extensions::parse(&template.extensions).map_err(Invalid::Field)?,
         namespace: cluster.namespace().unwrap_or_default(),
         owner: cluster.controller_owner_ref(&()).unwrap_or_default(),
         image: spec
@@ -198,7 +211,30 @@ pub fn validate(
             .unwrap_or_default(),
         node_labels: found.labels_by_server(),
         name,
-    })
+    };
+    build::check_extensions(&valid).map_err(Invalid::Field)?;
+    claim_settings::check(&valid.pools, found).map_err(Invalid::Field)?;
+    Ok(valid)
+}
+
+/// A Cluster that runs the default image inherits the operator's pull Secrets, but is not restarted just to get them.
+fn pod_defaults(spec: &ClusterSpec, found: &Found, default_image: &str) -> PodDefaults {
+    let sets = found.stateful_sets.values();
+    let mut templates = sets.filter_map(|set| set.spec.as_ref()?.template.spec.as_ref());
+    let runs_without = templates.any(|pod| {
+        let image = pod
+            .containers
+            .first()
+            .and_then(|main| main.image.as_deref());
+        pod.image_pull_secrets.is_none() && image == Some(default_image)
+    });
+    let mut troubles = found.pods.values().filter_map(Trouble::of);
+    let needs_them = !runs_without || troubles.any(|one| matches!(one, Trouble::NoImage(_)));
+    let mut defaults = found.pod_defaults.clone();
+    if spec.image.is_some() || !spec.image_pull_secrets.is_empty() || !needs_them {
+        defaults.pull_secrets.clone_from(&spec.image_pull_secrets);
+    }
+    defaults
 }
 
 fn check_mqtt(spec: &ClusterSpec, brokers: u16) -> Result<(), Invalid> {
@@ -277,6 +313,7 @@ fn pools(spec: &ClusterSpec, cluster: &str, found: &Found) -> Result<Vec<ValidPo
         tolerations: spec.tolerations.clone(),
         resources: requirements(&base)?,
         template_size: template_size(found, cluster, &spec.storage),
+        template_annotations: claim_settings::template_annotations(found, cluster, &spec.storage),
         volume: volumes::least(&found.claims, cluster, spec.replicas, spec.storage.size),
         storage: spec.storage.clone(),
     }];
@@ -301,6 +338,11 @@ fn pools(spec: &ClusterSpec, cluster: &str, found: &Found) -> Result<Vec<ValidPo
                 .unwrap_or_else(|| spec.tolerations.clone()),
             resources: requirements(pool.resources.as_ref().unwrap_or(&base))?,
             template_size: template_size(found, &stateful_set, &storage),
+            template_annotations: claim_settings::template_annotations(
+                found,
+                &stateful_set,
+                &storage,
+            ),
             volume: volumes::least(&found.claims, &stateful_set, pool.replicas, storage.size),
             storage,
             stateful_set,

@@ -61,10 +61,11 @@ pub async fn reconcile<K: Topological>(
     topology.world.ready().await;
     let namespace = object.meta().namespace.clone().unwrap_or_default();
     let api: Api<K> = Api::namespaced(topology.context.client.clone(), &namespace);
+    let resource = object.clone().into_resource();
     let reconciliation = Reconciliation {
         topology: &topology,
         api,
-        resource: object.clone().into_resource(),
+        resource: reconcile::inherit(&topology.world, &resource).unwrap_or(resource),
         object,
     };
     match reconciliation.run().await {
@@ -201,6 +202,12 @@ impl<K: Topological> Reconciliation<'_, K> {
             ) if is_deleted => {
                 return Err(Obstacle::Gone);
             }
+            Err(error @ (NoCluster::NotFound { .. } | NoCluster::None { .. })) => {
+                return Err(Obstacle::Waiting {
+                    reason: "ReferenceNotUsable",
+                    message: error.to_string(),
+                });
+            }
             Err(error) => {
                 return Err(Obstacle::Stalled {
                     reason: "ReferenceNotUsable",
@@ -239,17 +246,22 @@ impl<K: Topological> Reconciliation<'_, K> {
         site.map(|site| Site::Cluster(Box::new(cluster), site))
     }
 
-    /// What an account that is not known means.
+    /// What an account that is not known means, or a Stream that a Consumer would take it from.
     fn no_account(&self) -> Obstacle {
         let namespace = self.resource.id().namespace;
         let points = self.resource.target().0;
         let id = points.map(|points| reconcile::account_id(&namespace, points));
-        let message = match id {
+        let message = match id.or_else(|| reconcile::stream_id(&self.resource)) {
             Some(id) if self.topology.world.has(&id) => {
                 format!("{id} cannot be parsed; correct it")
             }
             _ if self.resource.is_deleted() => return Obstacle::Gone,
-            Some(id) => format!("{id} does not exist; create it or correct the reference"),
+            Some(id) => {
+                return Obstacle::Waiting {
+                    reason: "ReferenceNotUsable",
+                    message: format!("{id} does not exist; create it or correct the reference"),
+                };
+            }
             None => "neither accountRef nor connection is set; set one of them".to_owned(),
         };
         Obstacle::Stalled {

@@ -111,7 +111,7 @@ async fn what_is_said_once_is_not_written_again() {
 }
 
 #[tokio::test]
-async fn references_that_lead_nowhere_wait_for_a_person() {
+async fn references_that_lead_nowhere_wait_without_stalling() {
     let kubernetes = Kubernetes::default();
     let stream = document("Stream", "orders", "accountRef: {name: shop}");
     kubernetes.put(STREAM, stream);
@@ -121,6 +121,10 @@ async fn references_that_lead_nowhere_wait_for_a_person() {
         .expect("nothing to try again");
     let (reason, message) = ready(&kubernetes, STREAM);
     assert_eq!(reason, "ReferenceNotUsable");
+    let stream: Stream =
+        serde_json::from_value(kubernetes.get(STREAM).expect("it is there")).expect("a Stream");
+    let sync = stream.status.expect("a status").sync;
+    assert!(sync.is_true(api::status::RECONCILING) && !sync.is_true(api::status::STALLED));
     assert!(
         message.contains("Account/shop/shop does not exist"),
         "{message}"

@@ -157,7 +157,8 @@ impl World {
             leaving.count()
         }
         let belongs = |resource: &Resource| {
-            let (points, _) = resource.target();
+            let inherited = reconcile::inherit(self, resource);
+            let (points, _) = inherited.as_ref().unwrap_or(resource).target();
             let belongs =
                 |points: &AccountRef| account_id(&resource.id().namespace, points) == *account;
             points.is_some_and(belongs)

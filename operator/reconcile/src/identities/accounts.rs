@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::account::ExchangeType;
 use api::cluster::NamespaceQuota;
 use api::{AccountStatus, DeletionPolicy, FieldDiff, ResourceId};
 use identity::jwt::{AccountClaims, Generic, GenericClaims, Import, OperatorLimits};
@@ -12,14 +13,14 @@ use super::claims::{differences, hash};
 use super::imports::{Applicant, Decision, decide};
 use super::ledger::Ledger;
 use super::signing::Ring;
-use super::{Error, Registry, access, authorization, quota, signing, usage};
+use super::{Error, Registry, access, authorization, quota, retained, signing, usage};
 use crate::bootstrap::{RootsError, load, load_or_make};
 use crate::broker::Caller;
 use crate::dereference::AccountPlace;
 use crate::keys::{Entry, Secret};
 use crate::report::Action;
 use crate::status::Verdict;
-use crate::validate::{Exporter, ValidatedAccount};
+use crate::validate::{Approval, Exporter, ValidatedAccount, export_kind};
 
 /// How it went, with what is known about the account.
 pub(crate) struct Reconciled {
@@ -101,7 +102,7 @@ async fn try_reconcile(
     claims.body = wanted.claims.clone();
     registry.name_resource(&mut claims, id);
     let served = earlier.served.as_ref();
-    let mut refusal = add_imports(registry, id, &mut claims, imports, served).await?;
+    let (mut refusal, unexported) = add_imports(registry, id, &mut claims, imports, served).await?;
     if let Some(quota) = &quota {
         let account = (id, &key, served);
         refusal =
@@ -137,7 +138,10 @@ async fn try_reconcile(
     };
     let signer = ring.signer(known_to_servers);
     Ok(Reconciled {
-        verdict: refusal.unwrap_or_else(|| judged_by_authorization(verdict, without_key)),
+        verdict: refusal.unwrap_or_else(|| match judged_by_authorization(verdict, without_key) {
+            verdict @ (Verdict::Synced | Verdict::Changed(_)) => unexported.unwrap_or(verdict),
+            verdict => verdict,
+        }),
         limits: known_to_servers.map(|claims| claims.body.limits.clone()),
         diff,
         status: AccountStatus {
@@ -149,28 +153,44 @@ async fn try_reconcile(
     })
 }
 
-/// Adds the imports that their exporters allow. Returns the first refusal.
+/// Adds the imports that their exporters allow. Returns the first refusal, and the first import that nothing exports.
 async fn add_imports(
     registry: Registry<'_>,
     id: &ResourceId,
     claims: &mut AccountClaims,
     imports: Vec<Import>,
     served: Option<&AccountClaims>,
-) -> Result<Option<Verdict>, Error> {
+) -> Result<(Option<Verdict>, Option<Verdict>), Error> {
     let applicant = Applicant {
         id,
         key: &claims.subject,
         existing: served.map_or(&[], |served| &served.body.imports),
     };
-    let mut refusal = None;
+    let (mut refusal, mut dormant) = (None, None);
     for import in imports {
         match decide(registry, applicant, &import).await? {
             Decision::Allowed => claims.body.imports.push(import),
-            Decision::Dormant => {}
+            Decision::Dormant => dormant = dormant.or(Some(import)),
             Decision::Refused(why) => refusal = refusal.or(Some(why)),
         }
     }
-    Ok(refusal.map(|why| Verdict::stalled("ReferenceNotUsable", &why)))
+    let mut unexported = None;
+    if let Some(import) = dormant {
+        let exporter = registry.resource_of(&import.account).await?;
+        let exporter = exporter.map_or_else(
+            || format!("account {}", import.account),
+            |id| id.to_string(),
+        );
+        let is_service = import.r#type == export_kind(ExchangeType::Service);
+        let message = format!(
+            "{exporter} has no export of type {} that covers {}; add one, or correct the import's subject or type",
+            if is_service { "Service" } else { "Stream" },
+            import.subject
+        );
+        unexported = Some(Verdict::waiting("ExportNotFound", &message));
+    }
+    let refusal = refusal.map(|why| Verdict::stalled("ReferenceNotUsable", &why));
+    Ok((refusal, unexported))
 }
 
 /// Lowers the limits to what is left of the namespace's quota. Returns a refusal if they did not fit.
@@ -271,9 +291,16 @@ async fn imports(registry: Registry<'_>, wanted: &ValidatedAccount) -> Result<Im
 }
 
 /// Does to the servers what the deletion of an account asks for.
-pub(crate) async fn delete(registry: Registry<'_>, wanted: &ValidatedAccount) -> Verdict {
+pub(crate) async fn delete(
+    registry: Registry<'_>,
+    wanted: &ValidatedAccount,
+    approval: &Approval,
+) -> Verdict {
     if wanted.policies.deletion == DeletionPolicy::Retain || !wanted.may_change(false) {
         return Verdict::Gone(None);
+    }
+    if let Some(held) = retained::hold_deletion(registry, &wanted.place, approval).await {
+        return held;
     }
     match try_delete(registry, wanted).await {
         Ok(action) => Verdict::Gone(action),

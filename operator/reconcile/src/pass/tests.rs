@@ -1,6 +1,7 @@
 //! Whole passes against a broker that exists in memory only.
 
 mod broker;
+mod causes;
 mod keys;
 mod passwords;
 mod revocation;

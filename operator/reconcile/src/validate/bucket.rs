@@ -58,7 +58,7 @@ fn config(bucket: &KVBucket, name: &str) -> Result<Config, Invalid> {
     config.set("placement", placement(spec.placement.as_ref()));
     config.set("max_consumers", -1);
     config.set("max_msgs", -1);
-    config.set("max_bytes", bytes(spec.max_bytes));
+    config.set("max_bytes", bytes(spec.size_limit()));
     config.set("max_age", nanos(spec.ttl));
     config.set(
         "max_msg_size",

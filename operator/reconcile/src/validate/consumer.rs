@@ -19,6 +19,11 @@ pub(super) fn validate(consumer: &Consumer, to: References) -> Result<ValidatedA
     let stream = to
         .stream
         .ok_or_else(|| invalid("streamRef", "is required"))?;
+    if stream.contains('.') {
+        let message =
+            format!("{stream:?} is not a valid stream name; set a name without dots in the Stream");
+        return Err(invalid("streamRef", message));
+    }
     Ok(ValidatedAsset {
         id: resource.id(),
         place: to.place,

@@ -44,7 +44,7 @@ fn config(store: &ObjectStore, name: &str) -> Result<Config, Invalid> {
     config.set("num_replicas", spec.replicas);
     config.set("placement", placement(spec.placement.as_ref()));
     config.set("max_msgs", -1);
-    config.set("max_bytes", bytes(spec.max_bytes));
+    config.set("max_bytes", bytes(spec.size_limit()));
     config.set("max_age", nanos(spec.ttl));
     config.set("discard", "new");
     config.set("deny_delete", false);

@@ -22,6 +22,13 @@ pub(super) fn validate(stream: &Stream, to: References) -> Result<ValidatedAsset
             "is reserved for the brokers' MQTT sessions; choose another",
         ));
     }
+    if stream.stream_name().contains('.') {
+        let message = format!(
+            "{:?} is not a valid stream name; set a name without dots",
+            stream.stream_name()
+        );
+        return Err(invalid("name", message));
+    }
     let resource = Resource::Stream(Box::new(stream.clone()));
     Ok(ValidatedAsset {
         id: resource.id(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use api::cluster::{Expose, host_of};
+use api::cluster::{Expose, KeyType, host_of};
 
 use super::super::certificates::Listener;
 use super::super::issue::{Certificate, CertificateSpec, PrivateKey};
@@ -30,17 +30,30 @@ fn certificate(cluster: &ValidCluster, listener: Listener) -> Option<Certificate
         .into_iter()
         .partition(|host| host.parse::<IpAddr>().is_ok());
     let usages = ["digital signature", "server auth", "client auth"];
+    let settings = cluster.spec.issued_certificates.clone().unwrap_or_default();
+    let (algorithm, size) = match settings.key_type {
+        KeyType::Ecdsa256 => ("ECDSA", 256),
+        KeyType::Ecdsa384 => ("ECDSA", 384),
+        KeyType::Rsa2048 => ("RSA", 2048),
+        KeyType::Rsa3072 => ("RSA", 3072),
+        KeyType::Rsa4096 => ("RSA", 4096),
+    };
+    // In the form in which Go writes a duration, so that it is read back unchanged.
+    let seconds = settings.duration.map(|duration| duration.as_secs());
+    let duration = seconds.map(|s| format!("{}h{}m{}s", s / 3600, s / 60 % 60, s % 60));
     Some(Certificate {
         metadata: metadata::owned(cluster, &name),
         spec: CertificateSpec {
             secret_name: name,
+            common_name: settings.common_name,
+            duration,
             dns_names,
             ip_addresses: addresses,
             // Servers show theirs to each other, and the operator shows that of the clients' listener.
             usages: usages.map(str::to_owned).to_vec(),
             private_key: PrivateKey {
-                algorithm: "ECDSA".to_owned(),
-                size: 256,
+                algorithm: algorithm.to_owned(),
+                size,
                 rotation_policy: "Always".to_owned(),
             },
             issuer_ref: Some(issuer.clone()),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::networking::v1::{
-    NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
+    IPBlock, NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
     NetworkPolicySpec,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -12,6 +12,14 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::super::names;
 use super::super::validate::ValidCluster;
 use super::metadata;
+
+/// Istio's ambient mode tunnels all traffic to this port.
+const AMBIENT_TUNNEL_PORT: i32 = 15008;
+/// It also rewrites the source of kubelet probes to these.
+const AMBIENT_PROBE_SOURCES: [&str; 2] = [
+    "169.254.7.127/32",
+    "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128",
+];
 
 pub fn network_policy(cluster: &ValidCluster) -> NetworkPolicy {
     let said = &cluster.spec.network_policy;
@@ -51,6 +59,17 @@ pub fn network_policy(cluster: &ValidCluster) -> NetworkPolicy {
     }
     if cluster.spec.gateway.is_some() {
         rules.push(rule(names::GATEWAY_PORT, peers(&said.gateways_from)));
+    }
+    if said.ambient_mesh {
+        let probes = AMBIENT_PROBE_SOURCES.map(|cidr| NetworkPolicyPeer {
+            ip_block: Some(IPBlock {
+                cidr: cidr.to_owned(),
+                except: None,
+            }),
+            ..NetworkPolicyPeer::default()
+        });
+        rules.push(rule(AMBIENT_TUNNEL_PORT, None));
+        rules.push(rule(names::MONITOR_PORT, Some(probes.into())));
     }
     NetworkPolicy {
         metadata: metadata::owned(cluster, &cluster.name),

@@ -87,6 +87,10 @@ fn exposed(
         metadata,
         spec: Some(ServiceSpec {
             type_: Some(expose.type_.as_str().to_owned()),
+            ip_family_policy: cluster
+                .spec
+                .ip_family_policy
+                .map(|policy| policy.as_str().to_owned()),
             load_balancer_class: expose.load_balancer_class.clone(),
             load_balancer_source_ranges: (!ranges.is_empty()).then(|| ranges.clone()),
             // Said also where it is the default: it would otherwise stay what it was.
@@ -125,6 +129,9 @@ fn port(name: &str, number: i32) -> ServicePort {
         name: Some(name.to_owned()),
         port: number,
         protocol: Some("TCP".to_owned()),
+        // The server speaks first, which hangs a mesh that sniffs the protocol. The monitoring port is read by pod
+        // address, which meshes route only for TCP. WebSocket is left to detection: ingresses may reject `tcp`.
+        app_protocol: (name != "websocket").then(|| "tcp".to_owned()),
         target_port: Some(IntOrString::String(name.to_owned())),
         ..ServicePort::default()
     }

@@ -8,12 +8,11 @@ use k8s_openapi::api::apps::v1::{
     StatefulSetUpdateStrategy,
 };
 use k8s_openapi::api::core::v1::{
-    Affinity, Capabilities, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction,
-    KeyToPath, Lifecycle, LifecycleHandler, LocalObjectReference, ObjectFieldSelector,
-    PersistentVolumeClaim, PersistentVolumeClaimSpec, PodAffinityTerm, PodAntiAffinity,
-    PodSecurityContext, PodSpec, PodTemplateSpec, Probe, SeccompProfile, SecretVolumeSource,
-    SecurityContext, SleepAction, TopologySpreadConstraint, Volume, VolumeMount,
-    VolumeResourceRequirements, WeightedPodAffinityTerm,
+    Affinity, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, KeyToPath, Lifecycle,
+    LifecycleHandler, ObjectFieldSelector, PersistentVolumeClaim, PersistentVolumeClaimSpec,
+    PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe, SecretVolumeSource,
+    SleepAction, TopologySpreadConstraint, Volume, VolumeMount, VolumeResourceRequirements,
+    WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -24,9 +23,11 @@ use super::super::names;
 use super::super::scale::SERVERS_ANNOTATION;
 use super::super::validate::{ValidCluster, ValidPool};
 use super::metadata;
+use crate::cluster::apply::hash;
+use crate::pod;
 
-/// The user of the image.
-const USER: i64 = 65532;
+/// On pods: a hash of the ServiceAccount's annotations. Workload identity webhooks read those only when a pod is created.
+const IDENTITY_ANNOTATION: &str = "weir.dev/service-account";
 const GRACE_PERIOD_S: u16 = 60;
 /// New connections stop coming before the server is told to stop.
 const PRE_STOP_S: i64 = 2;
@@ -84,6 +85,7 @@ fn claim(cluster: &ValidCluster, pool: &ValidPool) -> PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(names::DATA_VOLUME.to_owned()),
             labels: Some(names::pool_selector(&cluster.name, &pool.name)),
+            annotations: pool.template_annotations.clone(),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {
@@ -104,48 +106,62 @@ fn template(
     pool: &ValidPool,
     labels: BTreeMap<String, String>,
 ) -> PodTemplateSpec {
-    let spec = &cluster.spec;
-    let more = spec.pod_template.clone().unwrap_or_default();
-    let mut all_labels = more.labels.clone();
+    let more = cluster.spec.pod_template.clone().unwrap_or_default();
+    let mut all_labels = more.labels;
     all_labels.extend(labels);
-    let annotations = Some(more.annotations.clone()).filter(|annotations| !annotations.is_empty());
-    let grace = more
-        .termination_grace_period_seconds
-        .unwrap_or(GRACE_PERIOD_S);
-    let secrets = spec.image_pull_secrets.iter();
-    let secrets: Vec<_> = secrets
-        .map(|name| LocalObjectReference { name: name.clone() })
-        .collect();
+    let mut annotations = more.annotations;
+    if !more.service_account_annotations.is_empty() {
+        let identity = hash(&more.service_account_annotations);
+        annotations.insert(IDENTITY_ANNOTATION.to_owned(), identity);
+    }
+    let mut pod = pod(cluster, pool);
+    // `check_extensions` has seen the error.
+    cluster.extensions.apply(&mut pod).ok();
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(all_labels),
-            annotations,
+            annotations: Some(annotations).filter(|annotations| !annotations.is_empty()),
             ..ObjectMeta::default()
         }),
-        spec: Some(PodSpec {
-            service_account_name: Some(cluster.name.clone()),
-            automount_service_account_token: Some(false),
-            enable_service_links: Some(false),
-            image_pull_secrets: some(secrets),
-            priority_class_name: more.priority_class_name.clone(),
-            termination_grace_period_seconds: Some(i64::from(grace)),
-            node_selector: Some(pool.node_selector.clone()).filter(|labels| !labels.is_empty()),
-            tolerations: some(pool.tolerations.clone()),
-            affinity: Some(apart(cluster, &more)),
-            topology_spread_constraints: some(spread(cluster, &more)),
-            security_context: Some(PodSecurityContext {
-                run_as_non_root: Some(true),
-                run_as_user: Some(USER),
-                run_as_group: Some(USER),
-                fs_group: Some(USER),
-                fs_group_change_policy: Some("OnRootMismatch".to_owned()),
-                seccomp_profile: Some(seccomp()),
-                ..PodSecurityContext::default()
-            }),
-            containers: vec![container(cluster, pool)],
-            volumes: Some(volumes(cluster)),
-            ..PodSpec::default()
-        }),
+        spec: Some(pod),
+    }
+}
+
+/// Fails if `podTemplate` uses a name or path that the operator does.
+pub fn check_extensions(cluster: &ValidCluster) -> Result<(), String> {
+    let Some(pool) = cluster.pools.first() else {
+        return Ok(());
+    };
+    let mut pod = pod(cluster, pool);
+    // The StatefulSet controller adds this one.
+    pod.volumes.get_or_insert_default().push(Volume {
+        name: names::DATA_VOLUME.to_owned(),
+        ..Volume::default()
+    });
+    cluster.extensions.apply(&mut pod)
+}
+
+/// A broker's pod without the user's extensions.
+fn pod(cluster: &ValidCluster, pool: &ValidPool) -> PodSpec {
+    let more = cluster.spec.pod_template.clone().unwrap_or_default();
+    let grace = more
+        .termination_grace_period_seconds
+        .unwrap_or(GRACE_PERIOD_S);
+    PodSpec {
+        service_account_name: Some(cluster.name.clone()),
+        automount_service_account_token: Some(false),
+        enable_service_links: Some(false),
+        image_pull_secrets: cluster.pod_defaults.pull_secrets(),
+        priority_class_name: more.priority_class_name.clone(),
+        termination_grace_period_seconds: Some(i64::from(grace)),
+        node_selector: Some(pool.node_selector.clone()).filter(|labels| !labels.is_empty()),
+        tolerations: some(pool.tolerations.clone()),
+        affinity: Some(apart(cluster, &more)),
+        topology_spread_constraints: some(spread(cluster, &more)),
+        security_context: Some(cluster.pod_defaults.security_context()),
+        containers: vec![container(cluster, pool)],
+        volumes: Some(volumes(cluster)),
+        ..PodSpec::default()
     }
 }
 
@@ -191,17 +207,7 @@ fn container(cluster: &ValidCluster, pool: &ValidPool) -> Container {
             }),
             ..Lifecycle::default()
         }),
-        security_context: Some(SecurityContext {
-            allow_privilege_escalation: Some(false),
-            read_only_root_filesystem: Some(true),
-            run_as_non_root: Some(true),
-            capabilities: Some(Capabilities {
-                drop: Some(vec!["ALL".to_owned()]),
-                ..Capabilities::default()
-            }),
-            seccomp_profile: Some(seccomp()),
-            ..SecurityContext::default()
-        }),
+        security_context: Some(pod::container_security_context()),
         volume_mounts: Some(mounts(cluster)),
         ..Container::default()
     }
@@ -368,13 +374,6 @@ fn all_servers(cluster: &ValidCluster) -> LabelSelector {
     LabelSelector {
         match_labels: Some(names::selector(&cluster.name)),
         ..LabelSelector::default()
-    }
-}
-
-fn seccomp() -> SeccompProfile {
-    SeccompProfile {
-        type_: "RuntimeDefault".to_owned(),
-        ..SeccompProfile::default()
     }
 }
 

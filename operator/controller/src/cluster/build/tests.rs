@@ -5,6 +5,7 @@ mod certificates;
 mod config;
 mod listeners;
 mod mqtt;
+mod platform;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -72,6 +73,7 @@ pub fn found() -> Found {
         }),
         issuance: issuance(json!([{"type": "Ready", "status": "True"}])),
         links: Default::default(),
+        pod_defaults: Default::default(),
         stateful_sets: BTreeMap::new(),
         members: Vec::new(),
         pods: BTreeMap::new(),

@@ -161,3 +161,22 @@ fn too_few_servers_for_a_quorum_are_restarted_one_after_the_other() {
     servers[1].outdated = false;
     waits_for(&servers, 1);
 }
+
+#[test]
+fn pods_with_a_failing_sidecar_are_replaced_one_by_one() {
+    let mut servers = three();
+    for server in &mut servers {
+        server.pod = PodState::Starting;
+        server.trouble = Some(Trouble::Container {
+            name: "logs".to_owned(),
+            why: "CrashLoopBackOff".to_owned(),
+        });
+    }
+    assert_eq!(decided(&servers), restart(0));
+    (servers[0].outdated, servers[0].trouble) = (false, None);
+    waits_for(&servers, 0);
+    servers[0].pod = PodState::Ready;
+    assert_eq!(decided(&servers), restart(1));
+    servers[1].reliance = Some(Reliance::default());
+    waits_for(&servers, 1);
+}

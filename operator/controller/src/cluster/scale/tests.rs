@@ -12,6 +12,7 @@ use api::cluster::ScaleDownPolicy;
 
 fn cluster(replicas: u16) -> ValidCluster {
     let pool = ValidPool {
+        template_annotations: None,
         name: "default".into(),
         stateful_set: "shop".into(),
         replicas,
@@ -24,6 +25,8 @@ fn cluster(replicas: u16) -> ValidCluster {
         template_size: "1Gi".into(),
     };
     ValidCluster {
+        extensions: Default::default(),
+        pod_defaults: Default::default(),
         name: "shop".into(),
         namespace: "default".into(),
         owner: Default::default(),

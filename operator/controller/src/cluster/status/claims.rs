@@ -208,8 +208,9 @@ fn apart(situation: &Situation<'_>) -> Claim {
         };
         if let Some(other) = nodes.insert(node, &server.name) {
             let message = format!(
-                "brokers {other} and {} share node {node}, so one node failure stops both: add nodes; set \
-                 podTemplate.onePerNode to require a separate node for each broker",
+                "brokers {other} and {} share node {node}, so one node failure stops both: one needs a free node that \
+                 its volume can reach, and then moves by itself (update.respread) or with `kubectl weir rebalance`; \
+                 podTemplate.onePerNode forbids sharing",
                 server.name
             );
             return Claim::new(SERVERS_APART, false, "NodeShared", message);
@@ -312,6 +313,16 @@ fn no_image(situation: &Situation<'_>) -> Option<Claim> {
         server.because()
     );
     is_seen(situation).then(|| Claim::new(STALLED, true, "ImageNotFetched", message))
+}
+
+/// A pod that is rejected, or a broker that keeps running out of memory.
+fn cannot_run(situation: &Situation<'_>) -> Option<Claim> {
+    let mut current = situation.servers.iter().filter(|server| !server.outdated);
+    current.find_map(|server| {
+        let reason = server.trouble.as_ref()?.stalls()?;
+        let message = format!("broker {} is not ready{}", server.name, server.because());
+        Some(Claim::new(STALLED, true, reason, message))
+    })
 }
 
 fn resizing(situation: &Situation<'_>) -> Claim {
@@ -424,7 +435,7 @@ fn stalled(
     if let Some(full) = full_volume(situation.servers, STALLED, true) {
         return full;
     }
-    if let Some(missing) = no_image(situation) {
+    if let Some(missing) = no_image(situation).or_else(|| cannot_run(situation)) {
         return missing;
     }
     if let Some(why) = &situation.not_growing {

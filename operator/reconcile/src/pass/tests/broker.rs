@@ -17,6 +17,8 @@ pub(super) struct FakeBroker {
     is_reachable: AtomicBool,
     /// Whether updates are acknowledged and not applied.
     pub(super) drops_updates: AtomicBool,
+    /// How many messages every listed stream has.
+    pub(super) messages: AtomicUsize,
     pushes: AtomicUsize,
     requests: AtomicUsize,
     claims: Mutex<BTreeMap<String, String>>,
@@ -30,6 +32,7 @@ impl FakeBroker {
             operator: operator.to_owned(),
             is_reachable: AtomicBool::new(true),
             drops_updates: AtomicBool::new(false),
+            messages: AtomicUsize::new(0),
             pushes: AtomicUsize::new(0),
             requests: AtomicUsize::new(0),
             claims: Mutex::default(),
@@ -123,7 +126,8 @@ impl FakeBroker {
     fn list(&self, offset: u64) -> Value {
         let configs = self.configs.lock();
         let streams = configs.iter().filter(|(name, _)| !name.contains('.'));
-        let infos = streams.map(|(_, config)| json!({"config": config, "state": {"messages": 0}}));
+        let state = json!({"messages": self.messages.load(Ordering::Relaxed)});
+        let infos = streams.map(|(_, config)| json!({"config": config, "state": state}));
         let infos: Vec<Value> = infos.collect();
         let page: Vec<&Value> = infos.iter().skip(offset as usize).take(2).collect();
         json!({"total": infos.len(), "offset": offset, "limit": 2, "streams": page})

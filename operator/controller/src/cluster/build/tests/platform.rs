@@ -1,0 +1,267 @@
+//! Pod templates, user IDs, meshes, registries, issuers and claims.
+
+use serde_json::Value;
+
+use super::*;
+use crate::cluster::claim_settings::{self, Obsolete};
+
+fn validated(spec: &str, found: &Found) -> Result<ValidCluster, Invalid> {
+    let mut cluster = fixture("minimal");
+    cluster.spec = serde_yaml::from_str(spec).expect("a spec");
+    validate(&cluster, found, IMAGE)
+}
+
+fn objects(spec: &str, found: &Found) -> super::super::Objects {
+    build(&validated(spec, found).expect("it is valid"), &Sizes::new()).objects
+}
+
+fn pod(spec: &str, found: &Found) -> Value {
+    json!(objects(spec, found).stateful_sets[0])["spec"]["template"]["spec"].take()
+}
+
+/// With the StatefulSet of a spec.
+fn running(spec: &str) -> Found {
+    let mut found = found();
+    let set = objects(spec, &found).stateful_sets.remove(0);
+    found.stateful_sets.insert("shop".to_owned(), set);
+    found
+}
+
+fn add_claim(found: &mut Found, annotations: Value, spec: Value) {
+    let claim =
+        json!({"metadata": {"name": "data-shop-0", "annotations": annotations}, "spec": spec});
+    let claim = serde_json::from_value(claim).expect("a claim");
+    found.claims.insert("data-shop-0".to_owned(), claim);
+}
+
+#[test]
+fn the_pod_template_extends_the_pod() {
+    let pod = pod(
+        "podTemplate:
+           env: [{name: AWS_CA_BUNDLE, value: /ca/ca.crt}]
+           envFrom: [{secretRef: {name: proxy}}]
+           volumes: [{name: ca, configMap: {name: ca}}]
+           volumeMounts: [{name: ca, mountPath: /ca}]
+           sidecars: [{name: logs, image: logs, resources: {limits: {cpu: 1}}}]
+           initContainers: [{name: prepare, image: tools}]
+           securityContext: {runAsUser: 1000}
+           containerSecurityContext: {seccompProfile: {type: Localhost, localhostProfile: weir}}
+           serviceAccountName: archive",
+        &found(),
+    );
+    for (path, expected) in [
+        ("/containers/0/env/0/name", json!("POD_NAME")),
+        ("/containers/0/env/1/name", json!("AWS_CA_BUNDLE")),
+        ("/containers/0/envFrom/0/secretRef/name", json!("proxy")),
+        ("/containers/0/volumeMounts/2/mountPath", json!("/ca")),
+        (
+            "/containers/0/securityContext/seccompProfile/type",
+            json!("Localhost"),
+        ),
+        (
+            "/containers/0/securityContext/readOnlyRootFilesystem",
+            json!(true),
+        ),
+        ("/containers/1/resources/limits/cpu", json!("1")),
+        ("/initContainers/0/name", json!("prepare")),
+        ("/volumes/1/name", json!("ca")),
+        ("/securityContext/runAsUser", json!(1000)),
+        ("/securityContext/fsGroup", json!(65532)),
+        ("/serviceAccountName", json!("archive")),
+        ("/automountServiceAccountToken", json!(false)),
+    ] {
+        assert_eq!(pod.pointer(path), Some(&expected), "{path}");
+    }
+}
+
+#[test]
+fn mistakes_in_the_pod_template_are_named() {
+    let found = found();
+    for (template, expected) in [
+        (
+            "sidecars: [{name: a, ports: [{containerPort: 1, nam: x}]}]",
+            "sidecars[0].ports[0].nam: unknown field",
+        ),
+        (
+            "securityContext: {runAsUser: me}",
+            "podTemplate.securityContext: invalid type",
+        ),
+        ("sidecars: [{name: broker}]", "container name \"broker\""),
+        ("sidecars: [{image: a}]", "container name is missing"),
+        (
+            "volumes: [{name: data, emptyDir: {}}]",
+            "volume name \"data\"",
+        ),
+        (
+            "volumeMounts: [{name: x, mountPath: /data}]",
+            "mountPath \"/data\"",
+        ),
+        ("env: [{name: POD_NAME, value: x}]", "env name \"POD_NAME\""),
+    ] {
+        let invalid =
+            validated(&format!("podTemplate: {{{template}}}"), &found).expect_err(template);
+        assert_eq!(invalid.reason(), "InvalidSpec");
+        assert!(invalid.to_string().contains(expected), "{invalid}");
+    }
+}
+
+#[test]
+fn ids_can_be_left_to_the_platform() {
+    let mut found = found();
+    let ids = |spec: &str, found: &Found| {
+        let context = &pod(spec, found)["securityContext"];
+        assert_eq!(context["runAsNonRoot"], true);
+        ["runAsUser", "runAsGroup", "fsGroup"].map(|id| context[id].as_i64())
+    };
+    assert_eq!(ids("podTemplate: {platformIds: true}", &found), [None; 3]);
+    found.pod_defaults.platform_ids = true;
+    assert_eq!(ids("{}", &found), [None; 3]);
+    assert_eq!(
+        ids("podTemplate: {platformIds: false}", &found),
+        [Some(65532); 3]
+    );
+}
+
+#[test]
+fn the_service_account_is_annotated_or_the_users() {
+    let found = found();
+    let with_role = |role: &str| {
+        objects(
+            &format!("podTemplate: {{serviceAccountAnnotations: {{role: {role}}}}}"),
+            &found,
+        )
+    };
+    let (first, second) = (with_role("a"), with_role("b"));
+    assert_eq!(
+        json!(first.service_account)["metadata"]["annotations"]["role"],
+        "a"
+    );
+    assert_ne!(first.stateful_sets[0].spec, second.stateful_sets[0].spec);
+    let existing = objects("podTemplate: {serviceAccountName: shop}", &found);
+    assert_eq!(existing.service_account, None);
+}
+
+#[test]
+fn pull_secrets_are_inherited_without_causing_a_restart() {
+    let secrets = |spec: &str, mut found: Found| {
+        found.pod_defaults.pull_secrets = vec!["chart".to_owned()];
+        pod(spec, &found)["imagePullSecrets"].take()
+    };
+    let inherited = json!([{"name": "chart"}]);
+    assert_eq!(secrets("{}", found()), inherited);
+    assert_eq!(
+        secrets("imagePullSecrets: [own]", found()),
+        json!([{"name": "own"}])
+    );
+    assert_eq!(secrets("image: other", found()), Value::Null);
+    assert_eq!(secrets("{}", running("{}")), Value::Null);
+    assert_eq!(secrets("{}", running("image: older")), inherited);
+    assert_eq!(
+        secrets("{}", running("imagePullSecrets: [chart]")),
+        inherited
+    );
+
+    let mut failing = running("{}");
+    let state = json!({"waiting": {"reason": "ErrImagePull"}});
+    let pod = json!({"status": {"containerStatuses": [{"name": "broker", "state": state}]}});
+    failing.pods.insert(
+        "shop-0".to_owned(),
+        serde_json::from_value(pod).expect("a pod"),
+    );
+    assert_eq!(secrets("{}", failing), inherited);
+}
+
+#[test]
+fn meshes_and_dual_stack_are_served() {
+    let spec = "{ipFamilyPolicy: PreferDualStack, networkPolicy: {ambientMesh: true}}";
+    let objects = objects(spec, &found());
+    let client = &json!(objects.client_service)["spec"];
+    assert_eq!(client["ipFamilyPolicy"], "PreferDualStack");
+    assert_eq!(client["ports"][0]["appProtocol"], "tcp");
+    assert_eq!(
+        json!(objects.servers_service)["spec"]["ports"][1]["appProtocol"],
+        "tcp"
+    );
+    let rules = &json!(objects.network_policy)["spec"]["ingress"];
+    assert_eq!(
+        rules[3],
+        json!({"ports": [{"port": 15008, "protocol": "TCP"}]})
+    );
+    assert_eq!(rules[4]["from"][0]["ipBlock"]["cidr"], "169.254.7.127/32");
+}
+
+#[test]
+fn certificates_can_suit_a_default_vault_role() {
+    let spec = "{listeners: {websocket: {tls: {issuerRef: {name: vault}}}}, \
+                issuedCertificates: {commonName: nats.example, keyType: RSA2048, duration: 30d}}";
+    let certificate = issued(&validated(spec, &found()).expect("it is valid"))
+        .remove(0)
+        .spec;
+    assert_eq!(certificate.common_name.as_deref(), Some("nats.example"));
+    assert_eq!(certificate.duration.as_deref(), Some("720h0m0s"));
+    let key = certificate.private_key;
+    assert_eq!((key.algorithm.as_str(), key.size), ("RSA", 2048));
+}
+
+#[test]
+fn claim_annotations_change_without_the_template() {
+    let mut found = running("storage: {annotations: {a: one, b: two}}");
+    let template = found.claim_template("shop").expect("a template").clone();
+    let mut annotations = json!(template.metadata.annotations);
+    assert_eq!(annotations["a"], "one");
+    annotations["foreign"] = "stays".into();
+    add_claim(&mut found, annotations, json!({}));
+    let patches = |spec: &str| {
+        let valid = validated(spec, &found).expect("it is valid");
+        assert_eq!(
+            valid.pools[0].template_annotations,
+            template.metadata.annotations
+        );
+        json!(claim_settings::annotation_patches(&valid.pools, &found))
+    };
+    assert_eq!(
+        patches("storage: {annotations: {a: one, b: two}}"),
+        json!([])
+    );
+    assert_eq!(
+        patches("storage: {annotations: {a: new}}"),
+        json!([["data-shop-0", {"a": "new", "b": null, "weir.dev/claim-annotations": "a"}]])
+    );
+    assert!(
+        validated(
+            "storage: {annotations: {pv.kubernetes.io/bind-completed: x}}",
+            &found
+        )
+        .is_err()
+    );
+}
+
+#[test]
+fn a_new_storage_class_replaces_only_what_holds_no_data() {
+    let corrected = "storage: {className: right}";
+    let next = |found: &Found| {
+        let valid = validated(corrected, found).expect("it is valid");
+        match claim_settings::obsolete(&valid.pools, found) {
+            Some(Obsolete::StatefulSet(_)) => "StatefulSet",
+            Some(Obsolete::Claim(_)) => "claim",
+            None => "nothing",
+        }
+    };
+    let bound = json!({"storageClassName": "wrong", "volumeName": "pv-1"});
+    let mut found = running("storage: {className: wrong}");
+    add_claim(&mut found, json!({}), bound.clone());
+    assert!(validated(corrected, &found).is_err());
+    add_claim(&mut found, json!({}), json!({"storageClassName": "wrong"}));
+    assert_eq!(next(&found), "StatefulSet");
+    found.stateful_sets.clear();
+    assert_eq!(next(&found), "claim");
+    let snapshot = json!({"kind": "VolumeSnapshot", "name": "nightly"});
+    for kept in [
+        bound,
+        json!({"dataSource": snapshot}),
+        json!({"storageClassName": "right"}),
+    ] {
+        add_claim(&mut found, json!({}), kept);
+        assert_eq!(next(&found), "nothing");
+    }
+}

@@ -1,0 +1,321 @@
+//! Evens out the number of stream replicas per broker, on request. Brokers balance leadership by themselves.
+//!
+//! A move names only the broker to leave; the meta leader picks the eligible one with the fewest replicas. So a replica
+//! is moved only if such a broker has at least two fewer, which makes every move an improvement.
+
+use std::collections::BTreeMap;
+
+use api::cluster::{Cluster, REBALANCE_ANNOTATION, RebalanceStatus};
+use kube::ResourceExt;
+use reconcile::RequestError;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::act::Acts;
+use super::dereference::Found;
+use super::fleet::Server;
+use super::validate::ValidCluster;
+use super::{names, observe, pages};
+
+/// Moves that may be refused in one reconciliation before the rebalance ends.
+const MAX_REFUSALS: usize = 16;
+const MOVE_IN_PROGRESS: u64 = 10124;
+const STREAMS_PAGE: &str = "/jsz?streams=true&config=true&limit=65536";
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Jsz {
+    account_details: Vec<AccountDetail>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct AccountDetail {
+    id: String,
+    stream_detail: Vec<StreamDetail>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StreamDetail {
+    name: String,
+    config: Config,
+    state: State,
+    cluster: Group,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Config {
+    num_replicas: usize,
+    placement: Option<Placement>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Placement {
+    tags: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct State {
+    bytes: u64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Group {
+    desired: Option<Value>,
+}
+
+/// Where replicas are.
+#[derive(Default)]
+struct Layout {
+    /// The tags of each broker.
+    brokers: BTreeMap<String, Vec<String>>,
+    /// By account and name.
+    streams: BTreeMap<(String, String), Stream>,
+    unique_tag: Option<String>,
+}
+
+#[derive(Default)]
+struct Stream {
+    holders: Vec<String>,
+    replicas: usize,
+    tags: Vec<String>,
+    bytes: u64,
+    is_moving: bool,
+}
+
+/// One replica that is to leave a broker.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Move<'a> {
+    pub account: &'a str,
+    pub stream: &'a str,
+    pub from: &'a str,
+}
+
+/// The rebalance that was requested and has not finished.
+pub fn pending(cluster: &Cluster) -> Option<RebalanceStatus> {
+    let request = cluster.annotations().get(REBALANCE_ANNOTATION)?;
+    let reported = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.rebalance.clone());
+    match reported.filter(|reported| reported.request == *request) {
+        Some(reported) => (!reported.done).then_some(reported),
+        None => Some(RebalanceStatus {
+            request: request.clone(),
+            ..RebalanceStatus::default()
+        }),
+    }
+}
+
+/// Starts the next move, unless one is under way. All brokers must be ready.
+pub async fn advance(
+    acts: &Acts<'_>,
+    cluster: &ValidCluster,
+    found: &Found,
+    servers: &[Server],
+    mut progress: RebalanceStatus,
+) -> RebalanceStatus {
+    progress.message = match Layout::read(cluster, found, servers).await {
+        Ok(layout) => step(acts, &layout, &mut progress).await,
+        Err(why) => why,
+    };
+    progress
+}
+
+async fn step(acts: &Acts<'_>, layout: &Layout, progress: &mut RebalanceStatus) -> String {
+    let is_moving = |stream: &Stream| stream.is_moving || stream.holders.len() != stream.replicas;
+    if let Some(((_, name), _)) = layout.streams.iter().find(|(_, stream)| is_moving(stream)) {
+        return format!("waiting for the replicas of stream {name} to move");
+    }
+    let loads = layout.loads();
+    // A broker that lacks space is passed over, so that replicas could otherwise move in circles.
+    let moves_left = loads
+        .values()
+        .sum::<usize>()
+        .saturating_sub(progress.steps as usize);
+    let mut refusal = String::new();
+    for one in layout.moves().iter().take(MAX_REFUSALS.min(moves_left)) {
+        match acts.move_replica(one).await {
+            Ok(()) => {
+                progress.steps += 1;
+                return format!("moving stream {} off broker {}", one.stream, one.from);
+            }
+            Err(error @ RequestError::Refused { error_code, .. })
+                if error_code != MOVE_IN_PROGRESS && !error.is_transient() =>
+            {
+                refusal = format!("; stream {} cannot move: {error}", one.stream);
+            }
+            Err(error) => return format!("waiting to move stream {}: {error}", one.stream),
+        }
+    }
+    progress.done = true;
+    let loads: Vec<String> = loads
+        .iter()
+        .map(|(name, count)| format!("{name} {count}"))
+        .collect();
+    format!("replicas per broker: {}{refusal}", loads.join(", "))
+}
+
+impl Layout {
+    async fn read(
+        cluster: &ValidCluster,
+        found: &Found,
+        servers: &[Server],
+    ) -> Result<Layout, String> {
+        let mut layout = Layout {
+            unique_tag: cluster.spec.jetstream.unique_tag.clone(),
+            ..Layout::default()
+        };
+        for server in servers {
+            let name = &server.name;
+            let address = found.pods.get(name).and_then(observe::address);
+            let address = address.ok_or_else(|| format!("waiting for broker {name}"))?;
+            let page = pages::read::<Jsz>(address, names::MONITOR_PORT as u16, STREAMS_PAGE, 200);
+            let page = page
+                .await
+                .map_err(|error| format!("cannot list the streams of broker {name}: {error}"))?;
+            let pool = cluster.pools.iter().find(|pool| pool.name == server.pool);
+            let tags = pool
+                .map(|pool| cluster.tags(pool, name))
+                .unwrap_or_default();
+            layout.add(name, tags, page);
+        }
+        Ok(layout)
+    }
+
+    fn add(&mut self, broker: &str, tags: Vec<String>, page: Jsz) {
+        self.brokers.insert(broker.to_owned(), tags);
+        for account in page.account_details {
+            for detail in account.stream_detail {
+                let stream = self
+                    .streams
+                    .entry((account.id.clone(), detail.name))
+                    .or_default();
+                stream.holders.push(broker.to_owned());
+                stream.replicas = detail.config.num_replicas.max(1);
+                stream.tags = detail.config.placement.unwrap_or_default().tags;
+                stream.bytes = stream.bytes.max(detail.state.bytes);
+                stream.is_moving |= detail.cluster.desired.is_some();
+            }
+        }
+    }
+
+    fn loads(&self) -> BTreeMap<&str, usize> {
+        let mut loads: BTreeMap<&str, usize> =
+            self.brokers.keys().map(|name| (name.as_str(), 0)).collect();
+        for holder in self.streams.values().flat_map(|stream| &stream.holders) {
+            *loads.entry(holder).or_default() += 1;
+        }
+        loads
+    }
+
+    /// All moves that help: those off the fullest broker first, and of these the smallest stream.
+    fn moves(&self) -> Vec<Move<'_>> {
+        let loads = self.loads();
+        let mut moves = Vec::new();
+        for ((account, name), stream) in &self.streams {
+            for from in &stream.holders {
+                let load = loads.get(from.as_str()).copied().unwrap_or_default();
+                let helps =
+                    |(to, its): (&&str, &usize)| its + 2 <= load && self.may_take(to, stream, from);
+                if loads.iter().any(helps) {
+                    let one = Move {
+                        account,
+                        stream: name,
+                        from,
+                    };
+                    moves.push(((std::cmp::Reverse(load), stream.bytes), one));
+                }
+            }
+        }
+        moves.sort_by_key(|(rank, _)| *rank);
+        moves.into_iter().map(|(_, one)| one).collect()
+    }
+
+    /// The brokers' placement rules, except free space.
+    fn may_take(&self, to: &str, stream: &Stream, from: &str) -> bool {
+        let tags = |broker: &str| self.brokers.get(broker).into_iter().flatten();
+        let has = |tag: &str| tags(to).any(|own| own.eq_ignore_ascii_case(tag));
+        let matches = |tag: &String| {
+            tag.strip_prefix('!')
+                .map_or_else(|| has(tag), |tag| !has(tag))
+        };
+        let is_apart = |prefix: &String| {
+            let value = |broker: &str| {
+                tags(broker)
+                    .find(|tag| tag.starts_with(prefix))
+                    .map(|tag| tag.to_lowercase())
+            };
+            let mut staying = stream.holders.iter().filter(|holder| *holder != from);
+            value(to).is_some() && staying.all(|holder| value(holder) != value(to))
+        };
+        !stream.holders.iter().any(|holder| holder == to)
+            && !has("!jetstream")
+            && stream.tags.iter().all(matches)
+            && self.unique_tag.as_ref().is_none_or(is_apart)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Brokers with a tag and their streams. Stream `SSD` asks for the tag `ssd`; longer names are larger streams.
+    fn layout(brokers: &[(&str, &str, &[&str])]) -> Layout {
+        let mut layout = Layout::default();
+        for (broker, tag, streams) in brokers {
+            let detail = |name: &&str| {
+                let placement = name.starts_with("SSD").then(|| json!({"tags": ["ssd"]}));
+                json!({"name": name, "config": {"placement": placement}, "state": {"bytes": name.len()}})
+            };
+            let details: Vec<Value> = streams.iter().map(detail).collect();
+            let page = json!({"account_details": [{"id": "A", "stream_detail": details}]});
+            layout.add(
+                broker,
+                vec![(*tag).to_owned()],
+                serde_json::from_value(page).expect("a page"),
+            );
+        }
+        layout
+    }
+
+    fn first(layout: &Layout) -> Option<(&str, &str)> {
+        layout.moves().first().map(|one| (one.stream, one.from))
+    }
+
+    #[test]
+    fn the_smallest_stream_leaves_the_fullest_broker() {
+        let uneven = layout(&[
+            ("a", "", &["X", "Y"]),
+            ("b", "", &["LARGE", "SM", "LARGER"]),
+            ("c", "", &[]),
+        ]);
+        assert_eq!(first(&uneven), Some(("SM", "b")));
+        assert_eq!(
+            first(&layout(&[("a", "", &["X", "Y"]), ("b", "", &["Z"])])),
+            None
+        );
+    }
+
+    #[test]
+    fn nothing_moves_against_placement_rules() {
+        let tagged = |tag| layout(&[("a", "ssd", &["SSD1", "SSD2"]), ("b", tag, &[])]);
+        assert_eq!(first(&tagged("hdd")), None);
+        assert_eq!(first(&tagged("SSD")), Some(("SSD1", "a")));
+        let mut zones = layout(&[
+            ("a", "zone:1", &["X", "Y"]),
+            ("b", "zone:2", &["X", "Y"]),
+            ("c", "zone:2", &[]),
+        ]);
+        zones.unique_tag = Some("zone:".to_owned());
+        assert!(zones.moves().iter().all(|one| one.from == "b"));
+        assert_eq!(zones.moves().len(), 2);
+    }
+}
