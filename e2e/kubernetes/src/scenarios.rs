@@ -1,5 +1,6 @@
 //! What is shown, in order. Later scenarios use what earlier ones made.
 
+mod chart;
 mod credentials;
 mod full_volume;
 mod gitops;
@@ -11,6 +12,7 @@ mod losses;
 mod monitoring;
 mod mqtt;
 mod placement;
+mod platform;
 mod plugin;
 mod pools;
 mod refusals;
@@ -98,6 +100,22 @@ impl Suite {
 const RECOVERY: &[Scenario] = &[
     // First, because the others need the operator.
     needed("install", |world| Box::pin(install::cluster_wide(world))),
+    shown("chart values", |world| Box::pin(chart::values(world))),
+    shown("chart applied with kubectl", |world| {
+        Box::pin(chart::applied_with_kubectl(world))
+    }),
+    shown("platform assigns IDs", |world| {
+        Box::pin(platform::assigned_ids(world))
+    }),
+    shown("platform quota and other causes", |world| {
+        Box::pin(platform::causes(world))
+    }),
+    shown("pod template", |world| {
+        Box::pin(platform::pod_template(world))
+    }),
+    shown("restart and rebalance", |world| {
+        Box::pin(platform::restart_and_rebalance(world))
+    }),
 ];
 
 const ALL: &[Scenario] = &[

@@ -108,6 +108,10 @@ pub async fn session(world: &mut World) -> anyhow::Result<Outcome> {
         device.try_open(world).await.is_err(),
         "a revoked password works"
     );
+    let streams = site.objects(STREAM);
+    let delete = json!({"spec": {"deletionPolicy": "Delete"}});
+    streams.patch("readings", delete).await?;
+    streams.ready(SOON, "readings").await;
     accounts
         .patch("plant", json!({"spec": {"deletionPolicy": "Delete"}}))
         .await?;
