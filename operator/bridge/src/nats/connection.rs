@@ -1,4 +1,4 @@
-//! Connects to NATS. A lost connection is never resumed: its unsent messages would arrive late, and its credentials may
+//! Connects to NATS. A lost connection is not used again: its unsent messages would arrive late, and its credentials may
 //! have been rotated.
 
 use std::path::PathBuf;
@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use async_nats::{Client, ConnectOptions, Event, ServerAddr};
+use async_nats::{Client, ConnectError, ConnectErrorKind, ConnectOptions, Event, ServerAddr};
 use bridge_spec::BridgeId;
+use rand::seq::SliceRandom;
 use tokio::sync::{Mutex, watch};
 
 const PING_INTERVAL: Duration = Duration::from_secs(5);
@@ -87,6 +88,32 @@ impl Nats {
 
     /// A connection of the caller's own.
     pub async fn connect(&self) -> Result<Connection> {
+        let mut servers = self.options.servers.clone();
+        servers.shuffle(&mut rand::rng());
+        servers.extend(self.discovered.lock().await.iter().cloned());
+        let mut errors = Vec::new();
+        for server in servers {
+            let address = format!("{}:{}", server.host(), server.port());
+            match self.connect_to(server).await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => {
+                    errors.push(error.context(format!("cannot connect to NATS at {address}")))
+                }
+            }
+        }
+        // A refused login says more than a server that is down.
+        let is_down = |error: &anyhow::Error| {
+            error
+                .downcast_ref::<ConnectError>()
+                .is_some_and(|error| error.kind() == ConnectErrorKind::Io)
+        };
+        Err(errors
+            .into_iter()
+            .min_by_key(is_down)
+            .context("no NATS server is given")?)
+    }
+
+    async fn connect_to(&self, server: ServerAddr) -> Result<Connection> {
         let failure = Arc::new(watch::Sender::new(None));
         let events = failure.clone();
         let options = self.connect_options().await?.event_callback(move |event| {
@@ -105,12 +132,7 @@ impl Nats {
             });
             std::future::ready(())
         });
-        let mut servers = self.options.servers.clone();
-        servers.extend(self.discovered.lock().await.iter().cloned());
-        let client = options
-            .connect(servers)
-            .await
-            .context("cannot connect to NATS")?;
+        let client = options.connect(server).await?;
         // Only failures after the connection was made count.
         tokio::task::yield_now().await;
         failure.send_replace(None);
@@ -129,7 +151,6 @@ impl Nats {
             .custom_inbox_prefix(self.id.inbox_prefix())
             .ping_interval(PING_INTERVAL)
             .request_timeout(None)
-            .retain_servers_order()
             .max_reconnects(1);
         let first = given.servers.first();
         let user = given
