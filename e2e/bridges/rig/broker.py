@@ -1,6 +1,7 @@
 """Weir or nats-server, through nats-py."""
 
 import asyncio
+import contextlib
 import csv
 import json
 import logging
@@ -68,8 +69,9 @@ class Broker(Server):
 
     @property
     def client(self) -> Client:
-        if not self.connection:
-            self.connection = wait(nats.connect(self.urls, connect_timeout=30, ping_interval=3600))
+        if not self.connection or self.connection.is_closed:
+            alive = [url for url, process in zip(self.urls, self.processes.values(), strict=True) if process.running]
+            self.connection = wait(nats.connect(alive, connect_timeout=30, ping_interval=3600, allow_reconnect=False))
         return self.connection
 
     def start(self) -> None:
@@ -84,14 +86,12 @@ class Broker(Server):
         return len(self.ports) == 1 or (bool(cluster.get("leader")) and len(current) == len(self.ports) - 1)
 
     def kill(self, name: str | None = None) -> None:
-        for process in [self.processes[name]] if name else self.processes.values():
-            process.kill()
         if connection := self.connection:
             self.connection = None
-            try:
+            with contextlib.suppress(*TRANSIENT):
                 wait(connection.close())
-            except TRANSIENT:
-                pass
+        for process in [self.processes[name]] if name else self.processes.values():
+            process.kill()
 
     def api(self, subject: str, request: Spec | None = None) -> Spec:
         body = json.dumps(request).encode() if request else b""

@@ -97,6 +97,25 @@ def test_pub_sub(rig: Rig, way: str) -> None:
     assert arrived == sorted(set(arrived))
 
 
+def test_stream_to_channel_repeats_nothing(rig: Rig) -> None:
+    redis, stream = rig.far.get(Valkey), rig.stream()
+    receive = from_redis(redis, rig.name)
+    stream.write([numbered(number) for number in range(FEW)])
+    bridge = rig.bridge(stream.source(), {"redisPubSub": {"url": redis.address, "credentials": LOGIN, "channel": rig.name}})
+    until("messages move", lambda: bridge.status()["delivered"], pause=0.002)
+    bridge.kill()
+    stream.write([numbered(FEW)])
+    bridge.start()
+    arrived: list[int] = []
+
+    def has_last() -> bool:
+        arrived.extend(map(number_of, receive()))
+        return FEW in arrived
+
+    until("the last message has arrived", has_last)
+    assert arrived == sorted(set(arrived))
+
+
 def test_core_nats_overflow_is_counted(rig: Rig) -> None:
     sink = rig.place("redis")
     bridge = rig.bridge({"nats": {"subjects": ["events"]}}, sink.sink())
