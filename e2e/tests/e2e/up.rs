@@ -1,5 +1,7 @@
 //! `weir up`, as a person runs it.
 
+mod up_bridges;
+
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;

@@ -237,6 +237,9 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]
     pub namespace_quotas: Vec<NamespaceQuota>,
+    /// Restrictions on the Bridges of this cluster's Accounts. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bridges: Option<crate::bridge::BridgePolicy>,
     /// Rolling update settings, for changes that require a restart.
     #[serde(default)]
     pub update: Update,

@@ -15,9 +15,10 @@ mod yaml;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use k8s_openapi::api::core::v1::Secret;
 use serde_json::Value;
 
-use crate::{API_VERSION, Cluster, Kind, Resource};
+use crate::{API_VERSION, Bridge, Cluster, Kind, Resource};
 use kinds::Class;
 use yaml::Node;
 
@@ -57,6 +58,8 @@ pub struct Problem {
 pub struct Manifest {
     pub resources: Vec<Located<Resource>>,
     pub clusters: Vec<Located<Cluster>>,
+    pub bridges: Vec<Located<Bridge>>,
+    pub secrets: Vec<Located<Secret>>,
     /// What was skipped, and what kubectl accepts but is probably a mistake.
     pub notes: Vec<Problem>,
 }
@@ -191,6 +194,19 @@ impl Reader {
                 let value = cluster(document())?;
                 self.manifest.clusters.push(Located { value, position });
             }
+            Class::Bridge => {
+                let value = bridge(document())?;
+                self.manifest.bridges.push(Located { value, position });
+            }
+            // It may be meant for something else, and the parser's error could quote a value.
+            Class::Secret => match serde_json::from_value(document()) {
+                Ok(value) => self.manifest.secrets.push(Located { value, position }),
+                Err(_) if self.manifest.notes.len() >= PROBLEMS_MAX => {}
+                Err(_) => {
+                    let message = "skipped Secret: the values of data must be base64, and those of stringData strings";
+                    self.manifest.notes.push(Problem::at(position, message));
+                }
+            },
             _ if is_list => {
                 let item_kind = kind.strip_suffix("List").filter(|kind| !kind.is_empty());
                 for item in items.and_then(Node::items).unwrap_or_default() {
@@ -266,6 +282,23 @@ fn cluster(document: Value) -> Result<Cluster, Vec<Complaint>> {
     Err(failures
         .map(|failure| Complaint::new(&failure.field_path, failure.message))
         .collect())
+}
+
+/// The pipeline's own rules come first: they are more complete, and name their field.
+fn bridge(document: Value) -> Result<Bridge, Vec<Complaint>> {
+    let bridge: Bridge = typed(schema::admit(schema::of(crate::bridge::KIND), document)?)?;
+    let invalid = bridge.spec.pipeline.validate().into_iter();
+    let mut complaints: Vec<Complaint> = invalid
+        .map(|invalid| Complaint::new(&format!("spec.{}", invalid.field), invalid.message))
+        .collect();
+    if complaints.is_empty() {
+        let Err(failures) = bridge.validate_cel() else {
+            return Ok(bridge);
+        };
+        let failures = failures.into_vec().into_iter();
+        complaints.extend(failures.map(|it| Complaint::new(&it.field_path, it.message)));
+    }
+    Err(complaints)
 }
 
 fn typed<T: serde::de::DeserializeOwned>(document: Value) -> Result<T, Vec<Complaint>> {

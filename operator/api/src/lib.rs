@@ -4,6 +4,7 @@
 //! - [`Account`], [`User`], [`Stream`], [`Consumer`], [`KVBucket`], [`ObjectStore`]: the kinds, each in its own file
 //!   with its rules. The schemas in `crds/` are generated from them.
 //! - [`Cluster`]: the brokers themselves, which only Kubernetes runs.
+//! - [`Bridge`]: a connector to another system; the crate `bridge-spec` has its pipeline.
 //! - [`Duration`] and [`Quantity`]: values as people write them, such as `7d` and `256Mi`.
 //! - [`parse_manifest`]: reads a file as kubectl does and validates it as the API server does.
 //! - [`status`]: what is reported back, the same for every kind.
@@ -16,6 +17,7 @@
 )]
 
 pub mod account;
+pub mod bridge;
 pub mod cluster;
 pub mod consumer;
 pub mod crds;
@@ -34,6 +36,7 @@ pub mod stream;
 pub mod user;
 
 pub use account::{Account, AccountSpec, AccountStatus};
+pub use bridge::{Bridge, BridgeSpec, BridgeStatus};
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
 pub use consumer::{Consumer, ConsumerSpec, ConsumerStatus};
 pub use documents::{

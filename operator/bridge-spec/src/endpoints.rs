@@ -3,12 +3,17 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// The pattern of a Secret's name.
+pub const SECRET_NAME: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
+/// The pattern of a stream's name.
+pub const STREAM_NAME: &str = r"^[^\s.*>/\\]+$";
+
 /// One entry of a Secret in the same namespace.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecretKey {
     /// Name of a Secret in the same namespace.
-    #[schemars(length(min = 1, max = 253))]
+    #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
     pub name: String,
     /// Key in the Secret's data.
     #[schemars(length(min = 1, max = 253))]
@@ -20,7 +25,7 @@ pub struct SecretKey {
 #[serde(rename_all = "camelCase")]
 pub struct Credentials {
     /// Name of the Secret.
-    #[schemars(length(min = 1, max = 253))]
+    #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
     pub secret_name: String,
     /// Key of the user name, which Redis may omit. Default: `username`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -39,7 +44,7 @@ pub struct Tls {
     /// Name of a Secret in the same namespace with `ca.crt`, a client certificate in `tls.crt` and `tls.key`, or both.
     /// Default: the system's certificate authorities and no client certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
+    #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
     pub secret_name: Option<String>,
 }
 
@@ -49,7 +54,10 @@ pub struct Tls {
 pub struct Server {
     /// URL without credentials: `redis://` or `rediss://` for Redis, `amqp://` or `amqps://` for RabbitMQ and JMS. Its path
     /// is the Redis database or the RabbitMQ virtual host.
-    #[schemars(length(min = 1, max = 1024))]
+    #[schemars(
+        length(min = 1, max = 1024),
+        regex(pattern = r"^(rediss?|amqps?)://[^/?#@]+([/?#].*)?$")
+    )]
     pub url: String,
     /// Default: no login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,7 +72,7 @@ pub struct Server {
 #[serde(rename_all = "camelCase")]
 pub struct StreamSource {
     /// Name of the stream on the server.
-    #[schemars(length(min = 1, max = 255))]
+    #[schemars(length(min = 1, max = 255), regex(pattern = STREAM_NAME))]
     pub name: String,
     /// Subject filters. Default: all messages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -77,7 +85,7 @@ pub struct StreamSource {
 #[serde(rename_all = "camelCase")]
 pub struct StreamSink {
     /// Name of the stream on the server.
-    #[schemars(length(min = 1, max = 255))]
+    #[schemars(length(min = 1, max = 255), regex(pattern = STREAM_NAME))]
     pub name: String,
     #[serde(flatten)]
     pub target: NatsSink,
@@ -353,7 +361,7 @@ pub struct HttpSource {
     pub port: Option<i32>,
     /// Name of a Secret in the same namespace with `tls.crt` and `tls.key`. Default: plain HTTP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
+    #[schemars(length(min = 1, max = 253), regex(pattern = SECRET_NAME))]
     pub tls_secret_name: Option<String>,
     /// Enables request/reply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -377,7 +385,10 @@ pub struct HttpRequest {
 #[serde(rename_all = "camelCase")]
 pub struct HttpSink {
     /// An `http://` or `https://` URL without credentials. Redirects are not followed.
-    #[schemars(length(min = 1, max = 2048))]
+    #[schemars(
+        length(min = 1, max = 2048),
+        regex(pattern = r"^https?://[^/?#@]+([/?#].*)?$")
+    )]
     pub url: String,
     /// Keys that sign each request as Standard Webhooks specifies, one a line. Default: no signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -405,5 +416,15 @@ impl HttpSource {
         self.port
             .and_then(|port| u16::try_from(port).ok())
             .unwrap_or(Self::DEFAULT_PORT)
+    }
+
+    /// Where callers reach the endpoint on a host.
+    pub fn url(&self, host: &str) -> String {
+        let secure = if self.tls_secret_name.is_some() {
+            "s"
+        } else {
+            ""
+        };
+        format!("http{secure}://{host}:{}", self.port())
     }
 }

@@ -148,7 +148,7 @@ pub enum StartPosition {
 #[serde(rename_all = "camelCase")]
 pub struct DeadLetter {
     /// Name of the stream on the server.
-    #[schemars(length(min = 1, max = 255))]
+    #[schemars(length(min = 1, max = 255), regex(pattern = STREAM_NAME))]
     pub stream: String,
     /// A subject that the stream captures.
     #[schemars(length(min = 1, max = 1024))]

@@ -31,7 +31,6 @@ mod maintenance;
 pub(crate) mod names;
 mod observe;
 mod overrides;
-mod pages;
 mod quantity;
 mod rebalance;
 mod roll;
@@ -61,6 +60,7 @@ use kube::core::{DeserializeGuard, PartialObjectMeta};
 use kube::runtime::controller::Action;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::{Controller, watcher};
+use reconcile::pages;
 
 use crate::context::{Context, Scope};
 use crate::drive::drive;

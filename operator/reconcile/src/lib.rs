@@ -20,6 +20,7 @@
 
 mod assets;
 mod bootstrap;
+pub mod bridge;
 mod broker;
 mod config;
 mod dereference;
@@ -30,6 +31,7 @@ mod judge;
 mod keys;
 mod observe;
 mod owner;
+pub mod pages;
 mod pass;
 mod plan;
 mod report;

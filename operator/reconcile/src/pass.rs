@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Kind, Resource, ResourceId, SyncStatus};
+use api::{Account, Kind, Resource, ResourceId, SyncStatus};
 use parking_lot::Mutex;
 
 use crate::bootstrap::{Roots, RootsError};
 use crate::broker::{Broker, Caller};
+use crate::dereference::AccountPlace;
 use crate::environment::Environment;
-use crate::identities::{Ledgers, Looked, Registry, enforce, users};
+use crate::identities::{Ledgers, Looked, Registry, accounts, enforce, users};
 use crate::judge::{self, Judge, Site};
 use crate::keys::KeyStore;
 use crate::observe::Listings;
@@ -152,6 +153,17 @@ impl Reconciler {
 
     pub fn environment(&self) -> &Environment {
         &self.environment
+    }
+
+    pub(crate) fn broker(&self) -> &dyn Broker {
+        &*self.broker
+    }
+
+    /// The operator's own user in an account, once that has a key.
+    pub(crate) async fn caller(&self, account: &Account) -> Result<Option<Caller>, RootsError> {
+        let (none, place) = (ResourceSet::default(), AccountPlace::of(account));
+        let key = accounts::key(self.registry(&*self.store, &none), &place).await?;
+        Ok(key.map(|key| Caller::Account(Box::new(key))))
     }
 
     fn registry<'a>(&'a self, store: &'a dyn KeyStore, resources: &'a dyn Lookup) -> Registry<'a> {

@@ -7,7 +7,7 @@ use kube::{Api, Client};
 use serde_json::Value;
 
 /// All kinds, brokers first.
-pub const KINDS: [&str; 7] = [
+pub const KINDS: [&str; 8] = [
     "Cluster",
     "Account",
     "User",
@@ -15,6 +15,7 @@ pub const KINDS: [&str; 7] = [
     "KVBucket",
     "ObjectStore",
     "Consumer",
+    "Bridge",
 ];
 /// How many objects are asked for at once.
 const PAGE: u32 = 500;
@@ -90,10 +91,11 @@ pub async fn read(place: &Where) -> anyhow::Result<Vec<Found>> {
         };
         let mut page = ListParams::default().limit(PAGE);
         loop {
-            let list = api
-                .list(&page)
-                .await
-                .with_context(|| format!("cannot list {kind} resources"))?;
+            let list = match api.list(&page).await {
+                // An older release of the operator has fewer CRDs.
+                Err(kube::Error::Api(status)) if status.code == 404 && kind != KINDS[0] => break,
+                list => list.with_context(|| format!("cannot list {kind} resources"))?,
+            };
             let next = list
                 .metadata
                 .continue_

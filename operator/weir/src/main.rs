@@ -2,11 +2,12 @@
 //! same reconciling code that the Kubernetes operator uses.
 //!
 //! Start at `up`, which is the whole story. `files` finds the manifests, `manifests` and `cluster` turn them
-//! into the desired state, and `watch` follows edits. `brokers` runs the broker processes, `notice` is the output.
+//! into the desired state, and `watch` follows edits. `brokers` and `bridges` run the processes, `notice` is the output.
 //!
 //! Under the name `kubectl-weir` it is a plugin of kubectl. `status` and `diff` show what the operator
 //! reports (`kubernetes`), `export` words what any NATS servers have as resources.
 
+mod bridges;
 mod brokers;
 mod cluster;
 mod diff;

@@ -1,9 +1,13 @@
 //! Combines the manifest files into what `weir up` applies.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 
 use anyhow::bail;
-use api::{Kind, Located, Manifest, Resource, ResourceId};
+use api::bridge::BridgePolicy;
+use api::{Bridge, DEFAULT_NAMESPACE, Kind, Located, Manifest, Resource, ResourceId};
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use reconcile::ResourceSet;
 
 use crate::cluster::{self, LocalCluster};
@@ -17,14 +21,45 @@ const LINES_MAX: usize = 100;
 pub struct Manifests {
     pub set: ResourceSet,
     pub cluster: Option<LocalCluster>,
+    /// Their Users are in `set`.
+    pub bridges: BTreeMap<Name, Bridge>,
+    pub bridge_policy: BridgePolicy,
+    pub secrets: BTreeMap<Name, Entries>,
     /// What is skipped or ignored, each with its place.
     pub notes: Vec<String>,
+}
+
+/// The content of a Secret. The keys are safe as file names.
+pub type Entries = BTreeMap<String, Vec<u8>>;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name {
+    pub namespace: String,
+    pub name: String,
+}
+
+impl Name {
+    pub fn of(metadata: &ObjectMeta) -> Name {
+        let namespace = metadata.namespace.as_deref().filter(|it| !it.is_empty());
+        Name {
+            namespace: namespace.unwrap_or(DEFAULT_NAMESPACE).to_owned(),
+            name: metadata.name.clone().unwrap_or_default(),
+        }
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.namespace, self.name)
+    }
 }
 
 #[derive(Default)]
 struct Loader {
     manifests: Manifests,
     places: HashMap<ResourceId, String>,
+    /// With their places. Which of them are used is known only after the last file.
+    secrets: Vec<(String, Secret)>,
     errors: Vec<String>,
 }
 
@@ -41,6 +76,7 @@ impl Manifests {
                 }
             }
         }
+        loader.add_secrets();
         let Loader {
             mut manifests,
             errors,
@@ -76,7 +112,11 @@ impl Loader {
             notes.push(format!("{file}: is empty"));
         }
         notes.extend(manifest.notes.iter().map(|note| format!("{file}:{note}")));
-        for Located { value, position } in manifest.clusters {
+        for Located {
+            mut value,
+            position,
+        } in manifest.clusters
+        {
             let name = value.metadata.name.unwrap_or_default();
             let place = format!("{file}:{}: Cluster {name}", position.line);
             if let Some(first) = &self.manifests.cluster {
@@ -86,12 +126,66 @@ impl Loader {
                 ));
                 continue;
             }
+            self.manifests.bridge_policy = value.spec.bridges.take().unwrap_or_default();
             let (local, remarks) = cluster::localize(name, value.spec);
             notes.extend(remarks.iter().map(|remark| format!("{place}: {remark}")));
             self.manifests.cluster = Some(local);
         }
         for Located { value, position } in manifest.resources {
             self.add_resource(format!("{file}:{}", position.line), value);
+        }
+        for Located { value, position } in manifest.bridges {
+            self.add_bridge(format!("{file}:{}", position.line), value);
+        }
+        let place = |it: Located<Secret>| (format!("{file}:{}", it.position.line), it.value);
+        self.secrets.extend(manifest.secrets.into_iter().map(place));
+    }
+
+    fn add_bridge(&mut self, place: String, mut bridge: Bridge) {
+        let name = Name::of(&bridge.metadata);
+        if bridge.spec.image.take().is_some() {
+            let note = format!("{place}: Bridge/{name}: ignored outside Kubernetes: image");
+            self.manifests.notes.push(note);
+        }
+        let user = Resource::User(Box::new(bridge.user()));
+        match self.manifests.bridges.get(&name) {
+            Some(first) if first.spec == bridge.spec => {}
+            Some(_) => self.errors.push(format!(
+                "{place}: Bridge/{name} is defined twice; rename or remove one of them"
+            )),
+            None => {
+                self.add_resource(format!("{place} (the User of Bridge/{name})"), user);
+                self.manifests.bridges.insert(name, bridge);
+            }
+        }
+    }
+
+    fn add_secrets(&mut self) {
+        for (place, secret) in std::mem::take(&mut self.secrets) {
+            let name = Name::of(&secret.metadata);
+            let is_used = self.manifests.bridges.iter().any(|(of, bridge)| {
+                let named = bridge.spec.pipeline.secrets();
+                of.namespace == name.namespace && named.contains(name.name.as_str())
+            });
+            if !is_used {
+                let note = format!("{place}: skipped Secret {name}: no Bridge uses it");
+                self.manifests.notes.push(note);
+                continue;
+            }
+            let data = secret.data.into_iter().flatten();
+            let mut entries: Entries = data.map(|(key, value)| (key, value.0)).collect();
+            let texts = secret.string_data.into_iter().flatten();
+            entries.extend(texts.map(|(key, text)| (key, text.into_bytes())));
+            let secrets = &mut self.manifests.secrets;
+            if let Some(key) = entries.keys().find(|key| !is_secret_key(key)) {
+                self.errors.push(format!(
+                    "{place}: Secret {name}: {key:?} is not a valid key; use letters, digits and - _ ."
+                ));
+            } else if *secrets.entry(name.clone()).or_insert(entries.clone()) != entries {
+                self.errors.push(format!(
+                    "{place}: Secret {name} is defined twice; rename or remove one of them"
+                ));
+            }
         }
     }
 
@@ -118,6 +212,11 @@ impl Loader {
         self.places.insert(id, place);
         self.manifests.set.insert(resource);
     }
+}
+
+fn is_secret_key(key: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    !matches!(key, "" | ".") && !key.starts_with("..") && key.bytes().all(is_allowed)
 }
 
 fn limited(mut lines: Vec<String>) -> Vec<String> {

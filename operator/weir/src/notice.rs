@@ -5,6 +5,7 @@ use std::path::Path;
 use api::status::MQTT_AVAILABLE;
 use api::user::AuthMethod;
 use api::{Resource, ResourceId, User};
+use kube::ResourceExt as _;
 use reconcile::{Directory, Entry, KeyStore, Outcome, Report, ResourceSet, Status, account_id};
 
 use crate::brokers::Layout;
@@ -43,7 +44,9 @@ pub fn welcome(
         text.push_str(&format!("  mqtt         {}\n", mqtt.join(",")));
     }
     let users = set.iter().filter_map(|resource| match resource {
-        Resource::User(user) => Some((resource.id(), user.spec.auth_method)),
+        Resource::User(user) if !user.labels().contains_key(api::bridge::LABEL) => {
+            Some((resource.id(), user.spec.auth_method))
+        }
         _ => None,
     });
     let users: Vec<(String, AuthMethod, String)> = users

@@ -18,6 +18,7 @@ fn status(all: &[Found]) -> String {
         text += &of_cluster(cluster);
     }
     text += &of_streams(all);
+    text += &of_bridges(all);
     text += &counts(all);
     let waiting = all.iter().filter(|found| !found.is_ready());
     let waiting: String = waiting
@@ -114,6 +115,21 @@ fn of_streams(all: &[Found]) -> String {
         ["RESOURCE", "STREAM", "LEADER", "FOLLOWERS", "MESSAGES"],
         &rows,
     )
+}
+
+fn of_bridges(all: &[Found]) -> String {
+    let bridges = all.iter().filter(|found| found.kind == "Bridge");
+    let rows: Vec<[String; 5]> = bridges
+        .map(|bridge| {
+            let [source, sink, lag, position] =
+                ["source", "sink", "lag", "position"].map(|field| word(&bridge.status[field]));
+            [bridge.id(), source, sink, lag, position]
+        })
+        .collect();
+    if rows.is_empty() {
+        return String::new();
+    }
+    table("", ["RESOURCE", "SOURCE", "SINK", "LAG", "POSITION"], &rows)
 }
 
 fn replicas(replicas: &Value) -> String {

@@ -10,8 +10,9 @@ use reconcile::{
     Directory, Entry, Environment, Outcome, OwnerId, Reconciler, Report, ResourceSet, Roots,
     Servers,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
+use crate::bridges::{Bridges, Desired};
 use crate::brokers::{self, Brokers, Layout};
 use crate::cluster::LocalCluster;
 use crate::files::Files;
@@ -27,6 +28,8 @@ const RETRY_MIN: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 /// How often drift is looked for when nothing changed.
 const RESYNC: Duration = Duration::from_secs(30);
+/// How often bridges are asked for their status.
+const BRIDGE_POLL: Duration = Duration::from_millis(500);
 /// How long brokers may take to join one that has run before, until what lacks servers is given up.
 const JOINING: Duration = Duration::from_secs(20);
 /// How long brokers may take to agree before a person is told what is missing.
@@ -76,6 +79,9 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     let paths = [options.files.as_slice(), &options.filename].concat();
     let (watch, manifests) = Watch::start(Files::open(&paths, options.recursive, &options.data)?)?;
     eprint!("{}", notice::notes(&manifests.notes, &[]));
+    if options.once && !manifests.bridges.is_empty() {
+        eprintln!("note: --once validates Bridges and creates their Users, but does not run them");
+    }
     let is_default = paths.is_empty();
     if is_default || manifests.set.iter().next().is_none() {
         ensure_no_other_users(&options.data, &manifests.set)?;
@@ -119,6 +125,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
             roots,
             OwnerId::new(INSTALLATION),
         ),
+        bridges: Bridges::new(&data, layout.client_urls(), keys.clone()),
         watch,
         manifests,
         cluster,
@@ -132,6 +139,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         error = brokers.keep_running() => Err(error),
         told = lifetime::told_to_stop() => told.map_err(Into::into),
     };
+    session.bridges.stop().await;
     let stopped = brokers.stop().await;
     outcome.and(stopped)
 }
@@ -171,6 +179,7 @@ async fn roots(
 
 struct Session {
     reconciler: Reconciler,
+    bridges: Bridges,
     watch: Watch,
     /// What is in force, and the resources that are still being deleted.
     manifests: Manifests,
@@ -245,9 +254,33 @@ impl Session {
                 .iter()
                 .filter_map(|outcome| outcome.overlap_left(now));
             let wait = overlaps.fold(wait, Duration::min);
+            self.idle(wait, &report, welcomed && !self.once).await?;
+        }
+    }
+
+    /// Waits for the next pass or an edit, and meanwhile looks after the bridges.
+    async fn idle(
+        &mut self,
+        wait: Duration,
+        report: &Report,
+        runs_bridges: bool,
+    ) -> anyhow::Result<()> {
+        let until = Instant::now() + wait;
+        loop {
+            if runs_bridges {
+                let desired = Desired {
+                    reconciler: &self.reconciler,
+                    manifests: &self.manifests,
+                    report,
+                };
+                self.bridges.tend(desired).await?;
+            }
             tokio::select! {
-                () = sleep(wait) => {}
-                change = self.watch.next() => self.handle(change)?,
+                () = sleep_until(until.min(Instant::now() + BRIDGE_POLL)) => {}
+                change = self.watch.next() => return self.handle(change),
+            }
+            if Instant::now() >= until {
+                return Ok(());
             }
         }
     }

@@ -54,6 +54,21 @@ spec:
                   type: string
                 maxItems: 256
                 type: array
+              bridges:
+                description: 'Restrictions on the Bridges of this cluster''s Accounts. Default: none.'
+                properties:
+                  allowedDestinations:
+                    description: |-
+                      Servers that Bridges may connect to: `host`, `*.domain` or `*`, each optionally with `:port`. A Bridge with another
+                      destination is stopped. An empty list allows only HTTP sources. Default: any.
+                    items:
+                      maxLength: 260
+                      minLength: 1
+                      pattern: ^(\*|(\*\.)?[A-Za-z0-9][-A-Za-z0-9._]*|\[[0-9A-Fa-f:.]+\])(:([0-9]{1,5}|\*))?$
+                      type: string
+                    maxItems: 256
+                    type: array
+                type: object
               configOverrides:
                 description: |-
                   Broker options that have no field in this spec, named and nested as in a nats-server configuration file, such as
@@ -1314,7 +1329,7 @@ spec:
                       tunnelled traffic; use an AuthorizationPolicy for that.
                     type: boolean
                   clientsFrom:
-                    description: 'Peers that may connect to the client and WebSocket ports. Default: all.'
+                    description: 'Peers that may connect to the client and WebSocket ports, in addition to the operator and Bridges. Default: all.'
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                       properties:

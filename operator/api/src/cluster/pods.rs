@@ -205,7 +205,7 @@ pub struct PodDisruptionBudget {
 pub struct NetworkPolicy {
     /// Create the NetworkPolicy.
     pub enabled: bool,
-    /// Peers that may connect to the client and WebSocket ports. Default: all.
+    /// Peers that may connect to the client and WebSocket ports, in addition to the operator and Bridges. Default: all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub clients_from: Vec<NetworkPolicyPeer>,

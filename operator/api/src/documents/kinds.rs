@@ -2,7 +2,7 @@
 
 use super::Complaint;
 use super::suggest::{did_you_mean, is_close};
-use crate::{API_VERSION, GROUP, Kind};
+use crate::{API_VERSION, GROUP, Kind, bridge};
 
 pub(super) const CLUSTER: &str = "Cluster";
 const NACK_GROUP: &str = "jetstream.nats.io";
@@ -16,6 +16,9 @@ const KUSTOMIZE: &str = "to apply it, run `kubectl kustomize DIR | weir up -`";
 pub(super) enum Class {
     Resource(Kind),
     Cluster,
+    Bridge,
+    /// Of the core API, which Bridges read.
+    Secret,
     /// `List`, or the list of one of Weir's kinds.
     List,
     /// Belongs to another API group; with the reason why it is skipped.
@@ -23,10 +26,16 @@ pub(super) enum Class {
 }
 
 pub(super) fn classify(version: Option<&str>, kind: Option<&str>) -> Result<Class, Complaint> {
-    let names = || Kind::ALL.into_iter().map(Kind::as_str).chain([CLUSTER]);
+    let names = || {
+        Kind::ALL
+            .into_iter()
+            .map(Kind::as_str)
+            .chain([bridge::KIND, CLUSTER])
+    };
     let listed = || names().collect::<Vec<_>>().join(", ");
     let (version, kind) = match (version, kind) {
         (_, Some("List")) => return Ok(Class::List),
+        (Some("v1"), Some("Secret")) => return Ok(Class::Secret),
         (None, Some("Kustomization")) => return Ok(Class::Foreign(KUSTOMIZE)),
         (Some(version), Some(kind)) => (version, kind),
         (None, Some(_)) => {
@@ -50,6 +59,7 @@ pub(super) fn classify(version: Option<&str>, kind: Option<&str>) -> Result<Clas
         return match Kind::ALL.into_iter().find(|known| known.as_str() == kind) {
             Some(kind) => Ok(Class::Resource(kind)),
             None if kind == CLUSTER => Ok(Class::Cluster),
+            None if kind == bridge::KIND => Ok(Class::Bridge),
             None if names().any(|name| name == item) => Ok(Class::List),
             None => {
                 let hint = did_you_mean(kind, names());

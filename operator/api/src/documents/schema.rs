@@ -363,6 +363,9 @@ fn explain(pattern: &str, text: &str) -> String {
     if pattern == crate::quantity::PATTERN {
         return crate::QuantityError::Form(text.to_owned()).to_string();
     }
+    if pattern.contains("://") && text.contains('@') {
+        return "the URL must not hold credentials; move them to a Secret".to_owned();
+    }
     format!("{text:?} does not match the pattern {pattern}")
 }
 

@@ -49,8 +49,12 @@ fn refused(yaml: &str, line: usize, field: &str, message: &str) {
 fn examples_are_valid_and_can_be_applied_together() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples");
     let mut found = HashSet::new();
-    for file in std::fs::read_dir(folder).expect("there are examples") {
-        let path = file.expect("it can be listed").path();
+    let files = [folder.join("bridges"), folder].map(std::fs::read_dir);
+    let files = files
+        .into_iter()
+        .flat_map(|files| files.expect("there are examples"));
+    let paths = files.map(|file| file.expect("it can be listed").path());
+    for path in paths.filter(|path| path.is_file()) {
         let text = std::fs::read_to_string(&path).expect("it can be read");
         let manifest = parse_manifest(text.as_bytes());
         let manifest =
@@ -465,4 +469,24 @@ proptest::proptest! {
     fn no_file_panics(yaml in "[-a-z:{}\\[\\] \n\r\té<%,.#'\"&*!|>0-9]*") {
         let _ = parse_documents(&yaml);
     }
+}
+
+#[test]
+fn the_examples_of_bridges_are_valid_and_so_are_their_users() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/bridges");
+    let files = std::fs::read_dir(folder).expect("the examples are there");
+    let mut count = 0;
+    for file in files {
+        let bytes = std::fs::read(file.expect("a file").path()).expect("it is readable");
+        let manifest = crate::parse_manifest(&bytes).expect("it is valid");
+        assert_eq!((manifest.notes, manifest.secrets.len()), (Vec::new(), 1));
+        for bridge in manifest.bridges {
+            let user = serde_json::json!(bridge.value.user());
+            crate::parse_document(user).expect("the API server would accept it");
+            let same = bridge.value.validate_cel_update(&bridge.value);
+            assert!(same.is_ok(), "{same:?}");
+            count += 1;
+        }
+    }
+    assert_eq!(count, 11);
 }

@@ -1,4 +1,4 @@
-//! Reads a broker's monitoring pages. Requests use HTTP/1.1, because mesh sidecars reject HTTP/1.0.
+//! Reads the monitoring pages of a broker or bridge. Requests use HTTP/1.1, because mesh sidecars reject HTTP/1.0.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -9,8 +9,6 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
-
-use crate::explain::chain;
 
 /// How long one answer may take. A broker asks others before it says whether it can be stopped.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -39,7 +37,16 @@ pub async fn read<T: DeserializeOwned>(
     path: &str,
     also: u16,
 ) -> Result<T, Error> {
-    let (status, body) = timeout(TIMEOUT, fetch(SocketAddr::new(address, port), path))
+    read_at_most(SocketAddr::new(address, port), path, also, MAX_ANSWER_BYTES).await
+}
+
+pub(crate) async fn read_at_most<T: DeserializeOwned>(
+    address: SocketAddr,
+    path: &str,
+    also: u16,
+    bytes: usize,
+) -> Result<T, Error> {
+    let (status, body) = timeout(TIMEOUT, fetch(address, path, bytes))
         .await
         .map_err(|_| Error::Late)??;
     if status != 200 && status != also {
@@ -48,21 +55,26 @@ pub async fn read<T: DeserializeOwned>(
     serde_json::from_slice(&body).map_err(|error| Error::NotUnderstood(error.to_string()))
 }
 
-async fn fetch(address: SocketAddr, path: &str) -> Result<(u16, Vec<u8>), Error> {
+async fn fetch(address: SocketAddr, path: &str, bytes: usize) -> Result<(u16, Vec<u8>), Error> {
     let request = Request::get(format!("http://{address}{path}"))
         .header(header::ACCEPT, "application/json")
         .header(header::CONNECTION, "close")
         .body(String::new())
-        .map_err(|error| Error::Request(chain(&error)))?;
+        .map_err(|error| failed(&error))?;
     let client = Client::builder(TokioExecutor::new()).build_http();
     let response = client.request(request).await;
-    let response = response.map_err(|error| Error::Request(chain(&error)))?;
+    let response = response.map_err(|error| failed(&error))?;
     let status = response.status().as_u16();
-    let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES)
-        .collect()
-        .await;
-    let body = body.map_err(|error| Error::Request(chain(&*error)))?;
+    let body = Limited::new(response.into_body(), bytes).collect().await;
+    let body = body.map_err(|error| failed(&*error))?;
     Ok((status, body.to_bytes().into()))
+}
+
+/// The client's own text names only the step that failed.
+fn failed(error: &(dyn std::error::Error + 'static)) -> Error {
+    let causes = std::iter::successors(Some(error), |error| error.source());
+    let texts: Vec<String> = causes.map(ToString::to_string).collect();
+    Error::Request(texts.join(": "))
 }
 
 #[cfg(test)]

@@ -1,0 +1,73 @@
+//! What the operator and `weir up` both do for a Bridge: admit it, keep its state on the brokers, and read its report.
+
+mod health;
+mod state;
+
+use api::bridge::BridgePolicy;
+use api::{Account, Bridge, Resource};
+
+use crate::set::{Lookup, account_id};
+
+pub use health::{Health, Reading, State, read};
+
+/// The Account of a Bridge, if it exists.
+pub fn account_of(lookup: &dyn Lookup, bridge: &Bridge) -> Option<Box<Account>> {
+    let id = account_id(bridge.namespace_or_default(), &bridge.spec.account_ref);
+    match lookup.find(&id)? {
+        Resource::Account(account) => Some(account),
+        _ => None,
+    }
+}
+
+/// The Account that a valid Bridge may use.
+///
+/// # Errors
+/// Why the Bridge must not run.
+pub fn admit(lookup: &dyn Lookup, bridge: &Bridge) -> Result<Box<Account>, Health> {
+    if let Some(invalid) = bridge.spec.pipeline.validate().first() {
+        return Err(Health::stalled("InvalidSpec", invalid));
+    }
+    let namespace = bridge.namespace_or_default();
+    let id = account_id(namespace, &bridge.spec.account_ref);
+    let Some(account) = account_of(lookup, bridge) else {
+        let message = format!("{id} does not exist; create it or correct accountRef");
+        return Err(Health::waiting("AccountNotFound", message));
+    };
+    if !account.allows(namespace) {
+        let message = format!(
+            "{id} does not allow namespace {namespace}; add it to the Account's allowedNamespaces"
+        );
+        return Err(Health::stalled("ReferenceNotUsable", message));
+    }
+    Ok(account)
+}
+
+/// The arguments with which `weir-bridge` enforces a Cluster's policy on the addresses that it learns later.
+///
+/// # Errors
+/// If the policy forbids the Bridge.
+pub fn restrict(bridge: &Bridge, policy: &BridgePolicy) -> Result<Vec<String>, Health> {
+    let Some(allowed) = &policy.allowed_destinations else {
+        return Ok(Vec::new());
+    };
+    if bridge.spec.image.is_some() {
+        let message = "the Cluster sets bridges.allowedDestinations, which another image would not enforce; remove spec.image";
+        return Err(Health::stalled("ImageNotAllowed", message));
+    }
+    let destinations = bridge.spec.pipeline.destinations();
+    for destination in &destinations {
+        if !allowed.iter().any(|pattern| destination.matches(pattern)) {
+            let message = format!(
+                "the Cluster does not allow bridges to {destination}; add it to the Cluster's bridges.allowedDestinations"
+            );
+            return Err(Health::stalled("DestinationNotAllowed", message));
+        }
+    }
+    let relevant = allowed.iter().filter(|_| !destinations.is_empty());
+    Ok(relevant
+        .map(|pattern| format!("--allow-destination={pattern}"))
+        .collect())
+}
+
+#[cfg(test)]
+mod tests;

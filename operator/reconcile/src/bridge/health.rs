@@ -1,0 +1,134 @@
+//! Whether a bridge moves messages, and why not.
+
+use std::net::SocketAddr;
+
+use api::bridge::BridgeError;
+use bridge_spec::{Phase, Report};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+
+use crate::pages;
+
+const REPORT_BYTES_MAX: usize = 256 << 10;
+const TEXT_CHARACTERS_MAX: usize = 1024;
+/// The reasons that a bridge may report. Any other becomes [`OTHER_REASON`].
+const REASONS: [&str; 5] = [
+    "SourceUnavailable",
+    "SinkUnavailable",
+    "DeadLetterUnavailable",
+    "StateUnavailable",
+    "MessageRefused",
+];
+const OTHER_REASON: &str = "BridgeError";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    Running,
+    /// It recovers by itself once the cause is gone.
+    Waiting,
+    /// A resource has to be changed.
+    Stalled,
+    Paused,
+}
+
+/// What the condition `Ready` says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Health {
+    pub state: State,
+    pub reason: &'static str,
+    pub message: String,
+}
+
+impl Health {
+    pub fn new(state: State, reason: &'static str, message: impl ToString) -> Health {
+        Health {
+            state,
+            reason,
+            message: line(&message.to_string()),
+        }
+    }
+
+    pub fn running() -> Health {
+        Health::new(State::Running, "Running", "both sides are connected")
+    }
+
+    pub fn waiting(reason: &'static str, message: impl ToString) -> Health {
+        Health::new(State::Waiting, reason, message)
+    }
+
+    pub fn stalled(reason: &'static str, message: impl ToString) -> Health {
+        Health::new(State::Stalled, reason, message)
+    }
+
+    pub fn paused() -> Health {
+        let message = "spec.paused is set; the position is kept";
+        Health::new(State::Paused, "Paused", message)
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.state == State::Running
+    }
+}
+
+/// A bridge's report, reduced to what the API server accepts and a terminal can show. Far systems word its errors, and
+/// a tenant may choose the image.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Reading {
+    pub health: Health,
+    pub position: Option<String>,
+    pub lag: Option<u64>,
+    pub delivered: u64,
+    pub dead_letters: u64,
+    pub last_error: Option<BridgeError>,
+}
+
+/// Asks a `weir-bridge` for its report.
+///
+/// # Errors
+/// If it gives none.
+pub async fn read(monitor: SocketAddr) -> Result<Reading, pages::Error> {
+    let report: Report = pages::read_at_most(monitor, "/status", 200, REPORT_BYTES_MAX).await?;
+    Ok(report.into())
+}
+
+impl From<Report> for Reading {
+    fn from(report: Report) -> Reading {
+        let error = report.last_error.as_ref();
+        let known = error.and_then(|error| REASONS.into_iter().find(|it| *it == error.reason));
+        let reason = known.unwrap_or(OTHER_REASON);
+        let cause = error.map_or("no cause reported", |error| &error.message);
+        let health = match report.phase {
+            Phase::Running => Health::running(),
+            Phase::Starting if error.is_none() => Health::waiting("Starting", "connecting"),
+            Phase::Starting | Phase::Retrying => Health::waiting(reason, cause),
+            Phase::Blocked => Health::stalled(reason, cause),
+            Phase::Standby => Health::waiting("Standby", "another instance holds the lease"),
+            Phase::Paused => Health::paused(),
+        };
+        // Integers of the Kubernetes API are signed.
+        let signed = |number: u64| number.min(i64::MAX.unsigned_abs());
+        Reading {
+            health,
+            position: report.position.as_deref().map(line),
+            lag: report.lag.map(signed),
+            delivered: signed(report.delivered),
+            dead_letters: signed(report.dead_letters),
+            last_error: error.map(|error| BridgeError {
+                reason: reason.to_owned(),
+                message: line(&error.message),
+                time: whole_seconds(&error.time),
+            }),
+        }
+    }
+}
+
+fn whole_seconds(time: &str) -> Option<Time> {
+    let second = time.parse::<Timestamp>().ok()?.as_second();
+    Timestamp::from_second(second.max(0)).ok().map(Time)
+}
+
+fn line(text: &str) -> String {
+    let printable = |letter: char| if letter.is_control() { ' ' } else { letter };
+    let letters = text.chars().take(TEXT_CHARACTERS_MAX);
+    letters.map(printable).collect()
+}
