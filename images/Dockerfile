@@ -2,14 +2,29 @@
 #
 #   docker buildx build --platform linux/amd64,linux/arm64 -f images/Dockerfile -t REGISTRY/weir:TAG --push .
 #
-# The same image without Docker: images/build. It reads its settings from the last stage of this file.
+# `--target bridge -t REGISTRY/weir-bridge:TAG` builds the image of weir-bridge instead, which alone has OpenSSL, for Kafka.
+#
+# The same images without Docker: images/build. It reads its settings from the `scratch` stages of this file.
+FROM rust:1.95-bookworm AS build-bridge
+WORKDIR /weir
+COPY . .
+RUN release/compile weir-bridge
+RUN images/rootfs /rootfs target/dist/weir-bridge
+
+FROM scratch AS bridge
+COPY --from=build-bridge /rootfs/ /
+ENV PATH=/usr/bin
+USER 65532:65532
+EXPOSE 8080 9090
+ENTRYPOINT ["/usr/bin/weir-bridge"]
+
 FROM rust:1.95-bookworm AS build
 WORKDIR /weir
 COPY . .
 RUN release/compile weir-server weir-operator
 RUN images/rootfs /rootfs target/dist/weir-server target/dist/weir-operator
 
-FROM scratch
+FROM scratch AS weir
 COPY --from=build /rootfs/ /
 ENV PATH=/usr/bin
 USER 65532:65532

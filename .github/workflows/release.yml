@@ -63,8 +63,8 @@ jobs:
       - name: Verify the checksums
         run: sha256sum --check --strict SHA256SUMS
         working-directory: dist
-      # First, because install.yaml and the chart refer to it.
-      - name: Push the image
+      # First, because install.yaml and the chart refer to them.
+      - name: Push the images
         env:
           REPOSITORY: ${{ needs.build.outputs.repository }}
           TOKEN: ${{ github.token }}
@@ -72,6 +72,8 @@ jobs:
           archives=(dist/weir-*-image-*.tar)
           skopeo login --username "$GITHUB_ACTOR" --password-stdin "${REPOSITORY%%/*}" <<<"$TOKEN"
           skopeo copy "oci-archive:${archives[0]}" "docker://$REPOSITORY:${GITHUB_REF_NAME#v}"
+          archives=(dist/weir-*-bridge-*.tar)
+          skopeo copy "oci-archive:${archives[0]}" "docker://$REPOSITORY-bridge:${GITHUB_REF_NAME#v}"
       - name: Publish the files
         env:
           GH_REPO: ${{ github.repository }}
