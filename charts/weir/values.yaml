@@ -25,6 +25,8 @@ imagePullSecrets: []
 
 # Broker image for Clusters that do not set `image`. Default: the operator's image.
 brokerImage: ""
+# Image for Bridges that do not set `image`. Default: `image.repository` with the suffix `-bridge`, and the same tag.
+bridgeImage: ""
 
 # Omit user and group IDs from all pods, those that the operator creates included, for platforms that assign them, such as
 # OpenShift.
@@ -76,6 +78,11 @@ uninstall:
   freeResources: true
   # Run that Job even if kubectl created it. Only for rendering the Job by hand before an uninstall.
   force: false
+
+bridgePolicy:
+  # Install a ValidatingAdmissionPolicy that lets a Bridge name only Secrets that its author may get, and set its image or
+  # `podTemplate` only if the author may create pods. Without it, whoever may write a Bridge can read the Secrets of its namespace.
+  enabled: true
 
 serviceAccount:
   # Create the operator's ServiceAccount.
@@ -141,7 +148,7 @@ monitoring:
     # Additional labels of the ServiceMonitor.
     labels: {}
   podMonitor:
-    # Create a PodMonitor for all brokers in the watched namespaces. Requires the Prometheus Operator's CRDs.
+    # Create PodMonitors for all brokers and bridges in the watched namespaces. Requires the Prometheus Operator's CRDs.
     enabled: false
     # Scrape interval.
     interval: 30s

@@ -74,6 +74,13 @@ spec:
     - {apiVersion: weir.dev/v1alpha1, kind: Consumer, current: *current, failed: *failed}
     - {apiVersion: weir.dev/v1alpha1, kind: KVBucket, current: *current, failed: *failed}
     - {apiVersion: weir.dev/v1alpha1, kind: ObjectStore, current: *current, failed: *failed}
+    - apiVersion: weir.dev/v1alpha1
+      kind: Bridge
+      # A paused Bridge is not Ready either.
+      current: >-
+        has(status.conditions) && status.observedGeneration == metadata.generation
+        && status.conditions.exists(c, c.type == 'Ready' && (c.status == 'True' || c.reason in ['Paused', 'Hibernated']))
+      failed: *failed
   targetNamespace: shop
   sourceRef:
     kind: GitRepository

@@ -34,6 +34,7 @@ spec:
             - --lease-name={{ include "weir.name" . }}
             - --lease-namespace={{ .Release.Namespace }}
             - --broker-image={{ .Values.brokerImage | default (include "weir.image" .) }}
+            - --bridge-image={{ .Values.bridgeImage | default (printf "%s-bridge:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | replace "+" "_")) }}
             - --concurrency={{ .Values.concurrency }}
             - --log-level={{ .Values.logLevel }}
             {{- with .Values.installation }}

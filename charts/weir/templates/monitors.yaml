@@ -40,5 +40,26 @@ spec:
       interval: {{ .interval }}
       relabelings:
         - {sourceLabels: [__meta_kubernetes_pod_label_weir_dev_cluster], targetLabel: cluster}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ include "weir.name" $ }}-bridges
+  namespace: {{ $.Release.Namespace }}
+  labels: {{- include "weir.labels" $ | nindent 4 }}
+    {{- with .labels }}{{- toYaml . | nindent 4 }}{{- end }}
+spec:
+  namespaceSelector:
+    {{- with $.Values.watchNamespaces }}
+    matchNames: {{- toYaml . | nindent 6 }}
+    {{- else }}
+    any: true
+    {{- end }}
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: weir
+      app.kubernetes.io/component: bridge
+  podMetricsEndpoints:
+    - {port: monitor, interval: {{ .interval }}}
 {{- end }}
 {{- end }}

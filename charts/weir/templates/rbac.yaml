@@ -1,15 +1,22 @@
 {{- define "weir.rules" }}
-# Weir's custom resources. The operator never creates or deletes them; it patches finalizers, annotations and status.
+# Weir's custom resources. The operator patches their finalizers, annotations and status.
 - apiGroups: [weir.dev]
-  resources: [clusters, accounts, users, streams, consumers, kvbuckets, objectstores]
+  resources: [clusters, accounts, users, streams, consumers, kvbuckets, objectstores, bridges]
   verbs: [get, list, watch, patch]
 - apiGroups: [weir.dev]
-  resources: [clusters/status, accounts/status, users/status, streams/status, consumers/status, kvbuckets/status, objectstores/status]
+  resources: [clusters/status, accounts/status, users/status, streams/status, consumers/status, kvbuckets/status, objectstores/status, bridges/status]
   verbs: [get, patch]
 # Required for owner references under the OwnerReferencesPermissionEnforcement admission plugin.
 - apiGroups: [weir.dev]
-  resources: [clusters/finalizers, accounts/finalizers, users/finalizers]
+  resources: [clusters/finalizers, accounts/finalizers, users/finalizers, bridges/finalizers]
   verbs: [update]
+# Each Bridge owns a User and a Deployment.
+- apiGroups: [weir.dev]
+  resources: [users]
+  verbs: [create, delete]
+- apiGroups: [apps]
+  resources: [deployments]
+  verbs: [get, list, watch, create, patch]
 # Objects that a Cluster owns.
 - apiGroups: [apps]
   resources: [statefulsets]
@@ -177,7 +184,7 @@ metadata:
 rules:
   # No status subresources: the operator trusts the status to identify the account on the brokers.
   - apiGroups: [weir.dev]
-    resources: [clusters, clusters/scale, accounts, users, streams, consumers, kvbuckets, objectstores]
+    resources: [clusters, clusters/scale, accounts, users, streams, consumers, kvbuckets, objectstores, bridges]
     verbs: [create, update, patch, delete, deletecollection]
 {{- end }}
 {{- end }}

@@ -25,6 +25,8 @@ pub struct Context {
     /// The brokers' image where a Cluster names none.
     pub broker_image: String,
     pub pods: PodDefaults,
+    /// The same for Bridges.
+    pub bridge_image: String,
     recorder: Recorder,
     /// What is watched; all if empty.
     namespaces: Vec<String>,
@@ -63,6 +65,7 @@ impl Context {
             client,
             metrics,
             environment: Environment::system(),
+            bridge_image: options.bridge_image.clone(),
             broker_image: options.broker_image.clone(),
             pods: PodDefaults {
                 pull_secrets: options.image_pull_secrets.clone(),

@@ -105,9 +105,15 @@ async fn refuse_protected(context: &Context) -> anyhow::Result<()> {
 }
 
 async fn free(context: &Context) -> anyhow::Result<()> {
-    for kind in Kind::ALL {
-        let resource = resource(kind.as_str());
-        for object in all(context, &resource).await? {
+    let kinds = Kind::ALL.map(Kind::as_str);
+    for kind in kinds.into_iter().chain([api::bridge::KIND]) {
+        let resource = resource(kind);
+        let objects = match all(context, &resource).await {
+            // CRDs that are installed separately may be those of an older release.
+            Err(error) if crate::secrets::is_missing(&error) => continue,
+            objects => objects?,
+        };
+        for object in objects {
             let namespace = object.namespace().unwrap_or_default();
             let api = Api::namespaced_with(context.client.clone(), &namespace, &resource);
             let what = || format!("{kind}/{namespace}/{}", object.name_any());

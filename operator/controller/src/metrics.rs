@@ -3,19 +3,21 @@
 use std::time::Duration;
 
 use prometheus::{
-    Encoder, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
+    Encoder, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
+    TextEncoder,
 };
 
 /// Seconds. A reconciliation asks brokers and the API server a few things.
 const DURATIONS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0];
 
-/// All metrics. Labels are kinds and results only, so their number is fixed.
+/// All metrics. Each Bridge has one series; the number of the others is fixed.
 pub struct Metrics {
     registry: Registry,
     leader: IntGauge,
     reconciliations: IntCounterVec,
     durations: HistogramVec,
     watch_errors: IntCounterVec,
+    bridges: IntGaugeVec,
 }
 
 impl Metrics {
@@ -49,6 +51,14 @@ impl Metrics {
             ),
             &["kind"],
         )?;
+        let bridges = IntGaugeVec::new(
+            Opts::new(
+                "weir_operator_bridge_ready",
+                "1 if the Bridge is Ready; absent while it is paused or its Cluster is hibernated",
+            ),
+            &["bridge"],
+        )?;
+        registry.register(Box::new(bridges.clone()))?;
         registry.register(Box::new(leader.clone()))?;
         registry.register(Box::new(reconciliations.clone()))?;
         registry.register(Box::new(durations.clone()))?;
@@ -59,6 +69,7 @@ impl Metrics {
             reconciliations,
             durations,
             watch_errors,
+            bridges,
         })
     }
 
@@ -74,6 +85,15 @@ impl Metrics {
         self.durations
             .with_label_values(&[kind])
             .observe(took.as_secs_f64());
+    }
+
+    /// `None` for a Bridge that is not expected to run.
+    pub fn set_bridge(&self, id: &str, is_ready: Option<bool>) {
+        match is_ready {
+            Some(is_ready) => self.bridges.with_label_values(&[id]).set(is_ready.into()),
+            // It fails if there is no such series.
+            None => drop(self.bridges.remove_label_values(&[id])),
+        }
     }
 
     pub fn watch_failed(&self, kind: &str) {

@@ -69,6 +69,13 @@ pub struct Options {
     /// Create pods without user and group IDs, for platforms that assign them, such as OpenShift.
     #[arg(long)]
     pub platform_ids: bool,
+    /// Default image for Bridges that do not set spec.image.
+    #[arg(
+        long,
+        value_name = "IMAGE",
+        default_value = concat!("weir-bridge:", env!("CARGO_PKG_VERSION"))
+    )]
+    pub bridge_image: String,
     /// Maximum concurrent reconciliations per kind.
     #[arg(long, value_name = "NUMBER", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
     pub concurrency: u16,

@@ -2,8 +2,10 @@
 //!
 //! Each kind has a controller. All go through the same steps, those of `reconcile`, one object at a time:
 //! `object` finds the servers (`world`, `clusters`, `sites`), takes the steps, and writes what came of
-//! it (`writing`). Beside them, `enforcement` withdraws access that no resource justifies any more.
+//! it (`writing`). Beside them, `enforcement` withdraws access that no resource justifies any more, and
+//! `bridges` runs the pods of Bridges.
 
+mod bridges;
 mod clusters;
 mod enforcement;
 mod kinds;
@@ -131,6 +133,7 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
         triggers::changes(run.accounts.subscribe()).map(drop),
     );
     all.push(enforcement::run(Arc::clone(&topology), access_changes, stop.clone()).boxed());
+    all.extend(bridges::controllers(&run));
     all.extend(run.all(accounts, |controller, run| {
         let (accounts, store) = (run.accounts.subscribe(), controller.store());
         controller.reconcile_on(triggers::concerned(accounts, store, triggers::depends_on))

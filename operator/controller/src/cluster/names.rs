@@ -83,6 +83,16 @@ pub fn selector(cluster: &str) -> BTreeMap<String, String> {
     .collect()
 }
 
+/// Labels that select the pods of all Bridges.
+pub fn bridges() -> BTreeMap<String, String> {
+    [
+        ("app.kubernetes.io/name", "weir"),
+        ("app.kubernetes.io/component", "bridge"),
+    ]
+    .map(|(key, value)| (key.to_owned(), value.to_owned()))
+    .into()
+}
+
 /// Labels that select the pods of one pool.
 pub fn pool_selector(cluster: &str, pool: &str) -> BTreeMap<String, String> {
     let mut labels = selector(cluster);

@@ -1,5 +1,6 @@
 //! What topology needs to know about Clusters: where their brokers are, and whether they stay.
 
+use api::bridge::BridgePolicy;
 use api::cluster::{MqttListener, NamespaceQuota};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::jiff::Timestamp;
@@ -35,6 +36,7 @@ pub struct ClusterView {
     /// Other namespaces whose accounts it takes.
     allowed_namespaces: Vec<String>,
     quotas: Value,
+    bridges: Value,
     /// For Events.
     pub reference: ObjectReference,
 }
@@ -70,6 +72,7 @@ impl ClusterView {
             shares_accounts: spec["gateway"].is_object() || spec["keysFrom"].is_object(),
             is_deleted: object.metadata.deletion_timestamp.is_some()
                 && spec["deletionProtection"] != true,
+            bridges: spec["bridges"].clone(),
             quotas: spec["namespaceQuotas"].clone(),
             reference: object.object_ref(&ClusterView::resource()),
             created: created.map(|time| time.0),
@@ -98,6 +101,15 @@ impl ClusterView {
         let default = named("*").filter(|_| namespace != self.namespace);
         // The Cluster itself reports a quota that cannot be read.
         serde_json::from_value(named(namespace).or(default)?.clone()).ok()
+    }
+
+    /// A policy that cannot be read allows nothing.
+    pub fn bridge_policy(&self) -> BridgePolicy {
+        let read = serde_json::from_value::<Option<BridgePolicy>>(self.bridges.clone());
+        let closed = BridgePolicy {
+            allowed_destinations: Some(Vec::new()),
+        };
+        read.map_or(closed, Option::unwrap_or_default)
     }
 
     /// Where MQTT clients of this Kubernetes cluster connect, if they may.

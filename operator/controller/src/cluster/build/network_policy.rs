@@ -37,12 +37,17 @@ pub fn network_policy(cluster: &ValidCluster) -> NetworkPolicy {
         from.push(everywhere(selects(operator())));
         from
     });
+    // An Account can admit Bridges of any namespace.
+    let with_bridges = clients.clone().map(|mut from| {
+        from.push(everywhere(selects(names::bridges())));
+        from
+    });
     let own = NetworkPolicyPeer {
         pod_selector: Some(selects(names::selector(&cluster.name))),
         ..NetworkPolicyPeer::default()
     };
     let mut rules = vec![
-        rule(names::CLIENT_PORT, clients.clone()),
+        rule(names::CLIENT_PORT, with_bridges),
         rule(names::CLUSTER_PORT, Some(vec![own])),
         rule(names::MONITOR_PORT, Some(monitors)),
     ];

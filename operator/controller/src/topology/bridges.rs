@@ -1,0 +1,238 @@
+//! Bridges. Each owns a User, a Deployment of one pod and, for an HTTP source, a Service.
+//!
+//! `run` decides whether the pod may run and applies what `build` makes of the Bridge; `owned` writes only objects that
+//! are the Bridge's. `observe` asks the pod, `status` decides what is written, and `deletion` cleans up.
+
+mod build;
+mod deletion;
+mod observe;
+mod owned;
+mod run;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::Bridge;
+use api::bridge::LABEL;
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _, stream};
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::{Pod, Service};
+use kube::api::{Patch, PatchParams};
+use kube::core::DeserializeGuard;
+use kube::runtime::controller::Action;
+use kube::runtime::events::EventType;
+use kube::runtime::reflector::ObjectRef;
+use kube::runtime::{Controller, watcher};
+use kube::{Resource as _, ResourceExt as _};
+use reconcile::bridge::{Health, Reading, State};
+use reconcile::{Obstacle, account_id};
+use serde_json::json;
+
+use super::clusters::ClusterView;
+use super::sites::ClusterSite;
+use super::{FINALIZER, Run, Topology, triggers};
+use crate::context::{Context, MANAGER, Scope};
+use crate::drive::drive;
+use crate::explain::chain;
+use crate::misread;
+use crate::secrets::is_missing;
+use owned::Owned;
+
+/// How often a Bridge is looked at although nothing happened: pods and Secrets do not announce everything.
+const SETTLED: Duration = Duration::from_secs(30);
+const UNSETTLED: Duration = Duration::from_secs(5);
+/// Each Bridge adds this to both, once they are exceeded, which bounds the rate of requests and status writes.
+const TURN: Duration = Duration::from_millis(500);
+
+/// Why a Bridge's pod must not run, or could not be looked after.
+enum Halt {
+    Stop(Health),
+    Failed(kube::Error),
+}
+
+impl From<Health> for Halt {
+    fn from(health: Health) -> Halt {
+        Halt::Stop(health)
+    }
+}
+
+impl From<kube::Error> for Halt {
+    fn from(error: kube::Error) -> Halt {
+        match &error {
+            // The pod of an earlier spec must not outlive a refusal of the new one.
+            kube::Error::Api(status) if matches!(status.code, 400 | 403 | 413 | 422) => {
+                Halt::Stop(Health::stalled("ApplyFailed", chain(&error)))
+            }
+            _ => Halt::Failed(error),
+        }
+    }
+}
+
+/// The controllers of Bridges, one for each scope. Nothing else waits for them, since their CRD may be missing.
+pub(super) fn controllers(run: &Run<'_>) -> Vec<BoxFuture<'static, ()>> {
+    let scopes = run.context.scopes();
+    scopes.iter().map(|scope| controller(run, scope)).collect()
+}
+
+fn controller(run: &Run<'_>, scope: &Scope) -> BoxFuture<'static, ()> {
+    let ours = || watcher::Config::default().labels(LABEL);
+    let bridges = scope.api::<DeserializeGuard<Bridge>>();
+    let controller = Controller::new(bridges, watcher::Config::default());
+    let (known, counted) = (controller.store(), controller.store());
+    let of_account = triggers::changes(run.accounts.subscribe()).flat_map(move |changed| {
+        let is_concerned = |bridge: &Bridge| {
+            let account = account_id(bridge.namespace_or_default(), &bridge.spec.account_ref);
+            changed.as_ref().is_none_or(|changed| *changed == account)
+        };
+        let mut bridges = known.state();
+        bridges.retain(|bridge| bridge.0.as_ref().is_ok_and(is_concerned));
+        let references = bridges.into_iter();
+        stream::iter(references.map(|bridge| ObjectRef::from_obj(&*bridge)))
+    });
+    let controller = controller
+        .owns(scope.api::<DeserializeGuard<api::User>>(), ours())
+        .owns(scope.api::<Deployment>(), ours())
+        .owns(scope.api::<Service>(), ours())
+        .watches(scope.api::<Pod>(), ours(), |pod| {
+            Some(ObjectRef::new(pod.labels().get(LABEL)?).within(&pod.namespace()?))
+        })
+        .reconcile_on(of_account)
+        .reconcile_all_on(triggers::changes(run.changes.subscribe()).map(drop));
+    let topology = Arc::clone(run.topology);
+    let reconcile = move |object: Arc<DeserializeGuard<Bridge>>, _: Arc<Context>| {
+        reconcile(Arc::clone(&topology), object, counted.len())
+    };
+    let context = Arc::clone(run.context);
+    drive(controller, context, run.stop.clone(), reconcile).boxed()
+}
+
+async fn reconcile(
+    topology: Arc<Topology>,
+    object: Arc<DeserializeGuard<Bridge>>,
+    bridges: usize,
+) -> kube::Result<Action> {
+    let bridge = match &object.0 {
+        Ok(bridge) => bridge,
+        Err(invalid) => {
+            // It could not be checked against its Cluster's restrictions any more.
+            let unread = Bridge {
+                metadata: invalid.metadata.clone(),
+                spec: api::BridgeSpec::default(),
+                status: None,
+            };
+            let context = &topology.context;
+            Owned::new(&context.client, &unread).stop().await?;
+            context.metrics.set_bridge(&unread.id().to_string(), None);
+            misread::tell::<Bridge>(context, invalid, FINALIZER).await?;
+            return Ok(Action::await_change());
+        }
+    };
+    topology.world.ready().await;
+    let reconciliation = Reconciliation {
+        owned: Owned::new(&topology.context.client, bridge),
+        topology: &topology,
+        bridge,
+        round: TURN.saturating_mul(u32::try_from(bridges).unwrap_or(u32::MAX)),
+    };
+    let outcome = match bridge.metadata.deletion_timestamp {
+        Some(_) => reconciliation.delete().await,
+        None => reconciliation.maintain().await,
+    };
+    match outcome {
+        Err(error) if is_missing(&error) => Ok(Action::requeue(UNSETTLED)),
+        outcome => outcome,
+    }
+}
+
+struct Reconciliation<'a> {
+    topology: &'a Topology,
+    bridge: &'a Bridge,
+    owned: Owned<'a>,
+    /// How long it takes until every Bridge has had its turn.
+    round: Duration,
+}
+
+impl Reconciliation<'_> {
+    async fn maintain(&self) -> kube::Result<Action> {
+        if !self.bridge.finalizers().iter().any(|it| it == FINALIZER) {
+            self.set_finalizer(true).await?;
+        }
+        let (health, reading) = match self.run().await {
+            Ok(seen) => seen,
+            Err(Halt::Stop(health)) => {
+                self.owned.stop().await?;
+                (health, None)
+            }
+            Err(Halt::Failed(error)) => return Err(error),
+        };
+        let is_ready = (health.state != State::Paused).then(|| health.is_running());
+        let id = self.bridge.id().to_string();
+        self.topology.context.metrics.set_bridge(&id, is_ready);
+        self.report(&health, reading).await
+    }
+
+    /// Writes status and Event if they are due, and says when to look again.
+    async fn report(&self, health: &Health, reading: Option<Reading>) -> kube::Result<Action> {
+        let context = &self.topology.context;
+        let period = SETTLED.max(self.round);
+        let new = status::build(self.bridge, health, reading, context.environment.now());
+        let old = self.bridge.status.clone().unwrap_or_default();
+        let look_again = Action::requeue(match health.state {
+            State::Running | State::Paused => period,
+            State::Waiting | State::Stalled => UNSETTLED.max(self.round),
+        });
+        match status::due(&old, &new, period) {
+            status::Due::No => return Ok(look_again),
+            status::Due::Soon => return Ok(Action::requeue(status::MIN_GAP)),
+            status::Due::Now => {}
+        }
+        let name = self.bridge.name_or_empty();
+        let patch = Patch::Apply(json!({
+            "apiVersion": api::API_VERSION,
+            "kind": api::bridge::KIND,
+            "metadata": {"name": name},
+            "status": new,
+        }));
+        let params = PatchParams::apply(MANAGER).force();
+        let api = self.owned.api::<Bridge>();
+        api.patch_status(name, &params, &patch).await?;
+        if let Some(type_) = status::event(&old, health) {
+            self.event(type_, health.reason, &health.message).await;
+        }
+        Ok(look_again)
+    }
+
+    async fn event(&self, type_: EventType, reason: &str, note: &str) {
+        let (context, about) = (&self.topology.context, self.bridge.object_ref(&()));
+        context.event(&about, type_, reason, note).await;
+    }
+
+    /// Fails if somebody else changed the Bridge meanwhile.
+    async fn set_finalizer(&self, is_wanted: bool) -> kube::Result<()> {
+        let found = self.bridge.finalizers().iter().map(String::as_str);
+        let others = found.filter(|name| *name != FINALIZER);
+        let finalizers: Vec<&str> = others.chain(is_wanted.then_some(FINALIZER)).collect();
+        let patch = Patch::Merge(json!({"metadata": {
+            "finalizers": finalizers,
+            "resourceVersion": self.bridge.metadata.resource_version,
+        }}));
+        let (api, params) = (self.owned.api::<Bridge>(), PatchParams::default());
+        let name = self.bridge.name_or_empty();
+        api.patch(name, &params, &patch).await.map(drop)
+    }
+
+    async fn site(&self, cluster: &ClusterView) -> Result<Arc<ClusterSite>, Health> {
+        let not_ready = |message: String| Health::waiting("ClusterNotReady", message);
+        let owner = self.topology.owner().await;
+        let owner = owner.map_err(|error| not_ready(chain(&error)))?;
+        let site = self.topology.sites.cluster(cluster, owner).await;
+        site.map_err(|obstacle| match obstacle {
+            Obstacle::Retrying { reason, message } => Health::waiting(reason, message),
+            _ => not_ready(format!("Cluster {} is not usable", cluster.id())),
+        })
+    }
+}

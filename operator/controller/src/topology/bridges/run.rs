@@ -1,0 +1,147 @@
+//! Runs the pod of a Bridge that may run.
+
+use api::status::READY;
+use api::{Account, User};
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use reconcile::bridge::{Health, Reading, State, admit, restrict};
+
+use super::build::{self, Inputs};
+use super::{Halt, Reconciliation, observe};
+use crate::cluster::apply::hash;
+use crate::context::MANAGER;
+use crate::secrets::MANAGED_BY;
+use crate::topology::clusters::ClusterView;
+use crate::topology::world::NoCluster;
+
+const TOKEN_TYPE: &str = "kubernetes.io/service-account-token";
+
+impl Reconciliation<'_> {
+    pub(super) async fn run(&self) -> Result<(Health, Option<Reading>), Halt> {
+        let bridge = self.bridge;
+        if bridge.spec.pipeline.paused {
+            return Err(Health::paused().into());
+        }
+        let account = admit(&self.topology.world, bridge)?;
+        let cluster = self.cluster(&account)?;
+        let restrictions = restrict(bridge, &cluster.bridge_policy())?;
+        let user = self.owned.hold(build::user(bridge)).await?;
+        if let Some(service) = build::service(bridge) {
+            self.owned.hold(service).await?;
+        }
+        let mut secrets = self.secrets().await?;
+        let credentials = self.credentials(&user).await?;
+        let inputs = Inputs {
+            image: &self.topology.context.bridge_image,
+            pods: &self.topology.context.pods,
+            url: cluster.url(),
+            has_authority: (credentials.data.iter()).any(|data| data.contains_key(build::CA_KEY)),
+            restrictions,
+        };
+        let wanted = build::deployment(bridge, &inputs);
+        let deployment = self.owned.hold(wanted).await?;
+        let pods = self.owned.pods().await?;
+        let pod = observe::current(&deployment, &pods);
+        if let Some(pod) = pod {
+            secrets.push(credentials);
+            let versions: Vec<_> = secrets.iter().map(|it| it.resource_version()).collect();
+            self.owned.refresh(pod, &hash(&versions)).await?;
+        }
+        let (health, reading) = observe::observe(bridge, &deployment, pod).await;
+        if health.is_running() {
+            return Ok((health, reading));
+        }
+        // The operator can name these causes better than the pod, which sees only timeouts.
+        let prepared = self.prepare(&account, &cluster, &user).await;
+        Ok((prepared.err().unwrap_or(health), reading))
+    }
+
+    fn cluster(&self, account: &Account) -> Result<ClusterView, Health> {
+        let cluster = self.topology.world.cluster_of(account);
+        let cluster = cluster.map_err(|error| match error {
+            NoCluster::NotFound { .. } | NoCluster::None { .. } => {
+                Health::waiting("ClusterNotFound", error)
+            }
+            _ => Health::stalled("ReferenceNotUsable", error),
+        })?;
+        let id = cluster.id();
+        if cluster.is_hibernated {
+            let message = format!("Cluster {id} is hibernated");
+            return Err(Health::new(State::Paused, "Hibernated", message));
+        }
+        if cluster.verifies && self.bridge.spec.client_certificate_secret_name.is_none() {
+            let message = format!(
+                "Cluster {id} requires client certificates; set clientCertificateSecretName"
+            );
+            return Err(Health::stalled("ClientCertificateRequired", message));
+        }
+        Ok(cluster)
+    }
+
+    /// The Secrets that the spec names, if a pod may mount them.
+    async fn secrets(&self) -> Result<Vec<Secret>, Halt> {
+        let spec = &self.bridge.spec;
+        let mut names = spec.pipeline.secrets();
+        names.extend(spec.client_certificate_secret_name.as_deref());
+        let mut secrets = Vec::new();
+        for name in names {
+            let Some(secret) = self.owned.api::<Secret>().get_opt(name).await? else {
+                let message =
+                    format!("Secret {name} does not exist; create it or correct the reference");
+                return Err(Health::waiting("SecretNotFound", message).into());
+            };
+            // A bridge sends what a Secret holds to a server of its author's choice.
+            let is_managed = secret.labels().get(MANAGED_BY);
+            if is_managed.is_some_and(|by| by == MANAGER)
+                || secret.type_.as_deref() == Some(TOKEN_TYPE)
+            {
+                let message = format!(
+                    "Secret {name} belongs to the operator or to a ServiceAccount; use a Secret of your own"
+                );
+                return Err(Health::stalled("SecretNotAllowed", message).into());
+            }
+            secrets.push(secret);
+        }
+        Ok(secrets)
+    }
+
+    /// The User's Secret, once it has the permissions of the current spec.
+    async fn credentials(&self, user: &User) -> Result<Secret, Halt> {
+        let name = user.name_any();
+        let observed = user.status.as_ref();
+        let observed = observed.and_then(|status| status.sync.observed_generation);
+        let secret = self.owned.api::<Secret>().get_opt(&name).await?;
+        let is_users = |secret: &Secret| {
+            let mut owners = secret.owner_references().iter();
+            owners.any(|owner| {
+                (&*owner.api_version, &*owner.kind, &owner.name)
+                    == (api::API_VERSION, "User", &name)
+            })
+        };
+        match secret {
+            Some(secret) if !is_users(&secret) => Err(self.owned.taken::<Secret>().into()),
+            Some(secret) if observed == user.metadata.generation => Ok(secret),
+            _ => Err(user_trouble(user)
+                .unwrap_or_else(|| Health::waiting("Starting", format!("waiting for User {name}")))
+                .into()),
+        }
+    }
+
+    async fn prepare(
+        &self,
+        account: &Account,
+        cluster: &ClusterView,
+        user: &User,
+    ) -> Result<(), Health> {
+        let site = self.site(cluster).await?;
+        site.reconciler.prepare_bridge(account, self.bridge).await?;
+        user_trouble(user).map_or(Ok(()), Err)
+    }
+}
+
+fn user_trouble(user: &User) -> Option<Health> {
+    let mut conditions = user.status.as_ref()?.sync.conditions.iter();
+    let ready = conditions.find(|it| it.type_ == READY && it.status != "True")?;
+    let message = format!("User {}: {}", user.name_any(), ready.message);
+    Some(Health::waiting("UserNotReady", message))
+}

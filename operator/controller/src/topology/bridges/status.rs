@@ -1,0 +1,106 @@
+//! What a Bridge's status says, and when it is written. No I/O.
+
+use std::time::Duration;
+
+use api::status::{READY, RECONCILING, STALLED};
+use api::{Bridge, BridgeStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::jiff::Timestamp;
+use kube::runtime::events::EventType;
+use reconcile::bridge::{Health, Reading, State};
+
+use crate::cluster::conditions::{self, Claim};
+
+/// Between two writes for one generation. Each write causes a reconciliation, and a pod may say something new each time.
+pub const MIN_GAP: Duration = Duration::from_secs(2);
+/// Reasons that need no Event.
+const ROUTINE: [&str; 3] = ["Starting", "Standby", "Deleting"];
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Due {
+    Now,
+    /// After [`MIN_GAP`].
+    Soon,
+    No,
+}
+
+pub fn build(
+    bridge: &Bridge,
+    health: &Health,
+    reading: Option<Reading>,
+    now: Timestamp,
+) -> BridgeStatus {
+    let old = bridge.status.clone().unwrap_or_default();
+    let (generation, now) = (bridge.metadata.generation, conditions::whole_seconds(now));
+    let states = [
+        (READY, State::Running),
+        (RECONCILING, State::Waiting),
+        (STALLED, State::Stalled),
+    ];
+    let claims = states.map(|(type_, state)| {
+        Claim::new(type_, health.state == state, health.reason, &health.message)
+    });
+    let [source, sink] = bridge.spec.kinds();
+    let host = format!(
+        "{}.{}.svc",
+        bridge.owned_name(),
+        bridge.namespace_or_default()
+    );
+    let http = bridge.spec.pipeline.source.http.as_ref();
+    let reading = reading.as_ref();
+    BridgeStatus {
+        observed_generation: generation,
+        conditions: conditions::merge(&old.conditions, claims.into(), generation, now),
+        source: Some(source),
+        sink: Some(sink),
+        url: http.map(|http| http.url(&host)),
+        position: reading.and_then(|it| it.position.clone()).or(old.position),
+        lag: reading.and_then(|it| it.lag),
+        delivered: reading.map(|it| it.delivered),
+        dead_letters: reading.map(|it| it.dead_letters),
+        last_error: (reading.and_then(|it| it.last_error.clone())).or(old.last_error),
+        last_update_time: Some(Time(now)),
+    }
+}
+
+/// A new generation or reason is written at once; numbers and messages once in a `period`.
+pub fn due(old: &BridgeStatus, new: &BridgeStatus, period: Duration) -> Due {
+    let undated = |status: &BridgeStatus| BridgeStatus {
+        last_update_time: None,
+        ..status.clone()
+    };
+    if undated(old) == undated(new) {
+        return Due::No;
+    }
+    let times = old.last_update_time.iter().zip(&new.last_update_time);
+    // The clock of the previous leader may have been ahead.
+    let mut ages = times.map(|(old, new)| new.0.duration_since(old.0).unsigned_abs());
+    let age = ages.next().unwrap_or(Duration::MAX);
+    let essence = |status: &BridgeStatus| {
+        let all = status.conditions.iter();
+        all.map(|it| (it.status.clone(), it.reason.clone()))
+            .collect::<Vec<_>>()
+    };
+    let is_news = essence(old) != essence(new);
+    if old.observed_generation != new.observed_generation || age >= period {
+        Due::Now
+    } else if !is_news {
+        Due::No
+    } else if age >= MIN_GAP {
+        Due::Now
+    } else {
+        Due::Soon
+    }
+}
+
+/// The type of the Event that a new reason is worth.
+pub fn event(old: &BridgeStatus, health: &Health) -> Option<EventType> {
+    let is_same = |it: &Condition| it.type_ == READY && it.reason == health.reason;
+    if old.conditions.iter().any(is_same) || ROUTINE.contains(&health.reason) {
+        return None;
+    }
+    Some(match health.state {
+        State::Running | State::Paused => EventType::Normal,
+        State::Waiting | State::Stalled => EventType::Warning,
+    })
+}
