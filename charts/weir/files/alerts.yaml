@@ -105,6 +105,26 @@ groups:
           summary: MQTT requests of account {{ $labels.account }} were refused, or its messages dropped
           description: The account reached an MQTT limit. weir_mqtt_refused_total and weir_mqtt_dropped_messages_total show which.
           runbook_url: docs/troubleshooting.md#weirmqttlimitreached
+  - name: weir-bridges
+    rules:
+      # The operator also knows of Bridges without a pod. During a rollout, one of two pods is on standby.
+      - alert: WeirBridgeDown
+        expr: max by (bridge) (weir_operator_bridge_ready) == 0 or max by (bridge) (weir_bridge_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Bridge {{ $labels.bridge }} does not move messages
+          description: Its Ready condition has the cause. Messages wait at the source until its retention limits remove them.
+          runbook_url: docs/troubleshooting.md#weirbridgedown
+      - alert: WeirBridgeUndelivered
+        expr: |
+          sum by (bridge) (increase(weir_bridge_dead_letters_total[10m])) > 0
+          or sum by (bridge) (increase(weir_bridge_dropped_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Bridge {{ $labels.bridge }} dead-lettered or dropped messages
+          description: weir_bridge_dead_letters_total and weir_bridge_dropped_total show which. Each dead letter names its cause.
+          runbook_url: docs/troubleshooting.md#weirbridgeundelivered
   - name: weir-operator
     rules:
       - alert: WeirOperatorAbsent

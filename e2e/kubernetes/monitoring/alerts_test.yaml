@@ -18,6 +18,22 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="WeirNoQuorum", alertstate="firing", severity="critical", namespace="a", cluster="c", account="S", stream="LOST"}'
             value: 1
+  - name: a bridge is down without a pod or with a failing one, but not with a standby
+    interval: 15s
+    input_series:
+      - {series: 'weir_operator_bridge_ready{bridge="a_podless"}', values: "0x40"}
+      - {series: 'weir_bridge_up{bridge="a_failing", pod="p"}', values: "0x40"}
+      - {series: 'weir_operator_bridge_ready{bridge="a_rolling"}', values: "1x40"}
+      - {series: 'weir_bridge_up{bridge="a_rolling", pod="old"}', values: "0x40"}
+      - {series: 'weir_bridge_up{bridge="a_rolling", pod="new"}', values: "1x40"}
+      - {series: 'weir_bridge_dead_letters_total{bridge="a_rolling", pod="new"}', values: "0x10 1x30"}
+    promql_expr_test:
+      - expr: 'count by (alertname, bridge) (ALERTS{alertname=~"WeirBridge.*", alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="WeirBridgeDown", bridge="a_podless"}', value: 1}
+          - {labels: '{alertname="WeirBridgeDown", bridge="a_failing"}', value: 1}
+          - {labels: '{alertname="WeirBridgeUndelivered", bridge="a_rolling"}', value: 1}
   - name: a replica far behind for five minutes
     interval: 15s
     input_series:

@@ -26,6 +26,11 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
     let operator = text("operator/controller/src/metrics.rs");
     let mut known = metrics_in(&brokers);
     known.extend(metrics_in(&operator));
+    // Its registry adds the prefix.
+    let bridge = text("operator/bridge/src/status.rs");
+    let literals = bridge.split('"').map(|name| format!("weir_bridge_{name}"));
+    let bridge: Vec<String> = literals.collect();
+    known.extend(bridge.iter().map(String::as_str));
     for file in ["alerts.yaml", "dashboard.json"] {
         let used = text(&format!("charts/weir/files/{file}"));
         let used = metrics_in(&used);
@@ -38,7 +43,7 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
                 .unwrap_or(metric);
             assert!(
                 known.contains(metric) || known.contains(name),
-                "{file} uses {metric}, which neither brokers nor the operator have"
+                "{file} uses {metric}, which no program exports"
             );
         }
     }
