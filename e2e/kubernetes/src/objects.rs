@@ -40,6 +40,7 @@ pub const USER: Kind = weir("User", "users");
 pub const STREAM: Kind = weir("Stream", "streams");
 pub const CONSUMER: Kind = weir("Consumer", "consumers");
 pub const KV_BUCKET: Kind = weir("KVBucket", "kvbuckets");
+pub const BRIDGE: Kind = weir("Bridge", "bridges");
 pub const OBJECT_STORE: Kind = weir("ObjectStore", "objectstores");
 
 /// Resources of one kind in one namespace.

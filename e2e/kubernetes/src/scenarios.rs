@@ -1,5 +1,6 @@
 //! What is shown, in order. Later scenarios use what earlier ones made.
 
+mod bridges;
 mod chart;
 mod credentials;
 mod full_volume;
@@ -85,6 +86,8 @@ pub enum Suite {
     Operation,
     /// Backups, disasters and platforms.
     Recovery,
+    /// Bridges; needs their image.
+    Bridges,
 }
 
 impl Suite {
@@ -92,6 +95,7 @@ impl Suite {
         match self {
             Suite::Operation => ALL,
             Suite::Recovery => RECOVERY,
+            Suite::Bridges => BRIDGES,
         }
     }
 }
@@ -115,6 +119,13 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("restart and rebalance", |world| {
         Box::pin(platform::restart_and_rebalance(world))
+    }),
+];
+
+const BRIDGES: &[Scenario] = &[
+    needed("install", |world| Box::pin(install::cluster_wide(world))),
+    shown("life cycle of Bridges", |world| {
+        Box::pin(bridges::life_cycle(world))
     }),
 ];
 

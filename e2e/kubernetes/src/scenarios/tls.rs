@@ -14,6 +14,7 @@ use time::{Duration, OffsetDateTime};
 
 use super::Outcome;
 use super::install::helm_install;
+use crate::lab::{self, Lab};
 use crate::objects::{ACCOUNT, CLUSTER, LATER, Objects, SOON, USER, wait};
 use crate::programs::kubectl;
 use crate::prometheus::{Prometheus, Target};
@@ -185,9 +186,18 @@ impl Authority {
     /// For servers that are reached by their names, and by an address if one is given. For routes
     /// it is a client's too.
     fn certificate(&self, address: Option<IpAddr>, days: i64) -> anyhow::Result<Entries> {
+        self.certificate_of((NAMESPACE, CLUSTER_NAME), address, days)
+    }
+
+    fn certificate_of(
+        &self,
+        (namespace, cluster): (&str, &str),
+        address: Option<IpAddr>,
+        days: i64,
+    ) -> anyhow::Result<Entries> {
         let mut names = vec![
-            format!("{CLUSTER_NAME}.{NAMESPACE}.svc"),
-            format!("*.{CLUSTER_NAME}-servers.{NAMESPACE}.svc"),
+            format!("{cluster}.{namespace}.svc"),
+            format!("*.{cluster}-servers.{namespace}.svc"),
         ];
         names.extend(address.map(|address| address.to_string()));
         let mut params = CertificateParams::new(names)?;
@@ -205,8 +215,30 @@ impl Authority {
     }
 }
 
+/// Makes the lab's broker require TLS of its clients.
+pub async fn encrypt(world: &World, lab: &Lab<'_>) -> anyhow::Result<()> {
+    let (namespace, cluster) = (lab::NAMESPACE, lab::CLUSTER_NAME);
+    let address = publishing::address(&world.client, namespace, cluster).await?;
+    let authority = Authority::new()?;
+    let entries = authority.certificate_of((namespace, cluster), Some(address), 90)?;
+    hold_in(world, namespace, &authority, entries).await?;
+    let listeners = json!({"client": {"tls": {"secretName": CERTIFICATES}}});
+    lab.change(json!({ "listeners": listeners })).await?;
+    lab.ready().await;
+    Ok(())
+}
+
 /// Puts certificates into the Secret.
 async fn hold(world: &World, authority: &Authority, entries: Entries) -> anyhow::Result<()> {
+    hold_in(world, NAMESPACE, authority, entries).await
+}
+
+async fn hold_in(
+    world: &World,
+    namespace: &str,
+    authority: &Authority,
+    entries: Entries,
+) -> anyhow::Result<()> {
     let authority = ("ca.crt", authority.text.clone());
     let data: BTreeMap<_, _> = entries
         .into_iter()
@@ -219,7 +251,7 @@ async fn hold(world: &World, authority: &Authority, entries: Entries) -> anyhow:
         "metadata": {"name": CERTIFICATES},
         "data": data,
     });
-    let secrets: Api<Secret> = Api::namespaced(world.client.clone(), NAMESPACE);
+    let secrets: Api<Secret> = Api::namespaced(world.client.clone(), namespace);
     let params = PatchParams::apply("kubernetes-e2e").force();
     secrets
         .patch(CERTIFICATES, &params, &Patch::Apply(&secret))
