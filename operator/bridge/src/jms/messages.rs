@@ -1,5 +1,7 @@
 //! JMS text and bytes messages, as the AMQP JMS mapping encodes them.
 
+use std::borrow::Cow;
+
 use bridge_spec::MessageType;
 use bytes::Bytes;
 use fe2o3_amqp::types::messaging::annotations::OwnedKey;
@@ -138,7 +140,8 @@ pub fn write(
     };
     let mut own: OrderedMap<String, SimpleValue> = OrderedMap::new();
     for (name, value) in headers {
-        let (name, value) = (property_name(name), encode_value(value));
+        let name = property_name(name);
+        let value = str::from_utf8(value).map_or_else(|_| encode_value(value), Cow::Borrowed);
         let joined = match own.get(&name) {
             Some(SimpleValue::String(earlier)) => format!("{earlier}, {value}"),
             _ => value.into_owned(),
@@ -150,9 +153,12 @@ pub fn write(
         OwnedKey::Symbol(TYPE_ANNOTATION.into()),
         Value::Byte(jms_type),
     );
-    // Clients deserialise a Java object if the content type says so.
-    let content_type =
-        content_type.filter(|value| !value.to_ascii_lowercase().contains("java-serialized"));
+    // Brokers and clients choose the kind of message by this, and may deserialise a Java object. The property
+    // `Content_Type` always has the original.
+    let content_type = match jms_type {
+        TEXT_MESSAGE => content_type.filter(|value| is_textual(value)),
+        _ => Some("application/octet-stream".into()),
+    };
     Ok(AmqpMessage {
         header: Some(Header {
             durable: true,

@@ -32,6 +32,7 @@ pub struct KafkaSink {
     anchor: Option<String>,
     fixed_topic: Option<String>,
     window: usize,
+    had_gap: bool,
 }
 
 struct Writer {
@@ -112,6 +113,7 @@ impl KafkaSink {
             anchor,
             fixed_topic,
             window: BATCH_MESSAGES,
+            had_gap: false,
         })
     }
 
@@ -121,9 +123,7 @@ impl KafkaSink {
         match error.rdkafka_error_code()? {
             MessageSizeTooLarge | MessageBatchTooLarge => Some(Cause::TooLarge),
             InvalidRecord | InvalidTimestamp | InvalidTopic => Some(Cause::Refused),
-            UnknownTopic | UnknownTopicOrPartition if self.fixed_topic.is_none() => {
-                Some(Cause::Refused)
-            }
+            code if is_unknown_topic(code) && self.fixed_topic.is_none() => Some(Cause::Refused),
             _ => None,
         }
     }
@@ -174,22 +174,40 @@ impl Writer {
         if self.group.is_some() {
             self.producer.begin_transaction()?;
         }
-        let failed = self.produce(records)?;
+        let mut failed = self.produce(records)?;
         let (Some(group), Some((anchor, position))) = (&self.group, commit) else {
             return Ok(failed);
         };
-        if !failed.is_empty() {
-            self.producer.abort_transaction(PEER_TIMEOUT)?;
-            return Ok(failed);
-        }
         let mut offsets = TopicPartitionList::new();
         let mut entry = offsets.add_partition(&anchor, 0);
         entry.set_offset(Offset::Offset(i64::try_from(position.offset)?))?;
         entry.set_metadata(serde_json::to_string(&position)?);
         let group = group.group_metadata().context("the client has no group")?;
-        self.producer
-            .send_offsets_to_transaction(&offsets, &group, PEER_TIMEOUT)?;
-        self.producer.commit_transaction(CONFIRM_TIMEOUT)?;
+        let sent = self
+            .producer
+            .send_offsets_to_transaction(&offsets, &group, PEER_TIMEOUT);
+        if failed.is_empty() {
+            sent?;
+            self.producer.commit_transaction(CONFIRM_TIMEOUT)?;
+            return Ok(failed);
+        }
+        // A failed transaction can purge the record at fault with the others. Then only its own error has the cause.
+        let is_purged = |error: &KafkaError| {
+            matches!(
+                error.rdkafka_error_code(),
+                Some(RDKafkaErrorCode::PurgeQueue | RDKafkaErrorCode::PurgeInflight)
+            )
+        };
+        if let Err(KafkaError::Transaction(cause)) = sent
+            && failed.iter().all(|(_, error)| is_purged(error))
+            && (records.len() == 1 || !is_unknown_topic(cause.code()))
+        {
+            failed
+                .iter_mut()
+                .for_each(|(_, error)| *error = KafkaError::MessageProduction(cause.code()));
+        }
+        failed.sort_by_key(|(_, error)| is_purged(error));
+        self.producer.abort_transaction(PEER_TIMEOUT)?;
         Ok(failed)
     }
 
@@ -227,6 +245,13 @@ impl Writer {
         failed.extend(self.producer.context().take_failed());
         Ok(failed)
     }
+}
+
+fn is_unknown_topic(code: RDKafkaErrorCode) -> bool {
+    matches!(
+        code,
+        RDKafkaErrorCode::UnknownTopic | RDKafkaErrorCode::UnknownTopicOrPartition
+    )
 }
 
 fn is_topic_name(name: &str) -> bool {
@@ -287,6 +312,7 @@ impl Sink for KafkaSink {
             .run(move |writer| writer.write(&records, committing))
             .await?;
 
+        let had_gap = std::mem::take(&mut self.had_gap);
         if failed.is_empty() || self.positions.is_none() {
             sending.iter_mut().for_each(|message| message.confirm());
             failed
@@ -305,22 +331,20 @@ impl Sink for KafkaSink {
             .iter()
             .filter_map(|(index, error)| Some((*index, self.refusal(error)?, error)))
             .collect();
-        if refused.is_empty() {
+        // A rejected record batch leaves a gap in the producer's sequence. That fails one more transaction, whose abort
+        // starts a new epoch.
+        let has_gap =
+            first_error.rdkafka_error_code() == Some(RDKafkaErrorCode::OutOfOrderSequenceNumber);
+        if refused.is_empty() && has_gap && !had_gap {
+            self.had_gap = true;
+        } else if refused.is_empty() {
             let error = anyhow!(first_error.clone());
             return self.writer.run(|_| Err(error)).await;
         }
         // A broker rejects a whole record batch for one record, but a missing topic is certain.
         let alone = refused.len() == 1;
         for (index, cause, error) in refused {
-            let code = error.rdkafka_error_code();
-            if alone
-                || matches!(
-                    code,
-                    Some(
-                        RDKafkaErrorCode::UnknownTopic | RDKafkaErrorCode::UnknownTopicOrPartition
-                    )
-                )
-            {
+            if alone || error.rdkafka_error_code().is_some_and(is_unknown_topic) {
                 let detail = format!("topic {}: {error}", sending[index].outgoing.target);
                 sending[index].refuse(cause, detail);
             } else {

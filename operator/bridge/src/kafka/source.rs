@@ -1,14 +1,15 @@
 //! Reads topics as a member of a consumer group. After a rebalance or a crash records come again from the committed
 //! offsets, and the pipeline skips those that the sink holds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use bridge_spec::{BridgeId, Start, StartPosition};
+use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Headers};
@@ -35,7 +36,9 @@ struct Reader {
     cluster: Cluster,
     topics: Vec<String>,
     /// From the cluster's ID: another cluster has other offsets for the same topic.
-    tag: std::sync::OnceLock<String>,
+    tag: OnceLock<String>,
+    /// The partitions for which the group is known to have had an offset.
+    anchored: Mutex<BTreeSet<(String, i32)>>,
 }
 
 impl Clients for Reader {
@@ -81,7 +84,8 @@ impl KafkaSource {
             consumer,
             cluster,
             topics: spec.topics.clone(),
-            tag: Default::default(),
+            tag: OnceLock::new(),
+            anchored: Mutex::default(),
         });
         reader.run(move |reader| reader.join(&start)).await?;
         Ok(KafkaSource {
@@ -106,16 +110,16 @@ impl Reader {
                 .take(6)
                 .collect()
         });
+        let committed = offsets(
+            &self
+                .consumer
+                .committed_offsets(partitions.clone(), PEER_TIMEOUT)?,
+        );
+        let mut anchored = self.anchored.lock().unwrap_or_else(PoisonError::into_inner);
+        anchored.extend(committed.keys().cloned());
         let latest = (start.position == Some(StartPosition::Latest)).then_some(Offset::End);
         if let Some(time) = latest.or(start.unix_millis().map(Offset::Offset)) {
-            let committed = self
-                .consumer
-                .committed_offsets(partitions.clone(), PEER_TIMEOUT)?;
-            let (committed, ends) = (
-                offsets(&committed),
-                self.offsets_at(&partitions, Offset::End)?,
-            );
-            let mut first = ends;
+            let mut first = self.offsets_at(&partitions, Offset::End)?;
             first.extend(self.offsets_at(&partitions, time)?);
             first.retain(|partition, _| !committed.contains_key(partition));
             if !first.is_empty() {
@@ -123,6 +127,7 @@ impl Reader {
                     .commit(&list(&first)?, CommitMode::Sync)
                     .context("cannot commit the start position")?;
             }
+            anchored.extend(first.into_keys());
         }
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         Ok(self.consumer.subscribe(&topics)?)
@@ -192,7 +197,41 @@ impl Reader {
                 .as_ref()
                 .map(|position| position.log.clone())
         });
+        self.verify(&offsets_of(batch.messages.iter().rev(), 0)?)?;
         Ok(batch.messages)
+    }
+
+    /// Fails if one of the partitions was deleted and recreated, since librdkafka would go on at its old offset. Kafka
+    /// deletes a group's offsets with their topic, so a partition that has none yet gets the given one.
+    fn verify(&self, read: &Offsets) -> Result<()> {
+        if read.is_empty() {
+            return Ok(());
+        }
+        let committed = offsets(&self.consumer.committed_offsets(list(read)?, PEER_TIMEOUT)?);
+        let mut anchored = self.anchored.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut missing = read.clone();
+        missing.retain(|partition, _| !committed.contains_key(partition));
+        for partition in missing.keys() {
+            ensure!(
+                !anchored.contains(partition),
+                "topic {} was recreated; reading it from its beginning",
+                partition.0
+            );
+        }
+        if !missing.is_empty() {
+            self.consumer.commit(&list(&missing)?, CommitMode::Sync)?;
+        }
+        anchored.extend(read.keys().cloned());
+        Ok(())
+    }
+
+    /// A commit that a rebalance rejects only makes records come again.
+    fn commit(&self, next: &Offsets) -> Result<()> {
+        self.verify(next)?;
+        if !next.is_empty() {
+            self.consumer.commit(&list(next)?, CommitMode::Async)?;
+        }
+        Ok(())
     }
 
     /// `idle` says that every polled record is acknowledged.
@@ -208,9 +247,7 @@ impl Reader {
             // Transaction markers take offsets but are no records.
             let mut passed = offsets(&self.consumer.position()?);
             passed.retain(|partition, offset| committed.get(partition) != Some(offset));
-            if !passed.is_empty() {
-                self.consumer.commit(&list(&passed)?, CommitMode::Async)?;
-            }
+            self.commit(&passed)?;
             committed.extend(passed);
         }
         for (partition, first) in &mut next {
@@ -236,6 +273,24 @@ fn offsets(list: &TopicPartitionList) -> Offsets {
         _ => None,
     })
     .collect()
+}
+
+/// The offset of the last of each partition's messages, plus `step`.
+fn offsets_of<'a>(messages: impl Iterator<Item = &'a Message>, step: i64) -> Result<Offsets> {
+    let mut last = BTreeMap::new();
+    last.extend(messages.filter_map(|message| {
+        Some((
+            (&message.subject, message.partition?),
+            message.position.as_ref()?.offset,
+        ))
+    }));
+    let entry = |((topic, partition), offset): ((&Bytes, i32), u128)| {
+        Ok((
+            (String::from_utf8_lossy(topic).into_owned(), partition),
+            i64::try_from(offset)? + step,
+        ))
+    };
+    last.into_iter().map(entry).collect()
 }
 
 fn list(offsets: &Offsets) -> Result<TopicPartitionList> {
@@ -290,25 +345,8 @@ impl Source for KafkaSource {
 
     async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
         self.unacknowledged -= messages.len();
-        let mut next = Offsets::new();
-        for run in messages.chunk_by(|a, b| a.partition == b.partition && a.subject == b.subject) {
-            if let Some(Message {
-                subject,
-                partition: Some(partition),
-                position: Some(position),
-                ..
-            }) = run.last()
-            {
-                next.insert(
-                    (String::from_utf8_lossy(subject).into_owned(), *partition),
-                    i64::try_from(position.offset)? + 1,
-                );
-            }
-        }
-        // A commit that a rebalance rejects only makes records come again.
-        self.reader
-            .run(move |reader| Ok(reader.consumer.commit(&list(&next)?, CommitMode::Async)?))
-            .await
+        let next = offsets_of(messages.iter(), 1)?;
+        self.reader.run(move |reader| reader.commit(&next)).await
     }
 
     async fn probe(&mut self) -> Result<Option<u64>> {

@@ -96,11 +96,14 @@ impl StreamSource {
             malformed: None,
             failure: None,
         };
-        let resume = match delivered.and_then(|positions| positions.get(&spec.name)) {
-            Some(position) => source.sequence_after(&position, &info).await?,
-            None => None,
-        };
-        source.reset(resume).await?;
+        // Messages that the sink holds and that are not acknowledged come again, or a work queue would keep them.
+        let next = source.reset(None).await?;
+        if let Some(position) = delivered.and_then(|positions| positions.get(&spec.name))
+            && position.offset + 1 < next.into()
+            && let Some(sequence) = source.sequence_after(&position, &info).await?
+        {
+            source.reset(Some(sequence)).await?;
+        }
         Ok(source)
     }
 
@@ -114,8 +117,8 @@ impl StreamSource {
         Ok(is_same.then_some(sequence + 1))
     }
 
-    /// Delivers from `sequence` on, or from the first unacknowledged message.
-    async fn reset(&mut self, sequence: Option<u64>) -> Result<()> {
+    /// Delivers from `sequence` on, or from the first unacknowledged message. Returns where that is.
+    async fn reset(&mut self, sequence: Option<u64>) -> Result<u64> {
         const BELOW_START: u32 = 10204;
         let operation = format!("CONSUMER.RESET.{}", self.consumer);
         let reset = |body| {
@@ -148,7 +151,7 @@ impl StreamSource {
                 .min_by_key(|stored| stored.seq);
         }
         self.malformed = first.filter(|stored| !headers::is_receivable(&stored.hdrs));
-        Ok(())
+        Ok(info.reset_seq)
     }
 
     fn locate(&self, message: Message, sequence: u64, time: i64) -> Message {
@@ -346,7 +349,7 @@ impl Source for StreamSource {
     async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
         if self.unacknowledged.is_empty() {
             // It was a malformed message, which the consumer has not delivered.
-            return self.reset(Some(self.newest + 1)).await;
+            return self.reset(Some(self.newest + 1)).await.map(drop);
         }
         let connection = self.nats.shared().await?;
         let replies = self.unacknowledged.drain(..messages.len());
