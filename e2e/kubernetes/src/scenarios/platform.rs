@@ -253,6 +253,12 @@ pub async fn causes(world: &mut World) -> anyhow::Result<Outcome> {
     }
 
     let accounts = space.objects(ACCOUNT);
+    // Too long for the name of its Secret.
+    let long = "a".repeat(250);
+    accounts.create(&long, json!({})).await?;
+    let refused = accounts.says(SOON, &long, "Ready", "KeyStoreNotReady");
+    let refused = refused.await;
+    ensure!(!refused.contains("Status {"), "{refused}");
     accounts
         .patch("shop", json!({"spec": {"deletionPolicy": "Delete"}}))
         .await?;
