@@ -5,7 +5,9 @@ import pytest
 from rig.kafka import Kafka
 from rig.pki import PASSWORD, Pki
 from rig.place import TLS
+from rig.process import until
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, Rig
+from rig.web import Receiver
 
 WITH_SERVER = [direction for direction in DIRECTIONS if not direction.startswith("http")]
 
@@ -65,3 +67,17 @@ def test_unreachable_broker(rig: Rig, direction: str) -> None:
     rig.broker.start()
     flow.finish()
     bridge.reaches("Running")
+
+
+def test_broker_restarts_while_the_sink_is_busy(rig: Rig) -> None:
+    flow = rig.flow("http-out")
+    assert isinstance(flow.sink, Receiver)
+    bridge = rig.connect(flow)
+    flow.sink.process.freeze()
+    flow.send(100)
+    consumer = f"CONSUMER.INFO.{flow.stream.name}.bridge_default_{bridge.name}"
+    until("the bridge holds messages", lambda: rig.broker.api(consumer)["num_ack_pending"])
+    rig.broker.kill()
+    rig.broker.start()
+    flow.sink.process.resume()
+    flow.finish(exactly_once=False)

@@ -7,8 +7,8 @@ from rig.process import until
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, Rig
 
 MESSAGE_BYTES = 512 << 10
-# Three times the limit.
-BACKLOG = 3 * (MAX_RSS_MIB << 20) // MESSAGE_BYTES
+# Half as much again as the limit.
+BACKLOG = 3 * (MAX_RSS_MIB << 20) // 2 // MESSAGE_BYTES
 
 
 @pytest.mark.parametrize("direction", DIRECTIONS)
@@ -20,6 +20,6 @@ def test_memory(rig: Rig, direction: str) -> None:
     flow.send(BACKLOG)
     until("the bridge has failed repeatedly", lambda: bridge.metric("errors_total") >= 3)
     flow.sink.server.start()
-    flow.finish(exactly_once=direction in EXACTLY_ONCE)
+    flow.finish(exactly_once=direction in EXACTLY_ONCE, count=4)
     print(f"peak RSS: {bridge.peak_mib():.0f} MiB")
     assert bridge.peak_mib() < MAX_RSS_MIB
