@@ -12,7 +12,9 @@ mod archive;
 mod error;
 pub mod legacy;
 mod s2;
+mod sequences;
 
 pub use archive::{BackupReader, BackupWriter, Entry, Item};
 pub use error::Error;
 pub use s2::{compress, decompress};
+pub use sequences::{RETAINED_ENTRY, SequenceSet};

@@ -12,9 +12,9 @@ mod restoring;
 
 use std::collections::VecDeque;
 
-use backup::Entry;
+use backup::{Entry, RETAINED_ENTRY, SequenceSet};
 use bytes::Bytes;
-use messages::StoredMessage;
+use messages::{ReadLimits, StoredMessage};
 
 use crate::api::stream::{InfoRequest, StreamState};
 use crate::stream::StreamMachine;
@@ -25,11 +25,21 @@ use consumer::ConsumerFile;
 
 const STATE_FILE: &str = "state.json";
 const CONSUMERS: &str = "consumers/";
+/// Runs of sequences that are listed while the stream is locked. Messages after them are sent.
+const RETAINED_RUNS_MAX: usize = 1 << 20;
+/// Messages of an incremental backup that are read together with the state. A small one is thus consistent however
+/// fast the stream changes.
+const FIRST_BATCH: ReadLimits = ReadLimits {
+    messages_max: 4096,
+    bytes_max: 1024 * 1024,
+};
 
 /// What a backup begins with, as it was at one moment, and which messages follow.
 pub struct Contents {
     /// What the stream held then.
     pub state: StreamState,
+    /// The sequence from which messages follow the entries.
+    pub next_seq: u64,
     /// Entries that are not written yet.
     files: VecDeque<Entry>,
 }
@@ -48,10 +58,50 @@ impl Contents {
         state.consumer_count = files.len();
         files.push_front(text_entry(STATE_FILE.to_owned(), now_ns, &state));
         state.consumer_count = stream.consumers().public_len();
-        Contents { state, files }
+        Contents {
+            next_seq: state.first_seq,
+            state,
+            files,
+        }
     }
 
-    /// The next entry that is no message.
+    /// Lists the messages up to `after_seq` instead of sending them. The last of them is still sent: its time shows
+    /// the client whether this is the history that it has.
+    pub fn skip_through(&mut self, stream: &StreamMachine, after_seq: u64) {
+        let store = stream.store();
+        let end = after_seq.min(self.state.last_seq);
+        let mut start = self.state.first_seq.max(1);
+        let mut retained = SequenceSet::default();
+        let mut last_run = None;
+        let gaps = store.deleted().take_while(|gap| *gap.start() <= end);
+        for gap in gaps.chain([end + 1..=end + 1]).take(RETAINED_RUNS_MAX) {
+            if start < *gap.start()
+                && let Some((first, last)) = last_run.replace((start, gap.start() - 1))
+            {
+                retained.push(first..=last);
+            }
+            start = start.max(gap.end() + 1);
+        }
+        if let Some((first, last)) = last_run {
+            retained.push(first..=last - 1);
+            self.next_seq = last;
+        }
+        self.files.push_back(Entry {
+            name: Bytes::from_static(RETAINED_ENTRY.as_bytes()),
+            payload: retained.to_bytes().into(),
+            ..Entry::default()
+        });
+        // What cannot be read now is fetched from the archive, or reported, when its turn comes.
+        for message in store
+            .read_batch(self.next_seq, FIRST_BATCH)
+            .unwrap_or_default()
+        {
+            self.next_seq = message.seq + 1;
+            self.files.push_back(message_entry(message));
+        }
+    }
+
+    /// The next entry that was read together with the state.
     pub fn next_file(&mut self) -> Option<Entry> {
         self.files.pop_front()
     }

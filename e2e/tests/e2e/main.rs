@@ -2,6 +2,7 @@
 
 mod archive;
 mod at_rest;
+mod backups;
 mod chart;
 mod compatibility;
 mod consumers;

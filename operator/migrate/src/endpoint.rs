@@ -22,7 +22,7 @@ const SUBSCRIPTION_CAPACITY: usize = 8192;
 const TEMPORARILY_UNAVAILABLE: u64 = 10008;
 const CONSUMER_NOT_FOUND: u64 = 10014;
 const NO_MESSAGE_FOUND: u64 = 10037;
-const STREAM_NOT_FOUND: u64 = 10059;
+pub const STREAM_NOT_FOUND: u64 = 10059;
 
 /// How to connect. A user and password, or a token, can also be part of the first URL.
 #[derive(Clone, Debug, Default)]
@@ -55,18 +55,26 @@ pub struct Stored {
 }
 
 pub struct Endpoint {
-    /// "source" or "target".
+    /// What errors call it, such as "source".
     role: &'static str,
-    pub(crate) client: Client,
+    pub client: Client,
 }
 
 impl Endpoint {
     pub async fn connect(role: &'static str, login: &Login) -> Result<Endpoint> {
+        Endpoint::connect_with(role, login, ConnectOptions::new().name("weir migrate")).await
+    }
+
+    /// The same, on top of options such as credentials that are in no file.
+    pub async fn connect_with(
+        role: &'static str,
+        login: &Login,
+        options: ConnectOptions,
+    ) -> Result<Endpoint> {
         let urls = login.urls.iter().map(|url| url.parse::<ServerAddr>());
         let urls = urls.collect::<Result<Vec<_>, _>>();
         let urls = urls.with_context(|| format!("invalid URL of the {role}"))?;
-        let mut options = ConnectOptions::new()
-            .name("weir migrate")
+        let mut options = options
             .request_timeout(Some(REQUEST_TIMEOUT))
             .subscription_capacity(SUBSCRIPTION_CAPACITY)
             // A leafnode hub or an advertised address must not lead this connection elsewhere.
@@ -111,11 +119,7 @@ impl Endpoint {
     }
 
     /// One attempt. A body of `null` is sent as an empty one.
-    pub(crate) async fn call_once<T: DeserializeOwned>(
-        &self,
-        call: &str,
-        body: &Value,
-    ) -> Result<T> {
+    pub async fn call_once<T: DeserializeOwned>(&self, call: &str, body: &Value) -> Result<T> {
         let payload = match body {
             Value::Null => String::new(),
             body => body.to_string(),
@@ -130,7 +134,7 @@ impl Endpoint {
     }
 
     /// For requests that can be repeated.
-    pub(crate) async fn call<T: DeserializeOwned>(&self, call: &str, body: &Value) -> Result<T> {
+    pub async fn call<T: DeserializeOwned>(&self, call: &str, body: &Value) -> Result<T> {
         for _ in 1..ATTEMPTS_MAX {
             match self.call_once(call, body).await {
                 Err(error) if code(&error).is_none_or(|code| code == TEMPORARILY_UNAVAILABLE) => {
@@ -142,7 +146,7 @@ impl Endpoint {
         self.call_once(call, body).await
     }
 
-    pub(crate) async fn act(&self, call: &str, body: &Value) -> Result<()> {
+    pub async fn act(&self, call: &str, body: &Value) -> Result<()> {
         self.call::<serde::de::IgnoredAny>(call, body)
             .await
             .map(drop)
@@ -157,11 +161,11 @@ impl Endpoint {
         unless(STREAM_NOT_FOUND, self.stream(name).await)
     }
 
-    pub(crate) async fn update_stream(&self, name: &str, config: &Value) -> Result<()> {
+    pub async fn update_stream(&self, name: &str, config: &Value) -> Result<()> {
         self.act(&format!("STREAM.UPDATE.{name}"), config).await
     }
 
-    pub(crate) async fn delete_stream(&self, name: &str) -> Result<()> {
+    pub async fn delete_stream(&self, name: &str) -> Result<()> {
         let deleted = self
             .act(&format!("STREAM.DELETE.{name}"), &Value::Null)
             .await;
@@ -196,7 +200,7 @@ impl Endpoint {
         Ok(all.into_iter().filter(Consumer::moves).collect())
     }
 
-    async fn list<T: DeserializeOwned>(&self, call: &str, field: &str) -> Result<Vec<T>> {
+    pub async fn list<T: DeserializeOwned>(&self, call: &str, field: &str) -> Result<Vec<T>> {
         let mut all = Vec::new();
         loop {
             let mut page: Value = self.call(call, &json!({"offset": all.len()})).await?;
@@ -265,13 +269,15 @@ pub fn parse<T: DeserializeOwned>(payload: &[u8]) -> Result<T> {
     serde_json::from_value(response).context("unexpected response")
 }
 
-fn code(error: &anyhow::Error) -> Option<u64> {
+/// The error code, if the error is a [`Refusal`].
+pub fn code(error: &anyhow::Error) -> Option<u64> {
     error
         .downcast_ref::<Refusal>()
         .map(|refusal| refusal.err_code)
 }
 
-fn unless<T>(absent: u64, result: Result<T>) -> Result<Option<T>> {
+/// `None` for a refusal with the code `absent`.
+pub fn unless<T>(absent: u64, result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if code(&error) == Some(absent) => Ok(None),
         result => result.map(Some),

@@ -10,11 +10,11 @@ mod backup;
 mod config;
 mod consumers;
 mod cutover;
-mod endpoint;
+pub mod endpoint;
 mod live;
 mod model;
 mod plan;
-mod progress;
+pub mod progress;
 mod reader;
 mod verify;
 

@@ -178,6 +178,29 @@ pub fn system_creds(
     Ok(Creds { jwt, key })
 }
 
+/// The text of a credentials file for backing up or restoring the account of this seed. It is for the operator's own
+/// user, which an auth callout does not apply to.
+///
+/// # Errors
+/// If the seed is not an account's.
+pub fn backup_creds(
+    seed: &str,
+    lifetime: Duration,
+    environment: &Environment,
+) -> Result<String, String> {
+    let account = KeyPair::from_seed(seed.trim()).map_err(|error| error.to_string())?;
+    let key = crate::broker::own_user(&account);
+    let now_s = environment.now().as_second();
+    let mut claims = UserClaims::new(&key.public_key());
+    claims.name = "backup".to_owned();
+    claims.body.limits = jwt::UserLimits::unlimited();
+    claims.expires_at_s = Some(now_s.saturating_add_unsigned(lifetime.as_secs()));
+    let jwt = claims
+        .encode(&account, now_s)
+        .map_err(|error| error.to_string())?;
+    Ok(Creds { jwt, key }.to_text())
+}
+
 /// Loads a key, and makes it if there is none yet.
 pub(crate) async fn load_or_make(
     store: &dyn KeyStore,

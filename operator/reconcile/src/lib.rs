@@ -40,7 +40,7 @@ mod status;
 pub mod steps;
 mod validate;
 
-pub use bootstrap::{Bootstrap, Roots, RootsError, system_creds};
+pub use bootstrap::{Bootstrap, Roots, RootsError, backup_creds, system_creds};
 pub use broker::{Broker, Caller, RequestError, Servers, Tls, call};
 pub use dereference::{inherit, stream_id};
 pub use environment::Environment;

@@ -7,6 +7,7 @@
 //! Under the name `kubectl-weir` it is a plugin of kubectl. `status` and `diff` show what the operator
 //! reports (`kubernetes`), `export` words what any NATS servers have as resources.
 
+mod backup;
 mod bridges;
 mod brokers;
 mod cluster;
@@ -61,6 +62,11 @@ enum Command {
     Export(export::Options),
     /// Move streams, buckets and consumers from a running nats-server: plan, copy, verify, and cut over on request.
     Migrate(Box<migrate::Options>),
+    /// Back up streams, consumer positions and keys to S3 or a directory, and manage the backups.
+    #[command(subcommand)]
+    Backup(Box<backup::Command>),
+    /// Verify a backup, then restore its streams or keys.
+    Restore(Box<backup::restore::Options>),
     /// Print a shell completion script.
     Completions {
         /// The shell to complete for.
@@ -105,6 +111,8 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Creds(options) => system::run(&options).await,
         Command::Export(options) => export::run(&options).await,
         Command::Migrate(options) => migrate::run(*options).await,
+        Command::Backup(command) => backup::run(*command).await,
+        Command::Restore(options) => backup::restore::run(*options).await,
         Command::Completions { shell } => completions(shell),
     }
 }

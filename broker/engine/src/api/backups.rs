@@ -33,7 +33,10 @@ pub fn snapshot(api: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcom
     };
     let now_ns = api.env().now_ns();
     let (config, contents) = replica.read(|machine| {
-        let contents = Contents::of(machine, !request.no_consumers, now_ns);
+        let mut contents = Contents::of(machine, !request.no_consumers, now_ns);
+        if let Some(after_seq) = request.weir_after_seq {
+            contents.skip_through(machine, after_seq);
+        }
         (machine.config().clone(), contents)
     });
     let response = SnapshotResponse {

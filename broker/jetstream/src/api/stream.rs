@@ -122,6 +122,8 @@ pub struct SnapshotRequest {
     /// Bytes; 0 for the default.
     pub window_size: i64,
     pub jsck: bool,
+    /// Weir's own: the client has the messages up to this sequence, so those that remain are listed instead of sent.
+    pub weir_after_seq: Option<u64>,
 }
 
 /// The body of a snapshot response; the backup follows it.

@@ -26,7 +26,7 @@ pub struct Pages {
 impl Pages {
     pub fn new(replica: Arc<LocalStream>, contents: Contents) -> Self {
         Pages {
-            next_seq: contents.state.first_seq,
+            next_seq: contents.next_seq,
             replica,
             contents,
             writer: BackupWriter::default(),

@@ -1,0 +1,375 @@
+//! Copies one stream through the snapshot API, and stores only the messages that the repository lacks.
+//!
+//! Weir lists the messages that are already stored instead of sending them; nats-server sends all. Each pass builds on
+//! the one before, so an interrupted snapshot resumes.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use async_nats::Subscriber;
+use backup::{BackupReader, BackupWriter, Entry, Item, RETAINED_ENTRY, SequenceSet};
+use bytes::Bytes;
+use futures::StreamExt as _;
+use migrate::endpoint::code;
+use migrate::progress::{Progress, say};
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::Account;
+use crate::account::StreamInfo;
+use crate::format::{CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, STATE_ENTRY, Segment, Stream};
+use crate::repository::Uploads;
+
+const CHUNK_BYTES: usize = 512 * 1024;
+const WINDOW_BYTES: usize = 8 * 1024 * 1024;
+/// A segment ends at either size. The first is just below 8 MiB, so that its buffer does not double.
+const SEGMENT_BYTES: usize = 7 * 1024 * 1024;
+const SEGMENT_PLAIN_BYTES: usize = 64 * 1024 * 1024;
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// Failed passes in a row that stored nothing.
+const FAILURES_MAX: u32 = 4;
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Further passes for values that were replaced while the stream was read.
+const CATCH_UPS_MAX: u32 = 5;
+/// How servers without incremental snapshots refuse one.
+const UNKNOWN_FIELD: [u64; 2] = [10003, 10025];
+
+/// What the repository holds of a stream.
+#[derive(Default)]
+pub(crate) struct Stored {
+    created: String,
+    /// Every message up to here is in `live`, or was deleted.
+    through_seq: u64,
+    live: SequenceSet,
+    segments: Vec<Segment>,
+}
+
+impl Stored {
+    pub fn of(stream: &Stream, live: SequenceSet) -> Stored {
+        Stored {
+            created: stream.created.clone(),
+            through_seq: stream.last_seq,
+            live,
+            segments: stream.segments.clone(),
+        }
+    }
+
+    fn nothing(created: &str) -> Stored {
+        Stored {
+            created: created.to_owned(),
+            ..Stored::default()
+        }
+    }
+}
+
+enum Outcome {
+    Complete(Box<StreamInfo>, Vec<(String, Box<RawValue>)>),
+    /// The server's messages are not those in the repository: the stream lost its tail and reused the sequences.
+    Diverged,
+    Interrupted(anyhow::Error),
+}
+
+/// Returns `None` if the stream does not exist any more.
+pub(crate) async fn capture(
+    account: &Account,
+    name: &str,
+    mut stored: Stored,
+    uploads: &mut Uploads,
+) -> Result<Option<Stream>> {
+    let label = format!("{}/{name}", account.name);
+    let (mut failures, mut catch_ups) = (0, 0);
+    loop {
+        let Some(before) = account.stream(name).await? else {
+            return Ok(None);
+        };
+        if before.created != stored.created {
+            stored = Stored::nothing(&before.created);
+        }
+        let through_seq = stored.through_seq;
+        let error = match pass(account, name, &mut stored, uploads).await? {
+            Outcome::Complete(info, consumers) => {
+                if account
+                    .stream(name)
+                    .await?
+                    .is_some_and(|after| after.created == before.created)
+                {
+                    // A value that was replaced before it was read is missing, and so is its successor.
+                    let replaces = info.config["max_msgs_per_subject"].as_i64() > Some(0)
+                        || info.config["allow_rollup_hdrs"] == true;
+                    let missed = info.state.messages.saturating_sub(stored.live.count());
+                    if replaces && missed > 0 {
+                        catch_ups += 1;
+                        if catch_ups <= CATCH_UPS_MAX {
+                            continue;
+                        }
+                        say(
+                            &label,
+                            format_args!(
+                                "warning: {missed} values were replaced while they were read and are missing"
+                            ),
+                        );
+                    }
+                    return finish(account, name, stored, *info, consumers, uploads)
+                        .await
+                        .map(Some);
+                }
+                anyhow!("the stream was deleted while it was read")
+            }
+            Outcome::Diverged => {
+                stored = Stored::nothing(&before.created);
+                anyhow!("its history differs from the previous backup")
+            }
+            Outcome::Interrupted(error) if stored.through_seq > through_seq => {
+                failures = 0;
+                say(&label, format_args!("resuming: {error:#}"));
+                continue;
+            }
+            Outcome::Interrupted(error) => {
+                tokio::time::sleep(RETRY_DELAY).await;
+                error
+            }
+        };
+        failures += 1;
+        if failures == FAILURES_MAX {
+            return Err(error);
+        }
+        say(&label, format_args!("starting again: {error:#}"));
+    }
+}
+
+async fn finish(
+    account: &Account,
+    name: &str,
+    stored: Stored,
+    StreamInfo { config, state, .. }: StreamInfo,
+    consumers: Vec<(String, Box<RawValue>)>,
+    uploads: &mut Uploads,
+) -> Result<Stream> {
+    let Stored {
+        created,
+        live,
+        mut segments,
+        ..
+    } = stored;
+    {
+        let mut has_any = live.cursor();
+        segments.retain(|segment| has_any(segment.first_seq..=segment.last_seq));
+    }
+    let messages = live.count();
+    let index = serde_json::to_vec(&Index {
+        config,
+        consumers,
+        live,
+    })?;
+    Ok(Stream {
+        account: account.name.clone(),
+        name: name.to_owned(),
+        created,
+        messages,
+        bytes: state.bytes,
+        first_seq: state.first_seq,
+        last_seq: state.last_seq,
+        index: uploads.add(index.into()).await?,
+        segments,
+    })
+}
+
+/// Takes one snapshot and adds it to `stored`. An error is one that another pass would not mend.
+async fn pass(
+    account: &Account,
+    name: &str,
+    stored: &mut Stored,
+    uploads: &mut Uploads,
+) -> Result<Outcome> {
+    let (info, mut chunks) = match begin(account, name, stored.through_seq).await {
+        Ok(begun) => begun,
+        Err(error) => return Ok(Outcome::Interrupted(error)),
+    };
+    if info.state.last_seq < stored.through_seq {
+        return Ok(Outcome::Diverged);
+    }
+    let mut progress = Progress::new(name, "backing up", info.state.messages, "messages");
+    let mut reader = BackupReader::new(ENTRY_BYTES_MAX);
+    let mut seen = Seen::new(stored);
+    let mut segment = OpenSegment::default();
+    let ended = loop {
+        match next_chunk(account, &mut chunks).await {
+            Ok(Some(chunk)) => reader.push(&chunk),
+            Ok(None) if reader.is_complete() => break Ok(()),
+            Ok(None) => break Err(anyhow!("the snapshot is truncated")),
+            Err(error) => break Err(error),
+        }
+        while let Some(item) = reader.next_item().context("invalid snapshot")? {
+            let Item::Entry(entry) = item else {
+                bail!(
+                    "the server sends snapshots in the format of nats-server 2.14 or earlier; use `nats stream backup`"
+                );
+            };
+            if seen.is_new_message(&entry)? {
+                segment.add(&entry);
+                if segment.is_full() {
+                    stored
+                        .segments
+                        .extend(std::mem::take(&mut segment).upload(uploads).await?);
+                }
+            }
+        }
+        if seen.has_diverged {
+            return Ok(Outcome::Diverged);
+        }
+        progress.set(seen.live.count());
+    };
+    stored.segments.extend(segment.upload(uploads).await?);
+    let through_seq = match ended {
+        Ok(()) => info.state.last_seq,
+        Err(_) => seen.live.last(),
+    };
+    if ended.is_ok() || through_seq > stored.through_seq {
+        if seen.lacks_proof || !seen.live.is_subset_until(stored.through_seq, &stored.live) {
+            return Ok(Outcome::Diverged);
+        }
+        (stored.through_seq, stored.live) = (through_seq, seen.live);
+    }
+    Ok(match ended {
+        Ok(()) => Outcome::Complete(Box::new(info), seen.consumers),
+        Err(error) => Outcome::Interrupted(error),
+    })
+}
+
+async fn begin(account: &Account, name: &str, after_seq: u64) -> Result<(StreamInfo, Subscriber)> {
+    let inbox = account.api.client.new_inbox();
+    let chunks = account.api.client.subscribe(inbox.clone()).await?;
+    let call = format!("STREAM.SNAPSHOT.{name}");
+    let full =
+        json!({"deliver_subject": inbox, "chunk_size": CHUNK_BYTES, "window_size": WINDOW_BYTES});
+    let mut incremental = full.clone();
+    incremental["weir_after_seq"] = after_seq.into();
+    let info = match account.api.call_once(&call, &incremental).await {
+        Err(error) if code(&error).is_some_and(|code| UNKNOWN_FIELD.contains(&code)) => {
+            account.api.call_once(&call, &full).await?
+        }
+        answer => answer?,
+    };
+    Ok((info, chunks))
+}
+
+async fn next_chunk(account: &Account, chunks: &mut Subscriber) -> Result<Option<Bytes>> {
+    let next = tokio::time::timeout(SILENCE_MAX, chunks.next()).await;
+    let chunk = next
+        .ok()
+        .flatten()
+        .context("the server stopped sending the snapshot")?;
+    if let Some(status) = chunk.status.filter(|status| !status.is_success()) {
+        bail!(
+            "the server aborted the snapshot: {status} {}",
+            chunk.description.unwrap_or_default()
+        );
+    }
+    if let Some(reply) = chunk.reply {
+        account.api.client.publish(reply, Bytes::new()).await?;
+    }
+    Ok(Some(chunk.payload).filter(|payload| !payload.is_empty()))
+}
+
+/// What a snapshot has shown so far.
+struct Seen {
+    stored_seq: u64,
+    stored_newest_ns: Option<i64>,
+    consumers: Vec<(String, Box<RawValue>)>,
+    live: SequenceSet,
+    has_diverged: bool,
+    /// Messages were listed, and none has shown by its time that they are the stored ones.
+    lacks_proof: bool,
+}
+
+impl Seen {
+    fn new(stored: &Stored) -> Seen {
+        Seen {
+            stored_seq: stored.through_seq,
+            stored_newest_ns: stored
+                .segments
+                .iter()
+                .map(|segment| segment.newest_ns)
+                .max(),
+            consumers: Vec::new(),
+            live: SequenceSet::default(),
+            has_diverged: false,
+            lacks_proof: false,
+        }
+    }
+
+    fn is_new_message(&mut self, entry: &Entry) -> Result<bool> {
+        let seq = entry.seq;
+        if seq == 0 {
+            return self.file(entry).map(|()| false);
+        }
+        ensure!(
+            self.live.push(seq..=seq),
+            "invalid snapshot: sequence {seq} is out of order"
+        );
+        if seq <= self.stored_seq {
+            self.has_diverged |= Some(entry.time_ns) > self.stored_newest_ns;
+            self.lacks_proof = false;
+        }
+        Ok(seq > self.stored_seq)
+    }
+
+    fn file(&mut self, entry: &Entry) -> Result<()> {
+        let name = String::from_utf8_lossy(&entry.name);
+        if let Some(consumer) = name.strip_prefix(CONSUMER_ENTRIES) {
+            let state = serde_json::from_slice(&entry.payload);
+            let state = state.with_context(|| format!("invalid state of consumer {consumer}"))?;
+            self.consumers.push((consumer.to_owned(), state));
+        } else if name == RETAINED_ENTRY {
+            self.live = SequenceSet::from_bytes(&entry.payload)?;
+            self.lacks_proof = self.live.count() > 0;
+        } else {
+            ensure!(
+                name == STATE_ENTRY,
+                "the snapshot has the unknown entry {name:?}; upgrade Weir"
+            );
+        }
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+struct OpenSegment {
+    writer: BackupWriter,
+    plain_bytes: usize,
+    messages: u64,
+    first_seq: u64,
+    last_seq: u64,
+    newest_ns: i64,
+}
+
+impl OpenSegment {
+    fn add(&mut self, message: &Entry) {
+        if self.messages == 0 {
+            (self.first_seq, self.newest_ns) = (message.seq, message.time_ns);
+        }
+        self.writer.add(message);
+        self.plain_bytes += message.name.len() + message.headers.len() + message.payload.len();
+        self.messages += 1;
+        self.last_seq = message.seq;
+        self.newest_ns = self.newest_ns.max(message.time_ns);
+    }
+
+    fn is_full(&self) -> bool {
+        self.writer.ready_bytes() >= SEGMENT_BYTES || self.plain_bytes >= SEGMENT_PLAIN_BYTES
+    }
+
+    async fn upload(mut self, uploads: &mut Uploads) -> Result<Option<Segment>> {
+        if self.messages == 0 {
+            return Ok(None);
+        }
+        self.writer.finish();
+        Ok(Some(Segment {
+            object: uploads.add(self.writer.take(usize::MAX)).await?,
+            messages: self.messages,
+            first_seq: self.first_seq,
+            last_seq: self.last_seq,
+            newest_ns: self.newest_ns,
+        }))
+    }
+}

@@ -1,0 +1,179 @@
+//! What a repository holds.
+//!
+//! ```text
+//! backups/ID.json   the manifest, written last: a backup without one does not exist
+//! data/ID/N         objects written by that backup, which later ones may refer to
+//! locks/ID          while a backup or restore runs
+//! ```
+//!
+//! A manifest names every object that its backup needs, so no backup depends on another's manifest. Objects are never
+//! changed.
+
+use anyhow::{Context as _, Result, ensure};
+use backup::SequenceSet;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use crc_fast::CrcAlgorithm;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+const VERSION: u64 = 1;
+/// The largest message, or the largest state of a consumer.
+pub(crate) const ENTRY_BYTES_MAX: u64 = 64 * 1024 * 1024 + 64 * 1024;
+/// Entries of a snapshot that are not messages.
+pub(crate) const STATE_ENTRY: &str = "state.json";
+pub(crate) const CONSUMER_ENTRIES: &str = "consumers/";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Manifest {
+    /// Sorts by the start time.
+    pub id: String,
+    /// Backups of one series build on each other and share a retention policy.
+    pub series: String,
+    /// Tells a series from a later one of the same name, so that a new, empty cluster never expires the backups of
+    /// the one that was lost.
+    pub source: String,
+    pub started_ns: i64,
+    pub finished_ns: i64,
+    /// Bytes that this backup added to the repository.
+    pub written_bytes: u64,
+    /// The encrypted [`Bundle`](crate::keys::Bundle).
+    pub keys: Option<Object>,
+    pub streams: Vec<Stream>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Stream {
+    pub account: String,
+    pub name: String,
+    /// The server's creation time, which tells a stream from an earlier one of the same name.
+    pub created: String,
+    pub messages: u64,
+    /// As the server counts them.
+    pub bytes: u64,
+    pub first_seq: u64,
+    pub last_seq: u64,
+    /// The [`Index`].
+    pub index: Object,
+    /// In ascending order.
+    pub segments: Vec<Segment>,
+}
+
+/// Messages in the snapshot format of nats-server 2.15. Those that are not in [`Index::live`] were deleted since.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Segment {
+    pub object: Object,
+    pub messages: u64,
+    pub first_seq: u64,
+    pub last_seq: u64,
+    pub newest_ns: i64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Object {
+    pub name: String,
+    pub bytes: u64,
+    /// CRC-64/NVME in hexadecimal.
+    pub checksum: String,
+}
+
+/// A stream without its messages.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Index {
+    pub config: Value,
+    /// Names, and the entries of the snapshot.
+    pub consumers: Vec<(String, Box<RawValue>)>,
+    #[serde(serialize_with = "write_set", deserialize_with = "read_set")]
+    pub live: SequenceSet,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Envelope<'a> {
+    version: u64,
+    checksum: &'a str,
+    #[serde(borrow)]
+    manifest: &'a RawValue,
+}
+
+impl Manifest {
+    pub(crate) fn encode(&self) -> Result<Vec<u8>> {
+        let manifest = serde_json::value::to_raw_value(self)?;
+        Ok(serde_json::to_vec(&Envelope {
+            version: VERSION,
+            checksum: &checksum(manifest.get().as_bytes()),
+            manifest: &manifest,
+        })?)
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Manifest> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            version: u64,
+        }
+        const CORRUPT: &str = "its manifest is corrupt";
+        let Versioned { version } = serde_json::from_slice(bytes).context(CORRUPT)?;
+        ensure!(
+            version == VERSION,
+            "it has format version {version}, but this release reads version {VERSION}; upgrade Weir"
+        );
+        let envelope: Envelope<'_> = serde_json::from_slice(bytes).context(CORRUPT)?;
+        let text = envelope.manifest.get();
+        ensure!(
+            checksum(text.as_bytes()) == envelope.checksum,
+            "{CORRUPT}: checksum mismatch"
+        );
+        serde_json::from_str(text).context(CORRUPT)
+    }
+
+    pub fn messages(&self) -> u64 {
+        self.streams.iter().map(|stream| stream.messages).sum()
+    }
+
+    /// All objects that the backup needs.
+    pub fn objects(&self) -> impl Iterator<Item = &Object> {
+        self.keys
+            .iter()
+            .chain(self.streams.iter().flat_map(Stream::objects))
+    }
+}
+
+impl Stream {
+    pub fn objects(&self) -> impl Iterator<Item = &Object> {
+        let segments = self.segments.iter().map(|segment| &segment.object);
+        std::iter::once(&self.index).chain(segments)
+    }
+
+    /// `ACCOUNT/STREAM`.
+    pub fn label(&self) -> String {
+        format!("{}/{}", self.account, self.name)
+    }
+}
+
+pub(crate) fn checksum(bytes: &[u8]) -> String {
+    format!(
+        "{:016x}",
+        crc_fast::checksum(CrcAlgorithm::Crc64Nvme, bytes)
+    )
+}
+
+pub(crate) fn now_ns() -> i64 {
+    i64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX)
+}
+
+/// Such as `20260301T020000.123Z-9f3a61c0`.
+pub(crate) fn new_id() -> String {
+    let time = Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ");
+    format!("{time}-{:08x}", rand::random::<u32>())
+}
+
+fn write_set<S: serde::Serializer>(set: &SequenceSet, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(&STANDARD.encode(set.to_bytes()))
+}
+
+fn read_set<'de, D: serde::Deserializer<'de>>(from: D) -> Result<SequenceSet, D::Error> {
+    use serde::de::Error as _;
+    let bytes = STANDARD.decode(String::deserialize(from)?);
+    SequenceSet::from_bytes(&bytes.map_err(D::Error::custom)?).map_err(D::Error::custom)
+}

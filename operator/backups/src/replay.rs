@@ -1,0 +1,193 @@
+//! Assembles one stream's snapshot from its segments and sends it to the restore API.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use backup::{BackupReader, BackupWriter, Entry, Item};
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use migrate::endpoint::parse;
+use migrate::progress::Progress;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::account::StreamInfo;
+use crate::format::{CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, STATE_ENTRY, Stream};
+use crate::{Account, Repository};
+
+const CHUNK_BYTES: usize = 512 * 1024;
+/// Servers give a restore up after about 4 s of silence, so an empty S2 padding chunk bridges slow downloads and
+/// segments whose messages were deleted.
+const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
+const KEEPALIVE: &[u8] = b"\xfe\x00\x00\x00";
+/// nats-server does much of its work after the last chunk.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The messages of a segment.
+pub(crate) struct Messages(BackupReader);
+
+impl Messages {
+    pub fn of(segment: &[u8]) -> Messages {
+        let mut reader = BackupReader::new(ENTRY_BYTES_MAX);
+        reader.push(segment);
+        Messages(reader)
+    }
+
+    pub fn read(&mut self) -> Result<Option<Entry>> {
+        match self.0.next_item().context("invalid segment")? {
+            Some(Item::Entry(entry)) => Ok(Some(entry)),
+            None if self.0.is_complete() => Ok(None),
+            _ => bail!("invalid segment"),
+        }
+    }
+}
+
+/// Restores the stream up to `last_seq`. A restore that fails leaves no stream.
+pub(crate) async fn replay(
+    repository: &Repository,
+    account: &Account,
+    stream: &Stream,
+    index: &Index,
+    last_seq: u64,
+) -> Result<StreamInfo> {
+    let runs = index.live.runs().take_while(|run| *run.start() <= last_seq);
+    let messages: u64 = runs
+        .map(|run| last_seq.min(*run.end()) - run.start() + 1)
+        .sum();
+    let bytes =
+        u128::from(stream.bytes) * u128::from(messages) / u128::from(stream.messages.max(1));
+    let mut state = json!({"messages": messages, "bytes": bytes as u64});
+    let body = json!({"config": index.config, "state": state});
+    let begun: Value = account
+        .api
+        .call_once(&format!("STREAM.RESTORE.{}", stream.name), &body)
+        .await?;
+    let subject = begun["deliver_subject"]
+        .as_str()
+        .context("the restore has no subject")?;
+    let mut sender = Sender {
+        client: &account.api.client,
+        subject,
+        writer: BackupWriter::default(),
+    };
+    state["first_seq"] = stream.first_seq.min(last_seq.saturating_add(1)).into();
+    state["last_seq"] = last_seq.into();
+    state["consumer_count"] = index.consumers.len().into();
+    sender
+        .file(STATE_ENTRY.to_owned(), state.to_string())
+        .await?;
+    for (name, consumer) in &index.consumers {
+        sender
+            .file(
+                format!("{CONSUMER_ENTRIES}{name}"),
+                rewound(consumer, last_seq)?,
+            )
+            .await?;
+    }
+
+    let segments = stream
+        .segments
+        .iter()
+        .filter(|segment| segment.first_seq <= last_seq);
+    let mut segments =
+        repository.read_all(segments.map(|segment| segment.object.clone()).collect());
+    let mut progress = Progress::new(&stream.name, "restoring", messages, "messages");
+    let mut is_live = index.live.cursor();
+    let mut sent = 0;
+    loop {
+        // Only whole S2 chunks are sent after this, so padding may follow.
+        sender.send_while(1).await?;
+        sender.send(Bytes::from_static(KEEPALIVE)).await?;
+        let mut segment = match tokio::time::timeout(KEEPALIVE_EVERY, segments.try_next()).await {
+            Ok(next) => match next? {
+                Some(bytes) => Messages::of(&bytes),
+                None => break,
+            },
+            Err(_) => continue,
+        };
+        while let Some(message) = segment.read()? {
+            if message.seq <= last_seq && is_live(message.seq..=message.seq) {
+                sender.writer.add(&message);
+                sent += 1;
+                if sender.writer.ready_bytes() >= CHUNK_BYTES {
+                    sender.send_while(1).await?;
+                    progress.set(sent);
+                }
+            }
+        }
+    }
+    ensure!(
+        sent == messages,
+        "the backup holds {sent} of its {messages} messages"
+    );
+    sender.finish().await
+}
+
+/// A consumer that has seen nothing after `last_seq`.
+fn rewound(consumer: &RawValue, last_seq: u64) -> Result<String> {
+    let mut consumer: Value = serde_json::from_str(consumer.get())?;
+    for pointer in [
+        "/state/delivered/stream_seq",
+        "/state/ack_floor/stream_seq",
+        "/state/last_per_subject_until",
+    ] {
+        if let Some(seq) = consumer
+            .pointer_mut(pointer)
+            .filter(|seq| seq.as_u64() > Some(last_seq))
+        {
+            *seq = last_seq.into();
+        }
+    }
+    for pointer in ["/state/pending", "/state/redelivered"] {
+        if let Some(Value::Object(by_seq)) = consumer.pointer_mut(pointer) {
+            by_seq.retain(|seq, _| seq.parse().is_ok_and(|seq: u64| seq <= last_seq));
+        }
+    }
+    Ok(consumer.to_string())
+}
+
+struct Sender<'a> {
+    client: &'a async_nats::Client,
+    subject: &'a str,
+    writer: BackupWriter,
+}
+
+impl Sender<'_> {
+    async fn file(&mut self, name: String, content: String) -> Result<()> {
+        self.writer.add(&Entry {
+            name: name.into(),
+            payload: content.into(),
+            ..Entry::default()
+        });
+        self.send_while(CHUNK_BYTES).await
+    }
+
+    /// Sends chunks while at least this many bytes are ready.
+    async fn send_while(&mut self, ready_bytes: usize) -> Result<()> {
+        while self.writer.ready_bytes() >= ready_bytes {
+            let chunk = self
+                .writer
+                .take(self.client.max_payload().min(2 * CHUNK_BYTES));
+            self.send(chunk).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, chunk: Bytes) -> Result<()> {
+        let answer = self.client.request(self.subject.to_owned(), chunk).await;
+        let answer = answer.context("the server stopped accepting the restore")?;
+        if !answer.payload.is_empty() {
+            parse::<Value>(&answer.payload).context("the server refused the restore")?;
+        }
+        Ok(())
+    }
+
+    async fn finish(mut self) -> Result<StreamInfo> {
+        self.writer.finish();
+        self.send_while(1).await?;
+        let end = async_nats::Request::new().timeout(Some(COMPLETION_TIMEOUT));
+        let answer = self.client.send_request(self.subject.to_owned(), end).await;
+        let answer = answer.context("the server did not confirm the restore")?;
+        parse(&answer.payload).context("the server refused the restore")
+    }
+}

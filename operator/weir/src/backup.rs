@@ -1,0 +1,235 @@
+//! `weir backup`: the command line of the `backups` crate.
+
+mod key_files;
+mod places;
+pub mod restore;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use backups::format::Manifest;
+use backups::{Request, Retention, Selector, keys};
+use clap::{Args, Subcommand};
+use k8s_openapi::jiff::Timestamp;
+
+use crate::output::print;
+use crate::table::table;
+use places::{Location, Servers, read};
+
+const DEFAULT_SERIES: &str = "default";
+
+#[derive(Subcommand, Clone, Debug)]
+pub enum Command {
+    /// Take a backup. It stores only what the previous backup of its series lacks.
+    Create(Box<Create>),
+    /// List the complete backups, or the streams of one.
+    List {
+        #[command(flatten)]
+        location: Location,
+        /// List the streams of this backup.
+        #[arg(long, value_name = "ID")]
+        backup: Option<String>,
+    },
+    /// Read a backup and compare all its checksums.
+    Verify {
+        #[command(flatten)]
+        location: Location,
+        #[command(flatten)]
+        choice: Choice,
+    },
+    /// Expire backups, and delete the data that no remaining backup needs.
+    Prune {
+        #[command(flatten)]
+        location: Location,
+        #[command(flatten)]
+        series: Series,
+        /// Also delete this backup, even if it is unreadable.
+        #[arg(long, value_name = "ID")]
+        delete: Vec<String>,
+    },
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct Create {
+    #[command(flatten)]
+    location: Location,
+    #[command(flatten)]
+    servers: Servers,
+    /// Only these streams; buckets are KV_name, object stores OBJ_name. Default: all.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    stream: Vec<String>,
+    /// Include the directory of --keys, encrypted with the passphrase in this file.
+    #[arg(long, value_name = "FILE", requires = "keys")]
+    passphrase_file: Option<PathBuf>,
+    /// Copy everything, and reuse nothing of earlier backups.
+    #[arg(long)]
+    full: bool,
+    #[command(flatten)]
+    series: Series,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct Series {
+    /// Backups of one series build on each other and expire together.
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_SERIES)]
+    series: String,
+    /// Keep this many backups of the series. Default: all, unless --keep-within is given.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    keep_last: Option<u32>,
+    /// Keep the backups of this period, such as 30d, and those of --keep-last. The latest is always kept.
+    #[arg(long, value_name = "DURATION")]
+    keep_within: Option<api::Duration>,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct Choice {
+    /// ID of the backup. Default: the latest.
+    #[arg(long, value_name = "ID")]
+    backup: Option<String>,
+    /// Take the latest backup of this series. Required if there are several.
+    #[arg(long, value_name = "NAME", conflicts_with = "backup")]
+    series: Option<String>,
+}
+
+impl Series {
+    fn retention(&self) -> Retention {
+        Retention {
+            keep_last: self.keep_last,
+            keep_within: self
+                .keep_within
+                .map(|period| Duration::from_nanos(period.as_nanos())),
+        }
+    }
+}
+
+impl Choice {
+    fn selector(self, covering_ns: Option<i64>) -> Selector {
+        Selector {
+            id: self.backup,
+            series: self.series,
+            covering_ns,
+        }
+    }
+}
+
+pub async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Create(options) => create(*options).await,
+        Command::List {
+            location,
+            backup: None,
+        } => list(&location).await,
+        Command::List {
+            location,
+            backup: Some(id),
+        } => list_streams(&location.open()?.manifest(&id).await?),
+        Command::Verify { location, choice } => {
+            let repository = location.open()?;
+            let manifest = repository.select(&choice.selector(None)).await?;
+            backups::verify(&repository, &manifest).await?;
+            print(format!("Backup {} is intact.\n", manifest.id))
+        }
+        Command::Prune {
+            location,
+            series,
+            delete,
+        } => {
+            let repository = location.open()?;
+            let ids = repository.ids().await?;
+            for id in &delete {
+                ensure!(ids.contains(id), "there is no backup {id}");
+            }
+            for id in &delete {
+                repository.forget(id).await?;
+            }
+            let pruned =
+                backups::prune(&repository, &series.series, None, series.retention()).await?;
+            print(format!("{pruned}.\n"))
+        }
+    }
+}
+
+async fn create(options: Create) -> Result<()> {
+    let keys = match (&options.servers.keys, &options.passphrase_file) {
+        (Some(directory), Some(file)) => {
+            Some(keys::seal(&key_files::read(directory)?, &read(file)?)?)
+        }
+        _ => None,
+    };
+    let accounts = options.servers.connect().await?;
+    let repository = options.location.open_or_create()?;
+    let series = &options.series;
+    let request = Request {
+        series: series.series.clone(),
+        source: String::new(),
+        streams: options.stream,
+        full: options.full,
+        keys,
+    };
+    let manifest = backups::create(&repository, &accounts, request).await?;
+    print(format!(
+        "Backup {} is complete: {} streams, {} messages, {} bytes written.\n",
+        manifest.id,
+        manifest.streams.len(),
+        manifest.messages(),
+        manifest.written_bytes
+    ))?;
+    if series.keep_last.is_some() || series.keep_within.is_some() {
+        let pruned =
+            backups::prune(&repository, &series.series, Some(""), series.retention()).await?;
+        print(format!("{pruned}.\n"))?;
+    }
+    Ok(())
+}
+
+async fn list(location: &Location) -> Result<()> {
+    let repository = location.open()?;
+    let mut rows = Vec::new();
+    let mut unreadable = 0;
+    for id in repository.ids().await? {
+        match repository.manifest(&id).await {
+            Ok(manifest) => rows.push([
+                id,
+                manifest.series.clone(),
+                format!(
+                    "{:.0}",
+                    Timestamp::from_nanosecond(manifest.finished_ns.into())?
+                ),
+                manifest.streams.len().to_string(),
+                manifest.messages().to_string(),
+                manifest
+                    .objects()
+                    .map(|object| object.bytes)
+                    .sum::<u64>()
+                    .to_string(),
+                manifest.written_bytes.to_string(),
+                if manifest.keys.is_some() { "yes" } else { "no" }.to_owned(),
+            ]),
+            Err(error) => {
+                unreadable += 1;
+                eprintln!("weir: {error:#}");
+            }
+        }
+    }
+    let head = [
+        "ID", "SERIES", "FINISHED", "STREAMS", "MESSAGES", "BYTES", "WRITTEN", "KEYS",
+    ];
+    print(table("", head, &rows))?;
+    ensure!(unreadable == 0, "{unreadable} backups are unreadable");
+    Ok(())
+}
+
+fn list_streams(manifest: &Manifest) -> Result<()> {
+    let rows = manifest.streams.iter().map(|stream| {
+        [
+            stream.account.clone(),
+            stream.name.clone(),
+            stream.messages.to_string(),
+            stream.first_seq.to_string(),
+            stream.last_seq.to_string(),
+        ]
+    });
+    let head = ["ACCOUNT", "STREAM", "MESSAGES", "FIRST", "LAST"];
+    print(table("", head, &rows.collect::<Vec<_>>()))
+}

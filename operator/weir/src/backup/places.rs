@@ -1,0 +1,131 @@
+//! The flags that say where the backups and the servers are.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use backups::{Account, Login, Repository};
+use clap::Args;
+use reconcile::{Environment, backup_creds};
+
+use super::key_files;
+
+pub const DEFAULT_ACCOUNT: &str = "default";
+/// Of the credentials made from --keys, which never leave the process.
+const CREDS_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
+
+#[derive(Args, Clone, Debug)]
+pub struct Location {
+    /// Where the backups are: s3://BUCKET/PREFIX or a directory. S3 credentials come from the AWS_* variables.
+    #[arg(value_name = "REPOSITORY")]
+    repository: String,
+    /// URL of an S3-compatible service other than Amazon S3.
+    #[arg(long, value_name = "URL")]
+    s3_endpoint: Option<String>,
+    /// Region of the bucket.
+    #[arg(long, value_name = "REGION")]
+    s3_region: Option<String>,
+    /// Additional CA bundle (PEM) for verifying the S3 service.
+    #[arg(long, value_name = "FILE")]
+    s3_ca: Option<PathBuf>,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct Servers {
+    /// Comma-separated server URLs. The first may contain USER:PASSWORD@ or TOKEN@.
+    #[arg(long, short, value_name = "URL", value_delimiter = ',')]
+    pub server: Vec<String>,
+    /// Credentials file with access to the JetStream API. For several accounts, repeat it as ACCOUNT=FILE.
+    #[arg(long, value_name = "[ACCOUNT=]FILE")]
+    creds: Vec<String>,
+    /// Key directory of `weir up`, such as .weir/keys. Without --creds, all its accounts are used.
+    #[arg(long, value_name = "DIR")]
+    pub keys: Option<PathBuf>,
+    /// CA bundle (PEM) for verifying the servers' certificates.
+    #[arg(long, value_name = "FILE")]
+    tlsca: Option<PathBuf>,
+    /// Client certificate (PEM).
+    #[arg(long, value_name = "FILE", requires = "tlskey")]
+    tlscert: Option<PathBuf>,
+    /// Key (PEM) of the client certificate.
+    #[arg(long, value_name = "FILE", requires = "tlscert")]
+    tlskey: Option<PathBuf>,
+}
+
+impl Location {
+    pub fn open(&self) -> Result<Repository> {
+        let place = &self.repository;
+        ensure!(
+            place.contains("://") || Path::new(place).is_dir(),
+            "there is no directory {place}"
+        );
+        self.open_or_create()
+    }
+
+    pub fn open_or_create(&self) -> Result<Repository> {
+        let url = match self.repository.contains("://") {
+            true => self.repository.clone(),
+            false => format!(
+                "file://{}",
+                std::path::absolute(&self.repository)?.display()
+            ),
+        };
+        Repository::open(&objects::Options {
+            endpoint: self.s3_endpoint.clone(),
+            region: self.s3_region.clone(),
+            ca_file: self.s3_ca.clone(),
+            ..objects::Options::new(&url)
+        })
+    }
+}
+
+impl Servers {
+    pub async fn connect(&self) -> Result<Vec<Account>> {
+        ensure!(!self.server.is_empty(), "--server is required");
+        let login = Login {
+            urls: self.server.clone(),
+            ca: self.tlsca.clone(),
+            identity: self.tlscert.clone().zip(self.tlskey.clone()),
+            ..Login::default()
+        };
+        let mut accounts: Vec<Account> = Vec::new();
+        for (name, creds) in self.credentials()? {
+            ensure!(
+                accounts.iter().all(|other| other.name != name),
+                "account {name} is given twice; use --creds ACCOUNT=FILE"
+            );
+            accounts.push(Account::connect(&name, &login, creds.as_deref()).await?);
+        }
+        Ok(accounts)
+    }
+
+    fn credentials(&self) -> Result<Vec<(String, Option<String>)>> {
+        let mut all = Vec::new();
+        for given in &self.creds {
+            let (name, file) = given.split_once('=').unwrap_or((DEFAULT_ACCOUNT, given));
+            all.push((name.to_owned(), Some(read(Path::new(file))?)));
+        }
+        match &self.keys {
+            _ if !all.is_empty() => {}
+            None => all.push((DEFAULT_ACCOUNT.to_owned(), None)),
+            Some(directory) => {
+                for (name, seed) in key_files::account_seeds(&key_files::read(directory)?) {
+                    let creds = backup_creds(seed, CREDS_LIFETIME, &Environment::system());
+                    let creds = creds
+                        .map_err(|error| anyhow!("invalid seed of account {name}: {error}"))?;
+                    all.push((name, Some(creds)));
+                }
+                ensure!(
+                    !all.is_empty(),
+                    "{} holds no account keys",
+                    directory.display()
+                );
+            }
+        }
+        Ok(all)
+    }
+}
+
+pub fn read(path: &Path) -> Result<String> {
+    std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+}
