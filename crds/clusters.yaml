@@ -54,6 +54,23 @@ spec:
                   type: string
                 maxItems: 256
                 type: array
+              bootstrap:
+                description: Starts the Cluster from a backup. It can be removed later, but not added.
+                properties:
+                  restoreRef:
+                    description: The Restore of this Cluster. Brokers wait for its keys, and Streams, buckets and Consumers for its completion.
+                    properties:
+                      name:
+                        description: Name of a resource in the same namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                required:
+                - restoreRef
+                type: object
               bridges:
                 description: 'Restrictions on the Bridges of this cluster''s Accounts. Default: none.'
                 properties:
@@ -2392,6 +2409,8 @@ spec:
               rule: '!has(oldSelf.jetstream.encryption) || has(self.jetstream.encryption)'
             - message: 'a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set hibernated: true'
               rule: self.replicas > 0 || size(self.pools) > 0
+            - message: bootstrap cannot be added to an existing Cluster; a Restore works without it
+              rule: '!has(self.bootstrap) || has(oldSelf.bootstrap)'
             - message: keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or have the other Cluster take the keys of this one
               rule: '!has(self.keysFrom) || has(oldSelf.keysFrom)'
           status:

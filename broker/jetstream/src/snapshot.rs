@@ -74,7 +74,10 @@ impl Contents {
         let mut retained = SequenceSet::default();
         let mut last_run = None;
         let gaps = store.deleted().take_while(|gap| *gap.start() <= end);
-        for gap in gaps.chain([end + 1..=end + 1]).take(RETAINED_RUNS_MAX) {
+        for gap in gaps
+            .chain(std::iter::once(end + 1..=end + 1))
+            .take(RETAINED_RUNS_MAX)
+        {
             if start < *gap.start()
                 && let Some((first, last)) = last_run.replace((start, gap.start() - 1))
             {

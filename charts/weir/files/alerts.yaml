@@ -135,6 +135,14 @@ groups:
           summary: The Weir operator has no leader
           description: Brokers keep serving, but resources are not reconciled. Check the operator's pods and logs.
           runbook_url: docs/troubleshooting.md#weiroperatorabsent
+      - alert: WeirBackupOverdue
+        expr: time() > max by (backup_namespace, scheduled_backup) (weir_operator_backup_overdue_timestamp_seconds)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: ScheduledBackup {{ $labels.backup_namespace }}/{{ $labels.scheduled_backup }} has no recent good backup
+          description: Its backups fail, hang or do not start. Check the conditions of its latest Backup.
+          runbook_url: docs/troubleshooting.md#weirbackupoverdue
       - alert: WeirReconciliationsFail
         expr: |
           sum by (kind) (increase(weir_operator_reconciliations_total{result="error"}[15m])) > 10

@@ -33,6 +33,7 @@ spec:
             - --leader-election
             - --lease-name={{ include "weir.name" . }}
             - --lease-namespace={{ .Release.Namespace }}
+            - --job-image={{ include "weir.image" . }}
             - --broker-image={{ .Values.brokerImage | default (include "weir.image" .) }}
             - --bridge-image={{ .Values.bridgeImage | default (printf "%s-bridge:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | replace "+" "_")) }}
             - --concurrency={{ .Values.concurrency }}

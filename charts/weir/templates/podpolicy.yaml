@@ -14,7 +14,11 @@ spec:
       - apiGroups: [weir.dev]
         apiVersions: ["*"]
         operations: [CREATE, UPDATE]
-        resources: [clusters]
+        resources: [clusters, backups, scheduledbackups, restores]
+  matchConditions:
+    # The operator copies the podTemplate of a ScheduledBackup, which was checked, into its Backups.
+    - name: not-the-operator
+      expression: "request.userInfo.username != 'system:serviceaccount:{{ .Release.Namespace }}:{{ include "weir.serviceAccount" . }}'"
   variables:
     - name: fields
       expression: >-

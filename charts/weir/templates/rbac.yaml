@@ -17,6 +17,25 @@
 - apiGroups: [apps]
   resources: [deployments]
   verbs: [get, list, watch, create, patch]
+# ScheduledBackups create and delete Backups. Backups and Restores run as Jobs, and a Restore's Job returns the encrypted keys in its log.
+- apiGroups: [weir.dev]
+  resources: [scheduledbackups, restores]
+  verbs: [get, list, watch]
+- apiGroups: [weir.dev]
+  resources: [backups]
+  verbs: [get, list, watch, create, delete]
+- apiGroups: [weir.dev]
+  resources: [backups/status, scheduledbackups/status, restores/status]
+  verbs: [get, patch]
+- apiGroups: [weir.dev]
+  resources: [backups/finalizers, scheduledbackups/finalizers, restores/finalizers]
+  verbs: [update]
+- apiGroups: [batch]
+  resources: [jobs]
+  verbs: [get, list, watch, create]
+- apiGroups: [""]
+  resources: [pods/log]
+  verbs: [get]
 # Objects that a Cluster owns.
 - apiGroups: [apps]
   resources: [statefulsets]
@@ -185,6 +204,9 @@ rules:
   # No status subresources: the operator trusts the status to identify the account on the brokers.
   - apiGroups: [weir.dev]
     resources: [clusters, clusters/scale, accounts, users, streams, consumers, kvbuckets, objectstores, bridges]
+    verbs: [create, update, patch, delete, deletecollection]
+  - apiGroups: [weir.dev]
+    resources: [backups, scheduledbackups, restores]
     verbs: [create, update, patch, delete, deletecollection]
 {{- end }}
 {{- end }}

@@ -157,3 +157,16 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{account="b"}', value: 1}
+  - name: a schedule alerts once its deadline has passed, and not while backups move the deadline
+    interval: 1m
+    input_series:
+      - {series: 'weir_operator_backup_overdue_timestamp_seconds{backup_namespace="a", scheduled_backup="stuck"}', values: "600x40"}
+      - {series: 'weir_operator_backup_overdue_timestamp_seconds{backup_namespace="a", scheduled_backup="good"}', values: "600+60x40"}
+    promql_expr_test:
+      - expr: 'count by (scheduled_backup) (ALERTS{alertstate="firing", alertname="WeirBackupOverdue"})'
+        eval_time: 20m
+        exp_samples: []
+      - expr: 'count by (scheduled_backup) (ALERTS{alertstate="firing", alertname="WeirBackupOverdue"})'
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{scheduled_backup="stuck"}', value: 1}

@@ -7,6 +7,7 @@
 //! - `evidence`: what explains a failure.
 //! - `lab`: a Cluster of its own for what would disturb the others.
 //! - `tenant`: a namespace of its own on the main Cluster.
+//! - `s3`: an S3 server for backups.
 //! - `machine`: how long it lets a process wait.
 //! - `publishing`: the client that publishes, and what it is owed.
 //! - `prometheus`: a Prometheus of this machine that scrapes brokers and operator.
@@ -18,6 +19,7 @@ mod objects;
 mod programs;
 mod prometheus;
 mod publishing;
+mod s3;
 mod scenarios;
 mod tenant;
 mod world;

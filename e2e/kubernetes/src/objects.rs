@@ -41,6 +41,9 @@ pub const STREAM: Kind = weir("Stream", "streams");
 pub const CONSUMER: Kind = weir("Consumer", "consumers");
 pub const KV_BUCKET: Kind = weir("KVBucket", "kvbuckets");
 pub const BRIDGE: Kind = weir("Bridge", "bridges");
+pub const BACKUP: Kind = weir("Backup", "backups");
+pub const SCHEDULED_BACKUP: Kind = weir("ScheduledBackup", "scheduledbackups");
+pub const RESTORE: Kind = weir("Restore", "restores");
 pub const OBJECT_STORE: Kind = weir("ObjectStore", "objectstores");
 
 /// Resources of one kind in one namespace.

@@ -1,5 +1,6 @@
 //! What is shown, in order. Later scenarios use what earlier ones made.
 
+mod backups;
 mod bridges;
 mod chart;
 mod credentials;
@@ -119,6 +120,9 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("restart and rebalance", |world| {
         Box::pin(platform::restart_and_rebalance(world))
+    }),
+    shown("backups and a lost namespace", |world| {
+        Box::pin(backups::namespace_lost(world))
     }),
 ];
 

@@ -265,7 +265,8 @@ fn every_example_works_or_says_what_it_needs() {
         let file = entry.expect("an entry").path();
         let name = file.file_name().expect("a name").to_string_lossy();
         let (works, part) = match &*name {
-            "README.md" => continue,
+            "README.md" | "backup.yaml" => continue,
+            "restore.yaml" => (true, "use `weir backup` and `weir restore`"),
             "cluster.yaml" => (true, "add a manifest with an Account"),
             "exposed.yaml" | "secure.yaml" => (true, "listeners.client.tls"),
             "edge.yaml" | "standby.yaml" => (true, "ignored outside Kubernetes: leafnodeRemotes"),

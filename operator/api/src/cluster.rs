@@ -121,6 +121,9 @@ pub const REBALANCE_ANNOTATION: &str = "weir.dev/rebalance";
     "a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set \
      hibernated: true"
 ))]
+#[x_kube(validation = Rule::new("!has(self.bootstrap) || has(oldSelf.bootstrap)").message(
+    "bootstrap cannot be added to an existing Cluster; a Restore works without it"
+))]
 #[x_kube(validation = Rule::new("!has(self.keysFrom) || has(oldSelf.keysFrom)").message(
     "keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or \
      have the other Cluster take the keys of this one"
@@ -183,6 +186,9 @@ pub struct ClusterSpec {
     /// Applies only at creation. Default: the operator generates keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys_from: Option<KeysFrom>,
+    /// Starts the Cluster from a backup. It can be removed later, but not added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<crate::backup::Bootstrap>,
     /// Connection limits of each broker. Omitted limits use nats-server's defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     // An integer differs from its string; the local rule evaluator has no `type()`.

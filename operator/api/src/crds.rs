@@ -6,14 +6,25 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::CustomResourceExt;
 use serde_json::Value;
 
-use crate::{Account, Bridge, Cluster, Consumer, KVBucket, Kind, ObjectStore, Stream, User};
+use crate::{
+    Account, Backup, Bridge, Cluster, Consumer, KVBucket, Kind, ObjectStore, Restore,
+    ScheduledBackup, Stream, User,
+};
 
 /// The definitions of all kinds, in the order in which they depend on each other.
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     let cluster = adapted(Cluster::crd());
     std::iter::once(cluster)
         .chain(Kind::ALL.into_iter().map(definition))
-        .chain([adapted(Bridge::crd())])
+        .chain(
+            [
+                Bridge::crd(),
+                Backup::crd(),
+                ScheduledBackup::crd(),
+                Restore::crd(),
+            ]
+            .map(adapted),
+        )
         .collect()
 }
 

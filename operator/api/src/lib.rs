@@ -17,6 +17,7 @@
 )]
 
 pub mod account;
+pub mod backup;
 pub mod bridge;
 pub mod cluster;
 pub mod consumer;
@@ -36,6 +37,7 @@ pub mod stream;
 pub mod user;
 
 pub use account::{Account, AccountSpec, AccountStatus};
+pub use backup::{Backup, Restore, ScheduledBackup};
 pub use bridge::{Bridge, BridgeSpec, BridgeStatus};
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
 pub use consumer::{Consumer, ConsumerSpec, ConsumerStatus};

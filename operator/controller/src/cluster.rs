@@ -98,6 +98,8 @@ pub enum Error {
     Act(#[from] act::Error),
     #[error("updating deletion protection")]
     Guard(#[source] kube::Error),
+    #[error("reading the keys Secret")]
+    Keys(#[source] kube::Error),
     #[error("updating status")]
     Status(#[source] kube::Error),
     #[error("reporting an invalid resource")]
@@ -194,6 +196,9 @@ async fn look_after(cluster: &Cluster, context: &Context, now: Timestamp) -> Res
         report(cluster, context, paused).await?;
         return Ok(Action::await_change());
     }
+    if let Some(action) = await_restored_keys(cluster, context, now).await? {
+        return Ok(action);
+    }
     let found = match dereference::dereference(cluster, context).await {
         Err(error @ dereference::Error::KeysLost(_)) => {
             return await_person(cluster, context, "KeysLost", &error, now).await;
@@ -225,6 +230,41 @@ async fn look_after(cluster: &Cluster, context: &Context, now: Timestamp) -> Res
         now,
     };
     pass.run().await
+}
+
+/// A Cluster that is bootstrapped from a backup must not generate keys of its own.
+async fn await_restored_keys(
+    cluster: &Cluster,
+    context: &Context,
+    now: Timestamp,
+) -> Result<Option<Action>, Error> {
+    let is_restored = cluster
+        .annotations()
+        .contains_key(api::backup::RESTORED_ANNOTATION);
+    let Some(bootstrap) = cluster.spec.bootstrap.as_ref().filter(|_| !is_restored) else {
+        return Ok(None);
+    };
+    let secrets = kube::Api::<Secret>::namespaced(
+        context.client.clone(),
+        &cluster.namespace().unwrap_or_default(),
+    );
+    let keys = secrets
+        .get_metadata_opt(&names::keys_secret(&cluster.name_any()))
+        .await;
+    if keys.map_err(Error::Keys)?.is_some() {
+        return Ok(None);
+    }
+    let message = format!(
+        "waiting for the keys from Restore {}, which needs clusterRef and passphraseSecretRef",
+        bootstrap.restore_ref.name
+    );
+    report(
+        cluster,
+        context,
+        status::waiting(cluster, "AwaitingRestore", &message, now),
+    )
+    .await?;
+    Ok(Some(Action::requeue(SETTLED)))
 }
 
 /// Has cert-manager make what it is to make. Until every listener has a certificate there is nothing else to do.

@@ -1,6 +1,6 @@
 //! What every controller is given.
 
-use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
 use kube::api::{ApiResource, DynamicObject};
 use kube::core::NamespaceResourceScope;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
@@ -14,6 +14,8 @@ use crate::pod::PodDefaults;
 
 /// The name under which fields are owned and events are reported.
 pub const MANAGER: &str = "weir-operator";
+/// Its id tells this Kubernetes cluster from others.
+const IDENTIFYING_NAMESPACE: &str = "kube-system";
 /// The API allows no longer notes.
 const MAX_NOTE_BYTES: usize = 1024;
 
@@ -27,6 +29,7 @@ pub struct Context {
     pub pods: PodDefaults,
     /// The same for Bridges.
     pub bridge_image: String,
+    pub job_image: String,
     recorder: Recorder,
     /// What is watched; all if empty.
     namespaces: Vec<String>,
@@ -71,10 +74,25 @@ impl Context {
                 pull_secrets: options.image_pull_secrets.clone(),
                 platform_ids: options.platform_ids,
             },
+            job_image: options
+                .job_image
+                .as_ref()
+                .unwrap_or(&options.broker_image)
+                .clone(),
             namespaces: options.watch_namespace.clone(),
             concurrency: options.concurrency,
             installation: options.installation.clone(),
         }
+    }
+
+    /// What this installation is called in marks.
+    pub async fn installation_id(&self) -> kube::Result<String> {
+        if let Some(name) = &self.installation {
+            return Ok(name.clone());
+        }
+        let namespaces: Api<Namespace> = Api::all(self.client.clone());
+        let found = namespaces.get(IDENTIFYING_NAMESPACE).await?;
+        Ok(found.metadata.uid.unwrap_or_default())
     }
 
     /// Those that are watched; all if there are none.

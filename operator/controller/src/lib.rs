@@ -7,6 +7,7 @@
 //! - [`drive`]: what the controllers of all kinds have in common: backoff, limits, metrics, logs.
 //! - [`context`]: what every controller is given.
 //! - [`cluster`]: brokers: their pods, configuration, volumes, and how they change.
+//! - [`backup`]: Backups, ScheduledBackups and Restores, and the program of their Jobs.
 //! - [`misread`]: objects that are not understood: people are told, and they can be deleted.
 //! - [`free`]: lets go of all resources, before the operator is uninstalled.
 //! - [`secrets`]: Secrets as the place where keys are kept.
@@ -15,6 +16,7 @@
 //! Start at [`manager::run`].
 
 pub mod backoff;
+pub mod backup;
 pub mod cluster;
 pub mod context;
 pub mod drive;

@@ -6,10 +6,11 @@ use std::process::ExitCode;
 use clap::Parser;
 
 use weir_operator::options::{Cli, Command};
-use weir_operator::{free, manager};
+use weir_operator::{backup, free, manager};
 
 fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
+        Command::BackupJob => run("warn", backup::worker::run()),
         Command::Crds => print_definitions(),
         Command::Run(options) => run(&options.log_level.clone(), manager::run(*options)),
         Command::Free(options) => run(&options.operator.log_level.clone(), free::run(*options)),

@@ -77,6 +77,7 @@ async fn work(context: &Arc<Context>, stop: &Stop) -> anyhow::Result<()> {
 /// The controllers of all kinds. Each runs until told to stop.
 fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
     let mut all = cluster::controllers(context, stop);
+    all.extend(crate::backup::controllers(context, stop));
     all.extend(topology::controllers(context, stop));
     all
 }

@@ -20,6 +20,9 @@ pub enum Command {
     Free(Box<FreeOptions>),
     /// Print the CRDs, for `kubectl apply --server-side -f -`.
     Crds,
+    /// Do the work of a Backup or Restore. The operator runs this in a Job.
+    #[command(hide = true)]
+    BackupJob,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -76,6 +79,9 @@ pub struct Options {
         default_value = concat!("weir-bridge:", env!("CARGO_PKG_VERSION"))
     )]
     pub bridge_image: String,
+    /// Image of backup and restore Jobs, which must be the operator's own. Default: --broker-image.
+    #[arg(long, value_name = "IMAGE")]
+    pub job_image: Option<String>,
     /// Maximum concurrent reconciliations per kind.
     #[arg(long, value_name = "NUMBER", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
     pub concurrency: u16,

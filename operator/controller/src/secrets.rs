@@ -21,12 +21,10 @@ use crate::cluster::names;
 use crate::context::MANAGER;
 use crate::explain::chain;
 
-use ownership::{
-    ACCOUNT_KEY, LEDGER_KEY, SIGNING_KEYS, TOKEN_KEY, entries, is_key_entry, is_key_store,
-};
+use ownership::{SIGNING_KEYS, TOKEN_KEY, entries, is_key_entry, is_key_store};
 
-pub use ownership::{MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY};
-pub use user::{Surroundings, UserSecret};
+pub use ownership::{ACCOUNT_KEY, LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY};
+pub use user::{SHARED_WITH, Surroundings, UserSecret};
 
 /// Thousands of streams of an account need its seed, one after the other.
 const SEEDS_HELD: Duration = Duration::from_secs(15);

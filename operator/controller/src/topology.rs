@@ -6,7 +6,7 @@
 //! `bridges` runs the pods of Bridges.
 
 mod bridges;
-mod clusters;
+pub(crate) mod clusters;
 mod enforcement;
 mod kinds;
 mod object;
@@ -27,12 +27,12 @@ use std::time::Instant;
 use api::{Account, Consumer, KVBucket, ObjectStore, ResourceId, Stream, User};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use k8s_openapi::api::core::v1::{Namespace, Secret};
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
 use kube::api::DynamicObject;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector;
 use kube::runtime::{Controller, WatchStreamExt, watcher};
-use kube::{Api, ResourceExt};
 use parking_lot::Mutex;
 use reconcile::OwnerId;
 use serde_json::Value;
@@ -51,8 +51,6 @@ use world::{Guarded, World};
 
 pub use writing::FINALIZER;
 
-/// Its id tells this Kubernetes cluster from others.
-const IDENTIFYING_NAMESPACE: &str = "kube-system";
 /// Changes of Clusters that wait to be noticed. Who misses some looks at everything anyway.
 const CLUSTER_CHANGES: usize = 16;
 /// The same of Accounts, and of Streams: many come at once when the operator starts.
@@ -82,14 +80,7 @@ impl Topology {
 
     /// The mark that tells what belongs to this installation.
     async fn owner(&self) -> kube::Result<&OwnerId> {
-        let found = async || match &self.context.installation {
-            Some(name) => Ok(OwnerId::new(name)),
-            None => {
-                let namespaces: Api<Namespace> = Api::all(self.context.client.clone());
-                let found = namespaces.get(IDENTIFYING_NAMESPACE).await?;
-                Ok(OwnerId::new(&found.uid().unwrap_or_default()))
-            }
-        };
+        let found = async || Ok(OwnerId::new(&self.context.installation_id().await?));
         self.owner.get_or_try_init(found).await
     }
 }

@@ -11,6 +11,7 @@ const KUSTOMIZE_GROUP: &str = "kustomize.config.k8s.io";
 const FOREIGN: &str = "not a Weir kind";
 const NACK: &str = "Weir does not read NACK resources; `weir export` writes Weir manifests for the streams, consumers \
                     and buckets on your servers";
+const BACKUPS: &str = "only Kubernetes runs it; use `weir backup` and `weir restore` here";
 const KUSTOMIZE: &str = "to apply it, run `kubectl kustomize DIR | weir up -`";
 
 pub(super) enum Class {
@@ -60,6 +61,9 @@ pub(super) fn classify(version: Option<&str>, kind: Option<&str>) -> Result<Clas
             Some(kind) => Ok(Class::Resource(kind)),
             None if kind == CLUSTER => Ok(Class::Cluster),
             None if kind == bridge::KIND => Ok(Class::Bridge),
+            None if ["Backup", "ScheduledBackup", "Restore"].contains(&kind) => {
+                Ok(Class::Foreign(BACKUPS))
+            }
             None if names().any(|name| name == item) => Ok(Class::List),
             None => {
                 let hint = did_you_mean(kind, names());

@@ -59,7 +59,14 @@ fn examples_are_valid_and_can_be_applied_together() {
         let manifest = parse_manifest(text.as_bytes());
         let manifest =
             manifest.unwrap_or_else(|problems| panic!("{}: {problems:?}", path.display()));
-        assert_eq!(manifest.notes, [], "{}", path.display());
+        // Their kinds are skipped with a note; the Kubernetes suite applies them.
+        let is_backup = path.ends_with("backup.yaml") || path.ends_with("restore.yaml");
+        assert_eq!(
+            manifest.notes.len(),
+            usize::from(is_backup),
+            "{}",
+            path.display()
+        );
         let resources = manifest
             .resources
             .iter()

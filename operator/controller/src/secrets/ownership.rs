@@ -10,10 +10,10 @@ pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
 pub const OPERATOR_KEY: &str = "operator.nk";
 pub const SYSTEM_KEY: &str = "system.nk";
-pub(super) const ACCOUNT_KEY: &str = "account.nk";
+pub const ACCOUNT_KEY: &str = "account.nk";
 pub(super) const SIGNING_KEYS: &str = "signing.nk";
 pub(super) const TOKEN_KEY: &str = "account.jwt";
-pub(super) const LEDGER_KEY: &str = "ledger.json";
+pub const LEDGER_KEY: &str = "ledger.json";
 
 /// Whether an entry belongs to a Cluster or an Account.
 pub(super) fn is_key_entry(name: &str) -> bool {

@@ -34,8 +34,8 @@ const MQTT_URL_KEY: &str = "mqtt-url";
 const MQTT_CA_KEY: &str = "mqtt-ca.crt";
 const DEFAULT_TYPE: &str = "Opaque";
 /// Names the User in a Secret into which an earlier release also wrote keys. It replaces the owner reference, by which
-/// Kubernetes would delete the keys along with the User.
-const SHARED_WITH: &str = "weir.dev/shared-with-user";
+/// Kubernetes would delete the keys along with the User. A Restore sets it too, for a User that may not exist yet.
+pub const SHARED_WITH: &str = "weir.dev/shared-with-user";
 /// No Secret has this resource version, so applying it creates one or fails with a conflict.
 const CREATE_ONLY: &str = "1";
 

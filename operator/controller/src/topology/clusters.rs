@@ -28,6 +28,8 @@ pub struct ClusterView {
     /// Replicas of the accounts' MQTT streams, if it stores such streams.
     pub mqtt_replicas: Option<u16>,
     pub is_hibernated: bool,
+    /// The Restore that it is bootstrapped from, until that has completed.
+    pub awaited_restore: Option<String>,
     /// Whether it is, or was created to be, part of a super-cluster.
     pub shares_accounts: bool,
     /// Whether its brokers go with it.
@@ -68,6 +70,7 @@ impl ClusterView {
                 .as_ref()
                 .and_then(|mqtt| mqtt.local_replicas(brokers, domain)),
             mqtt,
+            awaited_restore: awaited_restore(object),
             is_hibernated: spec["hibernated"] == true,
             shares_accounts: spec["gateway"].is_object() || spec["keysFrom"].is_object(),
             is_deleted: object.metadata.deletion_timestamp.is_some()
@@ -132,6 +135,12 @@ impl ClusterView {
     }
 }
 
+fn awaited_restore(object: &ClusterObject) -> Option<String> {
+    let name = object.data["spec"]["bootstrap"]["restoreRef"]["name"].as_str()?;
+    let annotations = kube::ResourceExt::annotations(object);
+    (!annotations.contains_key(api::backup::RESTORED_ANNOTATION)).then(|| name.to_owned())
+}
+
 /// What of a Cluster is of interest to those who wait for it.
 pub fn interest(object: &ClusterObject) -> Value {
     let conditions = object.data["status"]["conditions"].as_array();
@@ -142,5 +151,6 @@ pub fn interest(object: &ClusterObject) -> Value {
         "generation": object.metadata.generation,
         "deleted": object.metadata.deletion_timestamp.is_some(),
         "ready": status,
+        "restore": awaited_restore(object),
     })
 }

@@ -238,6 +238,19 @@ impl<K: Topological> Reconciliation<'_, K> {
             );
             return Err(Obstacle::Asleep { message });
         }
+        // An empty stream would take publishes, and the restore could then not replace it.
+        if let Some(restore) = &cluster.awaited_restore
+            && self.resource.kind() > Kind::User
+            && !is_deleted
+        {
+            let message = format!(
+                "Cluster {} is waiting for Restore {restore} to complete; to go on without it, remove the Cluster's \
+                 spec.bootstrap",
+                cluster.id()
+            );
+            let reason = "AwaitingRestore";
+            return Err(Obstacle::Waiting { reason, message });
+        }
         if self.resource.kind() > Kind::User && !is_deleted && !is_known(&account) {
             let message = "the account has not been created on the brokers yet".to_owned();
             return Err(retrying("AccountNotReady", message));

@@ -1,0 +1,419 @@
+# Generated from operator/api. To regenerate, run UPDATE_CRDS=1 cargo test -p api.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: backups.weir.dev
+spec:
+  group: weir.dev
+  names:
+    categories:
+    - weir
+    kind: Backup
+    plural: backups
+    shortNames:
+    - wbak
+    singular: backup
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .status.phase
+      name: Phase
+      type: string
+    - jsonPath: .status.backupId
+      name: Backup
+      type: string
+    - jsonPath: .status.messages
+      name: Messages
+      type: integer
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: One backup of streams, an Account or a Cluster. Deleting the resource does not delete the backup.
+        properties:
+          spec:
+            description: What to back up, and where to. Changes after the Job has started have no effect.
+            properties:
+              accountRef:
+                description: One Account.
+                properties:
+                  name:
+                    description: Name of a resource in the same namespace.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              clientCertificateSecretName:
+                description: Name of a Secret with `tls.crt` and `tls.key`, for a Cluster of another namespace that verifies client certificates.
+                maxLength: 253
+                minLength: 1
+                type: string
+              clusterRef:
+                description: A Cluster, with the Accounts of its own namespace.
+                properties:
+                  name:
+                    description: Name of a resource in the same namespace.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              full:
+                default: false
+                description: Copy everything, and reuse nothing of earlier backups.
+                type: boolean
+              passphraseSecretRef:
+                description: |-
+                  The passphrase, of at least 12 bytes, that encrypts the keys in the backup. Keep a copy outside Kubernetes.
+                  Default: keys are neither backed up nor restored.
+                properties:
+                  key:
+                    description: Key in the Secret's data.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    description: Name of a Secret in the same namespace.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - key
+                - name
+                type: object
+              podTemplate:
+                description: Settings of the Job's pod.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Pod annotations.
+                    type: object
+                  containerSecurityContext:
+                    description: |-
+                      The main container's security context. Each field replaces its default: non-root, no privilege escalation, no
+                      capabilities, a read-only root file system and the `RuntimeDefault` seccomp profile.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  env:
+                    description: Additional environment variables of the main container, as in a Pod.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 64
+                    type: array
+                  envFrom:
+                    description: ConfigMaps and Secrets to take environment variables from, as in a Pod.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 16
+                    type: array
+                  initContainers:
+                    description: |-
+                      Init containers, as in a Pod. One with `restartPolicy: Always` is a sidecar that starts before the main
+                      container and stops after it.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Pod labels.
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Labels that the node must have.
+                    type: object
+                  platformIds:
+                    description: |-
+                      Omit the default `runAsUser`, `runAsGroup` and `fsGroup`, for platforms that assign them, such as OpenShift.
+                      Default: the Helm value `platformIds`.
+                    type: boolean
+                  resources:
+                    description: 'Resource requests and limits. Default: requests of 100m CPU and 128Mi memory.'
+                    properties:
+                      limits:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        description: Resource limits. Brokers derive their memory budgets from the memory limit.
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        description: 'Resource requests, such as `cpu: 500m` and `memory: 1Gi`.'
+                        maxProperties: 16
+                        type: object
+                    type: object
+                  securityContext:
+                    description: |-
+                      The pod's security context. Each field replaces its default: `runAsNonRoot`, the `RuntimeDefault` seccomp
+                      profile, and 65532 as `runAsUser`, `runAsGroup` and `fsGroup`.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  serviceAccountName:
+                    description: An existing ServiceAccount to run as. Its API token is not mounted.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  sidecars:
+                    description: Additional containers, as in a Pod's `containers`.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                  tolerations:
+                    description: Taints that the pod tolerates.
+                    items:
+                      description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: Effect indicates the taint effect to match. Empty means match all taint effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          type: string
+                        key:
+                          description: Key is the taint key that the toleration applies to. Empty means match all taint keys. If the key is empty, operator must be Exists; this combination means to match all values and all keys.
+                          type: string
+                        operator:
+                          description: Operator represents a key's relationship to the value. Valid operators are Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so that a pod can tolerate all taints of a particular category.
+                          type: string
+                        tolerationSeconds:
+                          description: TolerationSeconds represents the period of time the toleration (which must be of effect NoExecute, otherwise this field is ignored) tolerates the taint. By default, it is not set, which means tolerate the taint forever (do not evict). Zero and negative values will be treated as 0 (evict immediately) by the system.
+                          format: int64
+                          type: integer
+                        value:
+                          description: Value is the taint value the toleration matches to. If the operator is Exists, the value should be empty, otherwise just a regular string.
+                          type: string
+                      type: object
+                    type: array
+                  volumeMounts:
+                    description: Additional volume mounts of the main container, as in a Pod.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                  volumes:
+                    description: Additional volumes, as in a Pod.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                type: object
+              repository:
+                description: Where the backups are.
+                properties:
+                  s3:
+                    description: A bucket of Amazon S3 or a compatible service.
+                    properties:
+                      bucket:
+                        description: Name of the bucket.
+                        maxLength: 255
+                        minLength: 1
+                        pattern: ^[-a-zA-Z0-9._]+$
+                        type: string
+                      caSecretRef:
+                        description: An additional CA bundle (PEM) for verifying the service.
+                        properties:
+                          key:
+                            description: Key in the Secret's data.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of a Secret in the same namespace.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      endpoint:
+                        description: URL of an S3-compatible service other than Amazon S3.
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      prefix:
+                        description: 'Key prefix in the bucket. Default: the whole bucket.'
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                      region:
+                        description: 'The bucket''s region. Default: `AWS_REGION` in the pod, else us-east-1.'
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: |-
+                          Name of a Secret in the same namespace with `accessKeyId` and `secretAccessKey`. Default: the workload identity of
+                          `podTemplate.serviceAccountName`.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                  volume:
+                    description: A PersistentVolumeClaim.
+                    properties:
+                      claimName:
+                        description: Name of a PersistentVolumeClaim in the same namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      path:
+                        description: 'Directory in the volume. Default: its root.'
+                        maxLength: 512
+                        minLength: 1
+                        pattern: ^[-\w][-\w.]*(/[-\w][-\w.]*)*$
+                        type: string
+                    required:
+                    - claimName
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: set exactly one of s3 and volume
+                  rule: has(self.s3) != has(self.volume)
+              retention:
+                description: 'Which backups of the series stay after a successful one. Default: all.'
+                properties:
+                  keepLast:
+                    description: Number of backups to keep.
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  keepWithin:
+                    description: Period whose backups are kept, such as `30d`.
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                type: object
+              series:
+                description: 'Backups of one series build on each other and share a retention policy. Default: this resource''s name.'
+                maxLength: 253
+                minLength: 1
+                type: string
+              streams:
+                description: 'Only these streams, by their names on the server; buckets are `KV_name`, object stores `OBJ_name`. Default: all.'
+                items:
+                  type: string
+                maxItems: 256
+                type: array
+              timeout:
+                description: 'Time after which the Job fails. Default: 6h.'
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
+            required:
+            - repository
+            type: object
+            x-kubernetes-validations:
+            - message: set exactly one of clusterRef and accountRef
+              rule: has(self.clusterRef) != has(self.accountRef)
+            - message: a backup of a Cluster includes its keys, so it needs passphraseSecretRef
+              rule: '!has(self.clusterRef) || has(self.passphraseSecretRef)'
+          status:
+            description: Progress and outcome.
+            properties:
+              approval:
+                description: 'Restore only: the value of the annotation `weir.dev/approve` that lets it replace existing streams.'
+                type: string
+              backupId:
+                description: ID of the backup in the repository.
+                type: string
+              backupTime:
+                description: 'When the backup started: it holds everything that was stored by then.'
+                format: date-time
+                type: string
+              completionTime:
+                description: When this resource completed or failed.
+                format: date-time
+                type: string
+              conditions:
+                description: 'Conditions: `Ready` once it has completed, `Reconciling` and `Stalled`.'
+                items:
+                  description: Condition contains details for one aspect of the current state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              job:
+                description: The Job that does the work. Its log shows the progress.
+                type: string
+              keysRestored:
+                description: 'Restore only: whether the Secrets of the backup are in place.'
+                type: boolean
+              messages:
+                description: Number of messages.
+                minimum: 0.0
+                type: integer
+              observedGeneration:
+                description: The `metadata.generation` that this status describes.
+                format: int64
+                type: integer
+              phase:
+                default: Pending
+                description: '`Pending`, `Running`, `AwaitingApproval`, `Completed` or `Failed`. The last two are final.'
+                enum:
+                - Pending
+                - Running
+                - AwaitingApproval
+                - Completed
+                - Failed
+                type: string
+              streams:
+                description: Number of streams.
+                minimum: 0.0
+                type: integer
+              writtenBytes:
+                description: 'Backup only: bytes added to the repository.'
+                minimum: 0.0
+                type: integer
+            type: object
+        required:
+        - spec
+        title: Backup
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}

@@ -1,0 +1,23 @@
+# Hourly backups of the Cluster of cluster.yaml to S3, with its keys and the Accounts of its namespace.
+#   kubectl create secret generic backup-s3 --from-literal=accessKeyId=... --from-literal=secretAccessKey=...
+#   kubectl create secret generic backup-passphrase --from-file=passphrase=FILE   # keep a copy outside Kubernetes
+apiVersion: weir.dev/v1alpha1
+kind: ScheduledBackup
+metadata:
+  name: hourly
+spec:
+  schedule: "0 * * * *"
+  immediate: true
+  clusterRef:
+    name: main
+  repository:
+    s3:
+      bucket: backups
+      prefix: main
+      secretName: backup-s3
+  passphraseSecretRef:
+    name: backup-passphrase
+    key: passphrase
+  retention:
+    keepLast: 24
+    keepWithin: 7d

@@ -1,0 +1,284 @@
+//! Backups and restores, which only Kubernetes runs.
+
+mod job;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Duration;
+
+pub use job::{JobPodTemplate, JobSettings, LocalRef, Repository, S3, Volume};
+
+/// On a Cluster with `bootstrap`, once that Restore has completed.
+pub const RESTORED_ANNOTATION: &str = "weir.dev/restored";
+
+const ONE_TARGET: &str = "has(self.clusterRef) != has(self.accountRef)";
+const CLUSTER_HAS_KEYS: &str = "!has(self.clusterRef) || has(self.passphraseSecretRef)";
+
+/// What to back up, and where to. Changes after the Job has started have no effect.
+#[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[kube(
+    group = "weir.dev",
+    version = "v1alpha1",
+    kind = "Backup",
+    namespaced,
+    doc = "One backup of streams, an Account or a Cluster. Deleting the resource does not delete the backup.",
+    status = "RunStatus",
+    derive = "PartialEq",
+    shortname = "wbak",
+    category = "weir",
+    printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
+    printcolumn(name = "Backup", type_ = "string", json_path = ".status.backupId"),
+    printcolumn(name = "Messages", type_ = "integer", json_path = ".status.messages"),
+    printcolumn(
+        name = "Age",
+        type_ = "date",
+        json_path = ".metadata.creationTimestamp"
+    )
+)]
+#[x_kube(validation = Rule::new(ONE_TARGET).message("set exactly one of clusterRef and accountRef"))]
+#[x_kube(validation = Rule::new(CLUSTER_HAS_KEYS).message(
+    "a backup of a Cluster includes its keys, so it needs passphraseSecretRef"
+))]
+#[serde(rename_all = "camelCase")]
+pub struct BackupSpec {
+    #[serde(flatten)]
+    pub backup: BackupSettings,
+}
+
+/// What to back up, where to, and when.
+#[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[kube(
+    group = "weir.dev",
+    version = "v1alpha1",
+    kind = "ScheduledBackup",
+    namespaced,
+    doc = "Creates Backups on a schedule, one at a time.",
+    status = "ScheduledBackupStatus",
+    derive = "PartialEq",
+    shortname = "wsbak",
+    category = "weir",
+    printcolumn(name = "Schedule", type_ = "string", json_path = ".spec.schedule"),
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status"
+    ),
+    printcolumn(
+        name = "Last good",
+        type_ = "date",
+        json_path = ".status.lastSuccessfulTime"
+    ),
+    printcolumn(
+        name = "Age",
+        type_ = "date",
+        json_path = ".metadata.creationTimestamp"
+    )
+)]
+#[x_kube(validation = Rule::new(ONE_TARGET).message("set exactly one of clusterRef and accountRef"))]
+#[x_kube(validation = Rule::new(CLUSTER_HAS_KEYS).message(
+    "a backup of a Cluster includes its keys, so it needs passphraseSecretRef"
+))]
+#[serde(rename_all = "camelCase")]
+pub struct ScheduledBackupSpec {
+    /// A cron pattern of five fields, or six with seconds first; `@hourly`, `@daily`, `@weekly`, or `@every 30m`.
+    #[schemars(length(min = 1, max = 253))]
+    pub schedule: String,
+    /// IANA time zone of a cron pattern, such as `Europe/Berlin`. Default: UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
+    /// Take the first backup at once.
+    #[serde(default)]
+    pub immediate: bool,
+    /// Start no backups, and raise no alert.
+    #[serde(default)]
+    pub suspend: bool,
+    /// Age of the last good backup at which it is overdue. Default: when the second backup after it is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overdue_after: Option<Duration>,
+    #[serde(flatten)]
+    pub backup: BackupSettings,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupSettings {
+    #[serde(flatten)]
+    pub job: JobSettings,
+    /// Backups of one series build on each other and share a retention policy. Default: this resource's name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub series: Option<String>,
+    /// Copy everything, and reuse nothing of earlier backups.
+    #[serde(default)]
+    pub full: bool,
+    /// Which backups of the series stay after a successful one. Default: all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<Retention>,
+}
+
+/// A backup stays if either rule keeps it. The latest always stays.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Retention {
+    /// Number of backups to keep.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub keep_last: Option<u32>,
+    /// Period whose backups are kept, such as `30d`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_within: Option<Duration>,
+}
+
+/// Which backup to restore, and where to.
+#[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[kube(
+    group = "weir.dev",
+    version = "v1alpha1",
+    kind = "Restore",
+    namespaced,
+    doc = "Restores a backup once. It replaces streams that hold data only after approval.",
+    status = "RunStatus",
+    derive = "PartialEq",
+    shortname = "wres",
+    category = "weir",
+    printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
+    printcolumn(name = "Backup", type_ = "string", json_path = ".status.backupId"),
+    printcolumn(name = "Messages", type_ = "integer", json_path = ".status.messages"),
+    printcolumn(
+        name = "Age",
+        type_ = "date",
+        json_path = ".metadata.creationTimestamp"
+    )
+)]
+#[x_kube(validation = Rule::new(ONE_TARGET).message("set exactly one of clusterRef and accountRef"))]
+#[x_kube(validation = Rule::new("!has(self.untilTime) || !has(self.untilSequence)").message(
+    "untilTime and untilSequence are mutually exclusive; remove one of them"
+))]
+#[x_kube(validation = Rule::new("!has(self.fromAccount) || (has(self.accountRef) && !has(self.passphraseSecretRef))").message(
+    "fromAccount needs accountRef, and keys cannot be restored under another name"
+))]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreSpec {
+    #[serde(flatten)]
+    pub job: JobSettings,
+    /// ID of the backup. Default: the latest, or the first one after `untilTime`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub backup_id: Option<String>,
+    /// Series to choose the backup from. Required if there is no `backupId` and the repository has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub series: Option<String>,
+    /// Name of the account in the backup. Default: that in `accountRef`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub from_account: Option<String>,
+    /// Leave out the messages after this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_time: Option<Time>,
+    /// Leave out the messages after this sequence. Needs a single stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_sequence: Option<u64>,
+    /// Replicas of each stream. Default: as in the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 5))]
+    pub replicas: Option<u32>,
+}
+
+/// Starts a new Cluster from a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Bootstrap {
+    /// The Restore of this Cluster. Brokers wait for its keys, and Streams, buckets and Consumers for its completion.
+    pub restore_ref: LocalRef,
+}
+
+/// `Pending`, `Running`, `AwaitingApproval`, `Completed` or `Failed`. The last two are final.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Phase {
+    #[default]
+    Pending,
+    Running,
+    AwaitingApproval,
+    Completed,
+    Failed,
+}
+
+impl Phase {
+    pub fn is_final(self) -> bool {
+        matches!(self, Phase::Completed | Phase::Failed)
+    }
+}
+
+/// Progress and outcome.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RunStatus {
+    #[serde(default)]
+    pub phase: Phase,
+    /// Conditions: `Ready` once it has completed, `Reconciling` and `Stalled`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    pub conditions: Vec<Condition>,
+    /// The `metadata.generation` that this status describes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// The Job that does the work. Its log shows the progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<String>,
+    /// ID of the backup in the repository.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_id: Option<String>,
+    /// When the backup started: it holds everything that was stored by then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_time: Option<Time>,
+    /// When this resource completed or failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completion_time: Option<Time>,
+    /// Number of streams.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub streams: Option<u64>,
+    /// Number of messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub messages: Option<u64>,
+    /// Backup only: bytes added to the repository.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written_bytes: Option<u64>,
+    /// Restore only: whether the Secrets of the backup are in place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys_restored: Option<bool>,
+    /// Restore only: the value of the annotation `weir.dev/approve` that lets it replace existing streams.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approval: Option<String>,
+}
+
+/// The last good backup, and the next one.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ScheduledBackupStatus {
+    /// Conditions: `Ready`, which is false if the last backup failed or a good one is overdue, `Reconciling` and `Stalled`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    pub conditions: Vec<Condition>,
+    /// The `metadata.generation` that this status describes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// When the last Backup was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_schedule_time: Option<Time>,
+    /// When the next Backup is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_schedule_time: Option<Time>,
+    /// When the last good backup started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_successful_time: Option<Time>,
+    /// ID of the last good backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup_id: Option<String>,
+    /// When the last good backup will be too old.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overdue_time: Option<Time>,
+}

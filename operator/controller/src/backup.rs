@@ -1,0 +1,108 @@
+//! Backups, ScheduledBackups and Restores.
+//!
+//! The operator never connects to a repository. It writes a `plan` with short-lived credentials into Secrets, and
+//! starts a `job` in the resource's namespace, whose `worker` does the work and reports in its termination message. So
+//! a tenant gets neither the operator's network position nor its cloud identity.
+//!
+//! `taking`, `restoring` and `schedule` are the three controllers. `target` finds accounts and credentials, `keys`
+//! turns Secrets into a bundle and back, and `run` is the status that Backups and Restores share.
+
+mod job;
+mod keys;
+mod plan;
+mod restoring;
+mod run;
+mod schedule;
+mod taking;
+mod target;
+pub mod worker;
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use api::{Backup, Restore, ScheduledBackup};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use k8s_openapi::api::batch::v1::Job;
+use kube::Resource;
+use kube::core::{DeserializeGuard, NamespaceResourceScope, PartialObjectMeta};
+use kube::runtime::controller::Action;
+use kube::runtime::{Controller, watcher};
+use serde::de::DeserializeOwned;
+
+use crate::context::{Context, MANAGER, Scope};
+use crate::drive::drive;
+use crate::misread;
+use crate::secrets::MANAGED_BY;
+use crate::stop::Stop;
+
+pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
+    let mut all = Vec::new();
+    for scope in context.scopes() {
+        let schedules = controller::<ScheduledBackup, Backup>(&scope);
+        all.push(
+            schedule::export_metrics(schedules.store(), Arc::clone(context), stop.clone()).boxed(),
+        );
+        all.push(start(schedules, context, stop, schedule::reconcile));
+        all.push(start(
+            controller::<Backup, Job>(&scope),
+            context,
+            stop,
+            taking::reconcile,
+        ));
+        all.push(start(
+            controller::<Restore, Job>(&scope),
+            context,
+            stop,
+            restoring::reconcile,
+        ));
+    }
+    all
+}
+
+/// A namespaced kind that can be watched.
+trait Kind:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope>
+    + Clone
+    + DeserializeOwned
+    + Debug
+    + Send
+    + Sync
+    + 'static
+{
+}
+
+impl<K> Kind for K where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
+        + Clone
+        + DeserializeOwned
+        + Debug
+        + Send
+        + Sync
+        + 'static
+{
+}
+
+fn controller<K: Kind, Child: Kind>(scope: &Scope) -> Controller<DeserializeGuard<K>> {
+    let ours = watcher::Config::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
+    Controller::new(scope.api(), watcher::Config::default())
+        .owns(scope.api::<PartialObjectMeta<Child>>(), ours)
+}
+
+fn start<K: Kind, F: Future<Output = kube::Result<Action>> + Send + 'static>(
+    controller: Controller<DeserializeGuard<K>>,
+    context: &Arc<Context>,
+    stop: &Stop,
+    reconcile: fn(K, Arc<Context>) -> F,
+) -> BoxFuture<'static, ()> {
+    let guarded = move |object: Arc<DeserializeGuard<K>>, context: Arc<Context>| async move {
+        match &object.0 {
+            Ok(object) if object.meta().deletion_timestamp.is_some() => {}
+            Ok(object) => return reconcile(object.clone(), context).await,
+            // These kinds have no finalizer.
+            Err(invalid) => misread::tell::<K>(&context, invalid, "").await?,
+        }
+        Ok(Action::await_change())
+    };
+    drive(controller, Arc::clone(context), stop.clone(), guarded).boxed()
+}

@@ -1,0 +1,145 @@
+//! The status of a Backup or Restore, and why one cannot go on.
+
+use std::time::Duration;
+
+use api::backup::{Phase, RunStatus};
+use api::status::{READY, RECONCILING, STALLED};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Patch, PatchParams};
+use kube::runtime::controller::Action;
+use kube::runtime::events::EventType;
+use kube::{Api, ResourceExt as _};
+use serde::Serialize;
+use serde_json::json;
+
+use super::Kind;
+use super::plan::Report;
+use crate::cluster::conditions::{self, Claim};
+use crate::context::{Context, MANAGER};
+
+/// Pods, Accounts, Users and Secrets are not watched.
+const POLL: Duration = Duration::from_secs(5);
+
+/// Why a run has not completed.
+#[derive(Debug)]
+pub enum Halt {
+    At(Phase, &'static str, String),
+    Kubernetes(kube::Error),
+}
+
+impl From<kube::Error> for Halt {
+    fn from(error: kube::Error) -> Halt {
+        match error {
+            // Such as a quota or an admission policy, which the resource's owner must hear of.
+            kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => {
+                Halt::pending("RequestRefused", status.message)
+            }
+            error => Halt::Kubernetes(error),
+        }
+    }
+}
+
+impl Halt {
+    pub fn pending(reason: &'static str, message: impl Into<String>) -> Halt {
+        Halt::At(Phase::Pending, reason, message.into())
+    }
+
+    pub fn failed(reason: &'static str, message: impl Into<String>) -> Halt {
+        Halt::At(Phase::Failed, reason, message.into())
+    }
+}
+
+/// Takes over what a Job has found.
+pub fn record(status: &mut RunStatus, report: &Report) {
+    status.backup_id.clone_from(&report.backup_id);
+    let time = report
+        .backup_time_s
+        .and_then(|time_s| Timestamp::from_second(time_s).ok());
+    status.backup_time = time.map(Time);
+    (status.streams, status.messages) = (report.streams, report.messages);
+    status.written_bytes = report.written_bytes;
+}
+
+pub fn now(context: &Context) -> Timestamp {
+    conditions::whole_seconds(context.environment.now())
+}
+
+/// Writes the status for an outcome, which is the message of a completed run or a halt.
+pub async fn conclude<K: Kind>(
+    context: &Context,
+    object: &K,
+    before: Option<&RunStatus>,
+    mut status: RunStatus,
+    outcome: Result<String, Halt>,
+) -> kube::Result<Action> {
+    let (phase, reason, message) = match outcome {
+        Ok(message) => (Phase::Completed, "Completed", message),
+        Err(Halt::At(phase, reason, message)) => (phase, reason, message),
+        Err(Halt::Kubernetes(error)) => return Err(error),
+    };
+    let is_stalled = matches!(phase, Phase::Failed | Phase::AwaitingApproval);
+    let claims = [
+        (READY, phase == Phase::Completed),
+        (
+            RECONCILING,
+            matches!(phase, Phase::Pending | Phase::Running),
+        ),
+        (STALLED, is_stalled),
+    ];
+    let claims = claims.map(|(type_, holds)| Claim::new(type_, holds, reason, message.as_str()));
+    status.phase = phase;
+    status.observed_generation = object.meta().generation;
+    status.conditions = conditions::merge(
+        &status.conditions,
+        claims.into(),
+        object.meta().generation,
+        now(context),
+    );
+    status.completion_time = phase.is_final().then(|| Time(now(context)));
+    if before != Some(&status)
+        && write_status(context, object, &status).await?
+        && (is_stalled || phase.is_final())
+        && before.is_none_or(|before| before.phase != phase)
+    {
+        let type_ = if is_stalled {
+            EventType::Warning
+        } else {
+            EventType::Normal
+        };
+        context
+            .event(&object.object_ref(&()), type_, reason, &message)
+            .await;
+    }
+    Ok(Action::requeue(POLL))
+}
+
+/// Writes nothing if the object has changed, so that an outdated copy never undoes a later status. Returns whether it
+/// has written.
+pub async fn write_status<K: Kind>(
+    context: &Context,
+    object: &K,
+    status: &impl Serialize,
+) -> kube::Result<bool> {
+    let name = object.name_any();
+    let patch = json!({
+        "apiVersion": api::API_VERSION,
+        "kind": K::kind(&()),
+        "metadata": {"name": name, "resourceVersion": object.resource_version()},
+        "status": status,
+    });
+    let params = PatchParams::apply(MANAGER).force();
+    let api: Api<K> = beside(context, object);
+    match api.patch_status(&name, &params, &Patch::Apply(patch)).await {
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(false),
+        written => written.map(|_| true),
+    }
+}
+
+/// The objects of a kind in the namespace of another.
+pub fn beside<K: Kind>(context: &Context, object: &impl kube::Resource) -> Api<K> {
+    Api::namespaced(
+        context.client.clone(),
+        object.meta().namespace.as_deref().unwrap_or_default(),
+    )
+}

@@ -1,0 +1,317 @@
+//! The controller of ScheduledBackups, and their metrics.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::backup::{BackupSpec, Phase, RunStatus, ScheduledBackupSpec, ScheduledBackupStatus};
+use api::status::{READY, RECONCILING, STALLED};
+use api::{Backup, ScheduledBackup};
+use jetstream::schedule::{Invalid, Schedule};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::api::{DeleteParams, ListParams, PostParams};
+use kube::core::DeserializeGuard;
+use kube::runtime::controller::Action;
+use kube::runtime::events::EventType;
+use kube::runtime::reflector::Store;
+use kube::{Resource as _, ResourceExt as _};
+
+use super::job::child_name;
+use super::run::{self, beside};
+use crate::cluster::conditions::{self, Claim};
+use crate::context::{Context, MANAGER};
+use crate::explain::chain;
+use crate::secrets::{MANAGED_BY, is_missing};
+use crate::stop::Stop;
+
+/// On Backups: the UID of their ScheduledBackup.
+const SCHEDULE_LABEL: &str = "weir.dev/schedule";
+/// Backup resources that are kept for each schedule. The repository has its own retention.
+const HISTORY: usize = 10;
+const RESYNC: Duration = Duration::from_secs(60);
+const METRICS_EVERY: Duration = Duration::from_secs(2);
+
+pub async fn reconcile(scheduled: ScheduledBackup, context: Arc<Context>) -> kube::Result<Action> {
+    let now = run::now(&context);
+    let api = beside::<DeserializeGuard<Backup>>(&context, &scheduled);
+    let own = ListParams::default().labels(&format!(
+        "{SCHEDULE_LABEL}={}",
+        scheduled.uid().unwrap_or_default()
+    ));
+    let backups = api
+        .list(&own)
+        .await?
+        .into_iter()
+        .filter_map(|backup| backup.0.ok());
+    let mut backups: Vec<Backup> = backups.collect();
+    backups.sort_by_key(|backup| backup.creation_timestamp());
+    let mut runs: Vec<RunStatus> = backups
+        .iter()
+        .map(|backup| backup.status.clone().unwrap_or_default())
+        .collect();
+    let (status, due) = decide(&scheduled, &runs, now);
+    if let Some(due) = due
+        && let Err(error) = create_backup(&scheduled, &context, due).await
+    {
+        // As if a Backup were pending: the run stays due, and the deadline for the alert is reported.
+        runs.push(RunStatus::default());
+        run::write_status(&context, &scheduled, &decide(&scheduled, &runs, now).0).await?;
+        let (about, note) = (
+            scheduled.object_ref(&()),
+            format!("cannot create a Backup: {}", chain(&error)),
+        );
+        context
+            .event(&about, EventType::Warning, "RequestRefused", &note)
+            .await;
+        return Err(error);
+    }
+    if scheduled.status.as_ref() != Some(&status) {
+        run::write_status(&context, &scheduled, &status).await?;
+    }
+    for (backup, run) in backups.iter().zip(&runs).rev().skip(HISTORY) {
+        if run.phase.is_final()
+            && let Err(error) = api
+                .delete(&backup.name_any(), &DeleteParams::background())
+                .await
+            && !is_missing(&error)
+        {
+            return Err(error);
+        }
+    }
+    let times = status.next_schedule_time.iter().chain(&status.overdue_time);
+    let waits = times
+        .filter(|time| time.0 > now)
+        .map(|time| time.0.duration_since(now).unsigned_abs());
+    Ok(Action::requeue(waits.fold(RESYNC, Duration::min)))
+}
+
+/// The new status, and the time that a Backup is to be created for now. Runs that were missed become one. Pure.
+fn decide(
+    scheduled: &ScheduledBackup,
+    runs: &[RunStatus],
+    now: Timestamp,
+) -> (ScheduledBackupStatus, Option<Timestamp>) {
+    let spec = &scheduled.spec;
+    let mut status = scheduled.status.clone().unwrap_or_default();
+    if let Some(good) = runs.iter().rfind(|run| run.phase == Phase::Completed)
+        && good.backup_time >= status.last_successful_time
+    {
+        status.last_successful_time.clone_from(&good.backup_time);
+        status.last_backup_id.clone_from(&good.backup_id);
+    }
+    let created = scheduled.creation_timestamp().map_or(now, |time| time.0);
+    let schedule = parse(spec);
+    let after = |time: Timestamp| {
+        let time_ns = i64::try_from(time.as_nanosecond()).ok()?;
+        let next_ns = schedule.as_ref().ok()?.next_ns(time_ns, time_ns)?;
+        Timestamp::from_nanosecond(next_ns.into()).ok()
+    };
+    let mut next = match &status.last_schedule_time {
+        None if spec.immediate && schedule.is_ok() => Some(created),
+        last => after(last.as_ref().map_or(created, |time| time.0)),
+    };
+    let is_idle = !spec.suspend && runs.iter().all(|run| run.phase.is_final());
+    let due = next.filter(|next| is_idle && *next <= now);
+    if due.is_some() {
+        status.last_schedule_time = Some(Time(now));
+        next = after(now);
+    }
+    let good = status
+        .last_successful_time
+        .as_ref()
+        .map_or(created, |time| time.0);
+    let overdue = match spec.overdue_after {
+        Some(age) => good
+            .checked_add(SignedDuration::from_secs(age.as_secs().cast_signed()))
+            .ok(),
+        // A schedule that never fires is overdue from the start.
+        None => after(good).and_then(after).or(Some(good)),
+    };
+    status.next_schedule_time = next.filter(|_| !spec.suspend).map(Time);
+    status.overdue_time = overdue.filter(|_| !spec.suspend).map(Time);
+
+    let last_good = match &status.last_successful_time {
+        Some(time) => format!("the last good backup is from {}", time.0),
+        None => "there is no good backup yet".to_owned(),
+    };
+    let failed = runs
+        .iter()
+        .rfind(|run| run.phase.is_final())
+        .filter(|run| run.phase == Phase::Failed);
+    let (is_ready, reason, message) = match (&schedule, failed) {
+        (Err(message), _) => (false, "InvalidSpec", (*message).to_owned()),
+        _ if spec.suspend => (true, "Suspended", last_good),
+        (_, Some(failed)) => {
+            let why = failed
+                .conditions
+                .first()
+                .map_or("", |condition| &condition.message);
+            (false, "BackupFailed", format!("{last_good}; {why}"))
+        }
+        _ if overdue.is_some_and(|overdue| overdue <= now) => (false, "BackupOverdue", last_good),
+        _ => (true, "Scheduled", last_good),
+    };
+    let claims = [
+        (READY, is_ready),
+        (RECONCILING, false),
+        (STALLED, schedule.is_err()),
+    ];
+    let claims = claims.map(|(type_, holds)| Claim::new(type_, holds, reason, message.as_str()));
+    status.observed_generation = scheduled.metadata.generation;
+    status.conditions = conditions::merge(
+        &status.conditions,
+        claims.into(),
+        status.observed_generation,
+        now,
+    );
+    (status, due)
+}
+
+fn parse(spec: &ScheduledBackupSpec) -> Result<Schedule, &'static str> {
+    let pattern = match spec.schedule.split_whitespace().count() {
+        5 => format!("0 {}", spec.schedule),
+        _ => spec.schedule.clone(),
+    };
+    match Schedule::parse(&pattern, spec.time_zone.as_deref()) {
+        Ok(Schedule::At(_)) | Err(Invalid::Pattern) => Err(
+            "invalid schedule; use a cron pattern such as \"0 2 * * *\", @daily, or \"@every 30m\" without timeZone",
+        ),
+        Err(Invalid::TimeZone) => Err("unknown timeZone; use an IANA name such as Europe/Berlin"),
+        Ok(schedule) => Ok(schedule),
+    }
+}
+
+/// The name depends on the due time only, so a second attempt creates nothing.
+async fn create_backup(
+    scheduled: &ScheduledBackup,
+    context: &Context,
+    due: Timestamp,
+) -> kube::Result<()> {
+    let mut settings = scheduled.spec.backup.clone();
+    settings.series.get_or_insert_with(|| scheduled.name_any());
+    let mut backup = Backup::new(
+        &child_name(scheduled, &due.to_string()),
+        BackupSpec { backup: settings },
+    );
+    backup
+        .owner_references_mut()
+        .extend(scheduled.controller_owner_ref(&()));
+    backup.labels_mut().extend([
+        (MANAGED_BY.to_owned(), MANAGER.to_owned()),
+        (
+            SCHEDULE_LABEL.to_owned(),
+            scheduled.uid().unwrap_or_default(),
+        ),
+    ]);
+    match beside::<Backup>(context, scheduled)
+        .create(&PostParams::default(), &backup)
+        .await
+    {
+        Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
+        created => created.map(drop),
+    }
+}
+
+/// From the store instead of reconciliations, which do not hear of deletions.
+pub async fn export_metrics(
+    store: Store<DeserializeGuard<ScheduledBackup>>,
+    context: Arc<Context>,
+    stop: Stop,
+) {
+    let export = async {
+        let mut exported = BTreeSet::new();
+        loop {
+            let mut gone = std::mem::take(&mut exported);
+            for object in store.state() {
+                let Ok(scheduled) = &object.0 else { continue };
+                let id = (
+                    scheduled.namespace().unwrap_or_default(),
+                    scheduled.name_any(),
+                );
+                let status = scheduled.status.clone().unwrap_or_default();
+                let good_s = status
+                    .last_successful_time
+                    .map_or(0, |time| time.0.as_second());
+                let overdue_s = status.overdue_time.map(|time| time.0.as_second());
+                context
+                    .metrics
+                    .set_backup([&id.0, &id.1], Some(good_s), overdue_s);
+                gone.remove(&id);
+                exported.insert(id);
+            }
+            for (namespace, name) in gone {
+                context.metrics.set_backup([&namespace, &name], None, None);
+            }
+            tokio::time::sleep(METRICS_EVERY).await;
+        }
+    };
+    tokio::select! {
+        () = export => {}
+        () = stop.wait() => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(time: &str) -> Timestamp {
+        format!("2026-03-01T{time}:00Z").parse().unwrap()
+    }
+
+    fn hourly(schedule: &str) -> ScheduledBackup {
+        let spec = ScheduledBackupSpec {
+            schedule: schedule.to_owned(),
+            ..ScheduledBackupSpec::default()
+        };
+        let mut scheduled = ScheduledBackup::new("hourly", spec);
+        scheduled.metadata.creation_timestamp = Some(Time(at("00:30")));
+        scheduled
+    }
+
+    fn run(phase: Phase, time: &str) -> RunStatus {
+        RunStatus {
+            phase,
+            backup_time: Some(Time(at(time))),
+            ..RunStatus::default()
+        }
+    }
+
+    #[test]
+    fn missed_runs_become_one_and_never_overlap() {
+        let mut scheduled = hourly("0 * * * *");
+        assert_eq!(decide(&scheduled, &[], at("00:59")).1, None);
+        assert_eq!(
+            decide(&scheduled, &[run(Phase::Running, "00:40")], at("01:00")).1,
+            None
+        );
+        let (status, due) = decide(&scheduled, &[], at("05:10"));
+        assert_eq!(
+            (due, &status.next_schedule_time),
+            (Some(at("01:00")), &Some(Time(at("06:00"))))
+        );
+        scheduled.status = Some(status);
+        assert_eq!(decide(&scheduled, &[], at("05:11")).1, None);
+    }
+
+    #[test]
+    fn the_condition_follows_the_last_good_backup() {
+        let mut scheduled = hourly("@hourly");
+        let reason = |scheduled: &ScheduledBackup, runs: &[RunStatus], now| {
+            decide(scheduled, runs, at(now))
+                .0
+                .conditions
+                .remove(0)
+                .reason
+        };
+        let runs = [run(Phase::Completed, "01:00"), run(Phase::Failed, "02:00")];
+        assert_eq!(reason(&scheduled, &runs[..1], "02:59"), "Scheduled");
+        assert_eq!(reason(&scheduled, &runs[..1], "03:00"), "BackupOverdue");
+        assert_eq!(reason(&scheduled, &runs, "02:10"), "BackupFailed");
+        assert_eq!(reason(&hourly("hourly"), &[], "00:31"), "InvalidSpec");
+        scheduled.spec.suspend = true;
+        let (status, due) = decide(&scheduled, &runs, at("09:00"));
+        assert_eq!((due, status.overdue_time), (None, None));
+    }
+}

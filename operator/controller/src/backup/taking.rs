@@ -1,0 +1,92 @@
+//! The controller of Backups.
+
+use std::sync::Arc;
+
+use api::Backup;
+use api::backup::{Phase, RunStatus};
+use kube::Resource as _;
+use kube::ResourceExt as _;
+use kube::runtime::controller::Action;
+use kube::runtime::events::EventType;
+
+use super::job::{self, Stage};
+use super::keys;
+use super::plan::Work;
+use super::run::{self, Halt};
+use super::target::Target;
+use crate::context::Context;
+
+pub async fn reconcile(backup: Backup, context: Arc<Context>) -> kube::Result<Action> {
+    let mut status = backup.status.clone().unwrap_or_default();
+    if status.phase.is_final() {
+        job::delete_plans(&context, &backup).await?;
+        return Ok(Action::await_change());
+    }
+    let age = backup
+        .creation_timestamp()
+        .map(|created| run::now(&context).duration_since(created.0));
+    let is_late = age.is_some_and(|age| age.unsigned_abs() > job::timeout(&backup.spec.backup.job));
+    let outcome = match advance(&backup, &context, &mut status).await {
+        // Otherwise it would hold up its schedule for ever.
+        Err(Halt::At(Phase::Pending, reason, message)) if is_late => {
+            Err(Halt::failed(reason, message))
+        }
+        outcome => outcome,
+    };
+    run::conclude(&context, &backup, backup.status.as_ref(), status, outcome).await
+}
+
+async fn advance(
+    backup: &Backup,
+    context: &Context,
+    status: &mut RunStatus,
+) -> Result<String, Halt> {
+    let settings = &backup.spec.backup;
+    let stage = Stage::new(context, backup, &settings.job, "backup");
+    status.job = Some(stage.name.clone());
+    if let Some(report) = stage.outcome().await? {
+        run::record(status, &report);
+        if report.retention_failed {
+            let about = backup.object_ref(&());
+            context
+                .event(&about, EventType::Warning, "RetentionFailed", &report.note)
+                .await;
+        }
+        return Ok(format!(
+            "backup {} is complete; {}",
+            report.backup_id.unwrap_or_default(),
+            report.note
+        ));
+    }
+    let namespace = backup.namespace().unwrap_or_default();
+    let mut target = Target::find(context, &namespace, &settings.job).await?;
+    if let Some(restore) = &target.cluster.awaited_restore {
+        return Err(Halt::pending(
+            "AwaitingRestore",
+            format!("the Cluster is waiting for Restore {restore}"),
+        ));
+    }
+    // The others have never reached the brokers, and hold nothing.
+    target
+        .accounts
+        .retain(|account| account.public_key().is_some());
+    let is_cluster = settings.job.cluster_ref.is_some();
+    if target.accounts.is_empty() && !is_cluster {
+        return Err(Halt::pending(
+            "AccountNotReady",
+            "the account has not been created on the brokers yet",
+        ));
+    }
+    let keys = match settings.job.passphrase_secret_ref {
+        Some(_) => Some(keys::collect(context, &target, is_cluster).await?),
+        None => None,
+    };
+    let work = Work::Backup {
+        settings: Box::new(settings.clone()),
+        series: settings.series.clone().unwrap_or_else(|| backup.name_any()),
+        source: format!("{namespace}/{}", target.uid),
+        keys,
+    };
+    let (plan, files) = target.plan(context, &settings.job, work).await?;
+    Err(stage.start(&plan, files).await)
+}

@@ -1,0 +1,198 @@
+//! The accounts that a Backup or Restore is about, and how its Job reaches them.
+//!
+//! Only Accounts of the resource's own namespace count, and their credentials are made from seeds in that namespace.
+
+use std::time::Duration;
+
+use api::Account;
+use api::backup::JobSettings;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{DynamicObject, ListParams};
+use kube::core::DeserializeGuard;
+use kube::{Api, ResourceExt as _};
+
+use super::Kind;
+use super::job::{Files, timeout};
+use super::plan::{self, Plan, Work};
+use super::run::Halt;
+use crate::cluster::certificates::{Certificates, Listener};
+use crate::cluster::names;
+use crate::context::Context;
+use crate::secrets::ACCOUNT_KEY;
+use crate::topology::clusters::ClusterView;
+
+/// Credentials outlast their Job by this much, for clock skew.
+const CREDS_MARGIN: Duration = Duration::from_secs(600);
+
+pub struct Target {
+    pub namespace: String,
+    pub cluster: ClusterView,
+    pub accounts: Vec<Account>,
+    /// Of the Cluster or the Account.
+    pub uid: String,
+}
+
+/// The objects of a kind that can be parsed and are not being deleted.
+pub async fn list<K: Kind>(context: &Context, namespace: &str) -> kube::Result<Vec<K>> {
+    let api = Api::<DeserializeGuard<K>>::namespaced(context.client.clone(), namespace);
+    let all = api.list(&ListParams::default()).await?.items.into_iter();
+    let all = all.filter_map(|object| object.0.ok());
+    Ok(all
+        .filter(|object| object.meta().deletion_timestamp.is_none())
+        .collect())
+}
+
+pub fn clusters(context: &Context, namespace: &str) -> Api<DynamicObject> {
+    Api::namespaced_with(context.client.clone(), namespace, &ClusterView::resource())
+}
+
+/// The Secret and entry with an account's seed.
+pub fn seed_place(account: &Account) -> (String, String) {
+    match &account.spec.key_secret_ref {
+        Some(points) => (points.name.clone(), points.key.clone()),
+        None => (
+            format!("{}-account", account.name_any()),
+            ACCOUNT_KEY.to_owned(),
+        ),
+    }
+}
+
+fn not_found(what: String) -> Halt {
+    Halt::pending(
+        "ReferenceNotUsable",
+        format!("{what} does not exist; create it or correct the reference"),
+    )
+}
+
+impl Target {
+    pub async fn find(
+        context: &Context,
+        namespace: &str,
+        settings: &JobSettings,
+    ) -> Result<Target, Halt> {
+        let local = clusters(context, namespace)
+            .list(&ListParams::default())
+            .await?;
+        // An Account without clusterRef is on the oldest Cluster of its namespace.
+        let oldest = local
+            .iter()
+            .min_by_key(|cluster| cluster.creation_timestamp());
+        let cluster_of = |account: &Account| match &account.spec.cluster_ref {
+            Some(points) => Some((
+                points.namespace.as_deref().unwrap_or(namespace).to_owned(),
+                points.name.clone(),
+            )),
+            None => oldest.map(|cluster| (namespace.to_owned(), cluster.name_any())),
+        };
+        let mut accounts = list::<Account>(context, namespace).await?;
+        let id = match (&settings.cluster_ref, &settings.account_ref) {
+            (Some(points), _) => {
+                let id = (namespace.to_owned(), points.name.clone());
+                accounts.retain(|account| cluster_of(account).as_ref() == Some(&id));
+                id
+            }
+            (None, points) => {
+                let name = points.as_ref().map_or("", |points| &points.name);
+                accounts.retain(|account| account.name_any() == name);
+                let account = accounts
+                    .first()
+                    .ok_or_else(|| not_found(format!("Account {name}")))?;
+                cluster_of(account)
+                    .ok_or_else(|| not_found(format!("a Cluster for Account {name}")))?
+            }
+        };
+        let object = clusters(context, &id.0).get_opt(&id.1).await?;
+        let object = object.ok_or_else(|| not_found(format!("Cluster {}/{}", id.0, id.1)))?;
+        let cluster = ClusterView::of(&object);
+        if !cluster.allows(namespace) {
+            let message = format!(
+                "Cluster {} does not allow accounts of namespace {namespace}",
+                cluster.id()
+            );
+            return Err(Halt::pending("ReferenceNotUsable", message));
+        }
+        if cluster.is_hibernated {
+            return Err(Halt::pending(
+                "ClusterNotReady",
+                format!("Cluster {} is hibernated", cluster.id()),
+            ));
+        }
+        let uid = match (&settings.cluster_ref, accounts.first()) {
+            (None, Some(account)) => account.uid(),
+            _ => object.uid(),
+        };
+        Ok(Target {
+            namespace: namespace.to_owned(),
+            cluster,
+            accounts,
+            uid: uid.unwrap_or_default(),
+        })
+    }
+
+    pub async fn plan(
+        &self,
+        context: &Context,
+        settings: &JobSettings,
+        work: Work,
+    ) -> Result<(Plan, Files), Halt> {
+        let secrets = Api::<Secret>::namespaced(context.client.clone(), &self.namespace);
+        let mut accounts = Vec::new();
+        for account in &self.accounts {
+            let (name, (secret, key)) = (account.name_any(), seed_place(account));
+            let seed = secrets
+                .get_opt(&secret)
+                .await?
+                .and_then(|found| found.data?.remove(&key));
+            let seed = seed.map(|seed| String::from_utf8_lossy(&seed.0).into_owned());
+            let lifetime = timeout(settings) + CREDS_MARGIN;
+            let creds =
+                reconcile::backup_creds(&seed.unwrap_or_default(), lifetime, &context.environment);
+            let unusable = |_| {
+                Halt::pending(
+                    "SecretNotFound",
+                    format!("Secret {secret} has no valid seed of Account {name}"),
+                )
+            };
+            accounts.push((name.clone(), creds.map_err(unusable)?));
+        }
+        let plan = Plan {
+            repository: settings.repository.clone(),
+            server: self.cluster.url(),
+            accounts,
+            work,
+        };
+        Ok((plan, self.tls_files(context, settings).await?))
+    }
+
+    async fn tls_files(&self, context: &Context, settings: &JobSettings) -> Result<Files, Halt> {
+        let (cluster, mut files) = (&self.cluster, Files::new());
+        if !cluster.encrypts {
+            return Ok(files);
+        }
+        let secrets = Api::<Secret>::namespaced(context.client.clone(), &cluster.namespace);
+        let shown = secrets
+            .get_opt(&names::certificates_secret(&cluster.name))
+            .await?;
+        let shown = shown.and_then(|secret| Certificates::kept(&secret).remove(&Listener::Client));
+        let shown = shown.ok_or_else(|| {
+            Halt::pending("ClusterNotReady", "the brokers have no certificates yet")
+        })?;
+        // The CA is public: every User's Secret has it.
+        if !shown.authority.is_empty() {
+            files.insert(plan::CA_FILE, shown.authority.clone());
+        }
+        if cluster.verifies && settings.client_certificate_secret_name.is_none() {
+            // The brokers' own key must not leave their namespace.
+            if cluster.namespace != self.namespace {
+                let message = format!(
+                    "Cluster {} verifies client certificates; set clientCertificateSecretName",
+                    cluster.id()
+                );
+                return Err(Halt::pending("SecretNotFound", message));
+            }
+            files.insert(plan::CERTIFICATE_FILE, shown.certificate.clone());
+            files.insert(plan::KEY_FILE, shown.key.expose().to_owned());
+        }
+        Ok(files)
+    }
+}
