@@ -4,12 +4,14 @@
 //! (all as variable-length numbers, the time zigzag), then name, headers and payload. An entry of which
 //! everything is zero ends the archive.
 
+use std::collections::VecDeque;
+
 use bytes::{Buf, Bytes, BytesMut};
 use primitives::varint;
 
 use crate::error::Error;
 use crate::legacy::{self, LegacyReader};
-use crate::s2::{Compressor, Decompressor};
+use crate::s2::{Block, Compressor, Decompressor};
 
 /// What every archive begins with.
 const MARK: &[u8] = b"NATSARC1";
@@ -87,6 +89,42 @@ pub struct BackupReader {
     has_ended: bool,
     entry_bytes_max: u64,
     legacy: Option<Box<LegacyReader>>,
+    retained: Option<Retained>,
+}
+
+/// The blocks of entries that were read and are neither copied nor discarded yet.
+#[derive(Default)]
+struct Retained {
+    blocks: VecDeque<Block>,
+    /// Where those entries begin in the first block, and their length.
+    offset: usize,
+    bytes: usize,
+}
+
+impl Retained {
+    /// Hands the entries' bytes over block by block; the part in the last block only if `is_all`.
+    fn drain(&mut self, is_all: bool, mut writer: Option<&mut Compressor>) {
+        while let Some(block) = self.blocks.front() {
+            let rest = &block.content[self.offset..];
+            let length = rest.len().min(self.bytes);
+            let is_used_up = length == rest.len();
+            if !is_used_up && !is_all {
+                return;
+            }
+            match &mut writer {
+                Some(writer) if is_used_up && self.offset == 0 => writer.write_chunk(&block.chunk),
+                Some(writer) => writer.write(&rest[..length]),
+                None => {}
+            }
+            self.bytes -= length;
+            if !is_used_up {
+                self.offset += length;
+                return;
+            }
+            self.offset = 0;
+            self.blocks.pop_front();
+        }
+    }
 }
 
 impl BackupReader {
@@ -99,6 +137,37 @@ impl BackupReader {
             has_ended: false,
             entry_bytes_max,
             legacy: None,
+            retained: None,
+        }
+    }
+
+    /// A reader whose entries can be copied to a writer without compressing them again. Each entry must be followed by
+    /// [`copy_blocks`](Self::copy_blocks), [`copy_all`](Self::copy_all) or [`discard`](Self::discard).
+    pub fn for_copying(entry_bytes_max: u64) -> Self {
+        BackupReader {
+            retained: Some(Retained::default()),
+            ..BackupReader::new(entry_bytes_max)
+        }
+    }
+
+    /// Copies the blocks that the entries read so far fill completely, which may end in the middle of an entry.
+    pub fn copy_blocks(&mut self, to: &mut BackupWriter) {
+        self.drain(false, Some(&mut to.out));
+    }
+
+    /// Copies the rest of the entries read so far.
+    pub fn copy_all(&mut self, to: &mut BackupWriter) {
+        self.drain(true, Some(&mut to.out));
+    }
+
+    /// Leaves out the entries that were read and not copied.
+    pub fn discard(&mut self) {
+        self.drain(true, None);
+    }
+
+    fn drain(&mut self, is_all: bool, writer: Option<&mut Compressor>) {
+        if let Some(retained) = &mut self.retained {
+            retained.drain(is_all, writer);
         }
     }
 
@@ -130,7 +199,13 @@ impl BackupReader {
                 return Ok((!self.has_ended).then_some(Item::Entry(entry)));
             }
             match self.input.next_block()? {
-                Some(block) => self.waiting.extend_from_slice(&block),
+                Some(block) => {
+                    self.waiting.extend_from_slice(&block.content);
+                    if let Some(retained) = self.retained.as_mut().filter(|_| self.legacy.is_none())
+                    {
+                        retained.blocks.push_back(block);
+                    }
+                }
                 None => return Ok(None),
             }
         }
@@ -156,6 +231,10 @@ impl BackupReader {
                 return Ok(None);
             }
             self.waiting.advance(MARK.len());
+            if let Some(retained) = &mut self.retained {
+                retained.bytes = MARK.len();
+                retained.drain(true, None);
+            }
             self.has_begun = true;
         }
         let Some(head) = Head::read(&self.waiting)? else {
@@ -166,6 +245,10 @@ impl BackupReader {
         let length = head.bytes + name + headers + payload;
         if self.waiting.len() < length {
             return Ok(None);
+        }
+        let is_end = length == head.bytes && head.seq == 0 && head.time_ns == 0;
+        if let Some(retained) = self.retained.as_mut().filter(|_| !is_end) {
+            retained.bytes += length;
         }
         let mut entry = self.waiting.split_to(length).freeze();
         entry.advance(head.bytes);
@@ -261,6 +344,38 @@ mod tests {
             bytes.extend(writer.take(1000));
         }
         bytes
+    }
+
+    #[test]
+    fn entries_are_copied_however_they_lie_in_the_blocks() {
+        let sizes = [10, 200_000, 0, 65_000, 500, 70_000, 3];
+        let entries = sizes
+            .iter()
+            .zip(1..)
+            .map(|(size, seq)| entry("a", seq, &vec![seq as u8; *size]));
+        let entries: Vec<Entry> = entries.collect();
+        let bytes = archive(&entries);
+        for first in 0..entries.len() {
+            for last in first..entries.len() {
+                let mut reader = BackupReader::for_copying(1 << 20);
+                let mut writer = BackupWriter::default();
+                reader.push(&bytes);
+                for index in 0..=last {
+                    reader.next_item().unwrap().unwrap();
+                    match index < first {
+                        true => reader.discard(),
+                        false => reader.copy_blocks(&mut writer),
+                    }
+                }
+                reader.copy_all(&mut writer);
+                writer.finish();
+                let copied = read(&writer.take(usize::MAX), 1000).unwrap();
+                assert!(
+                    copied == (entries[first..=last].to_vec(), true),
+                    "{first}..={last}"
+                );
+            }
+        }
     }
 
     fn read(bytes: &[u8], step: usize) -> Result<(Vec<Entry>, bool), Error> {

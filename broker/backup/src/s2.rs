@@ -71,6 +71,12 @@ impl Compressor {
         self.out.put_slice(content);
     }
 
+    /// Adds a chunk of another stream as it is.
+    pub(crate) fn write_chunk(&mut self, chunk: &[u8]) {
+        self.flush();
+        self.out.put_slice(chunk);
+    }
+
     /// How many compressed bytes can be taken.
     pub(crate) fn ready_bytes(&self) -> usize {
         self.out.len()
@@ -81,6 +87,12 @@ impl Compressor {
         let length = self.out.len().min(bytes_max);
         self.out.split_to(length).freeze()
     }
+}
+
+/// One chunk of data, and what it holds.
+pub(crate) struct Block {
+    pub(crate) chunk: BytesMut,
+    pub(crate) content: Vec<u8>,
 }
 
 /// Reads a compressed stream as it arrives.
@@ -97,8 +109,8 @@ impl Decompressor {
         self.input.extend_from_slice(bytes);
     }
 
-    /// The content of the next block, if all of it is here.
-    pub(crate) fn next_block(&mut self) -> Result<Option<Vec<u8>>, Error> {
+    /// The next block, if all of it is here.
+    pub(crate) fn next_block(&mut self) -> Result<Option<Block>, Error> {
         loop {
             let skipped = self.skipping.min(self.input.len());
             self.input.advance(skipped);
@@ -124,7 +136,10 @@ impl Decompressor {
                     self.has_begun = true;
                 }
                 IDENTIFIER_KIND => return Err(Error::NotCompressed),
-                COMPRESSED | UNCOMPRESSED => return data(kind, &chunk[HEAD_BYTES..]).map(Some),
+                COMPRESSED | UNCOMPRESSED => {
+                    let content = data(kind, &chunk[HEAD_BYTES..])?;
+                    return Ok(Some(Block { chunk, content }));
+                }
                 _ => return Err(Error::Damaged("unknown chunk type")),
             }
         }
@@ -159,10 +174,10 @@ pub fn decompress(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, Error> {
     decompressor.push(bytes);
     let mut content = Vec::new();
     while let Some(block) = decompressor.next_block()? {
-        if content.len() + block.len() > bytes_max {
+        if content.len() + block.content.len() > bytes_max {
             return Err(Error::Damaged("decompressed size exceeds the limit"));
         }
-        content.extend(block);
+        content.extend(block.content);
     }
     match decompressor.is_empty() {
         true => Ok(content),
@@ -206,7 +221,7 @@ mod tests {
         for piece in bytes.chunks(step) {
             decompressor.push(piece);
             while let Some(block) = decompressor.next_block()? {
-                out.extend(block);
+                out.extend(block.content);
             }
         }
         Ok(out)

@@ -22,8 +22,8 @@ use crate::repository::Uploads;
 
 const CHUNK_BYTES: usize = 512 * 1024;
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;
-/// A segment ends at either size. The first is just below 8 MiB, so that its buffer does not double.
-const SEGMENT_BYTES: usize = 7 * 1024 * 1024;
+/// A segment ends at either size. The first leaves room for two blocks of 1 MiB before its buffer doubles.
+const SEGMENT_BYTES: usize = 6 * 1024 * 1024;
 const SEGMENT_PLAIN_BYTES: usize = 64 * 1024 * 1024;
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// Failed passes in a row that stored nothing.
@@ -189,7 +189,7 @@ async fn pass(
         return Ok(Outcome::Diverged);
     }
     let mut progress = Progress::new(name, "backing up", info.state.messages, "messages");
-    let mut reader = BackupReader::new(ENTRY_BYTES_MAX);
+    let mut reader = BackupReader::for_copying(ENTRY_BYTES_MAX);
     let mut seen = Seen::new(stored);
     let mut segment = OpenSegment::default();
     let ended = loop {
@@ -205,13 +205,21 @@ async fn pass(
                     "the server sends snapshots in the format of nats-server 2.14 or earlier; use `nats stream backup`"
                 );
             };
-            if seen.is_new_message(&entry)? {
-                segment.add(&entry);
-                if segment.is_full() {
-                    stored
-                        .segments
-                        .extend(std::mem::take(&mut segment).upload(uploads).await?);
-                }
+            if !seen.is_new_message(&entry)? {
+                ensure!(
+                    segment.messages == 0,
+                    "invalid snapshot: an entry follows the messages"
+                );
+                reader.discard();
+                continue;
+            }
+            segment.add(&entry, &mut reader);
+            if segment.is_full() {
+                stored.segments.extend(
+                    std::mem::take(&mut segment)
+                        .upload(&mut reader, uploads)
+                        .await?,
+                );
             }
         }
         if seen.has_diverged {
@@ -219,7 +227,9 @@ async fn pass(
         }
         progress.set(seen.live.count());
     };
-    stored.segments.extend(segment.upload(uploads).await?);
+    stored
+        .segments
+        .extend(segment.upload(&mut reader, uploads).await?);
     let through_seq = match ended {
         Ok(()) => info.state.last_seq,
         Err(_) => seen.live.last(),
@@ -344,11 +354,11 @@ struct OpenSegment {
 }
 
 impl OpenSegment {
-    fn add(&mut self, message: &Entry) {
+    fn add(&mut self, message: &Entry, reader: &mut BackupReader) {
         if self.messages == 0 {
             (self.first_seq, self.newest_ns) = (message.seq, message.time_ns);
         }
-        self.writer.add(message);
+        reader.copy_blocks(&mut self.writer);
         self.plain_bytes += message.name.len() + message.headers.len() + message.payload.len();
         self.messages += 1;
         self.last_seq = message.seq;
@@ -359,10 +369,15 @@ impl OpenSegment {
         self.writer.ready_bytes() >= SEGMENT_BYTES || self.plain_bytes >= SEGMENT_PLAIN_BYTES
     }
 
-    async fn upload(mut self, uploads: &mut Uploads) -> Result<Option<Segment>> {
+    async fn upload(
+        mut self,
+        reader: &mut BackupReader,
+        uploads: &mut Uploads,
+    ) -> Result<Option<Segment>> {
         if self.messages == 0 {
             return Ok(None);
         }
+        reader.copy_all(&mut self.writer);
         self.writer.finish();
         Ok(Some(Segment {
             object: uploads.add(self.writer.take(usize::MAX)).await?,

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use api::backup::JobSettings;
-use api::{Account, Consumer, KVBucket, ObjectStore, Stream, User};
+use api::{Account, Bridge, Consumer, KVBucket, ObjectStore, Stream, User};
 use backups::keys::Bundle;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, ObjectMeta, PostParams};
@@ -125,6 +125,7 @@ pub async fn collect(
     add_members::<KVBucket>(context, target, &mut bundle).await?;
     add_members::<ObjectStore>(context, target, &mut bundle).await?;
     add_members::<Consumer>(context, target, &mut bundle).await?;
+    add_members::<Bridge>(context, target, &mut bundle).await?;
     if with_cluster {
         let name = &target.cluster.name;
         let cluster = json!(clusters(context, namespace).get(name).await?);
@@ -171,6 +172,13 @@ async fn add_members<K: Kind + Serialize>(
     bundle: &mut Bundle,
 ) -> kube::Result<Vec<K>> {
     let mut members = list::<K>(context, &target.namespace).await?;
+    // What another resource owns, such as the User of a Bridge, is created by that one again.
+    members.retain(|object| {
+        !object
+            .owner_references()
+            .iter()
+            .any(|owner| owner.api_version == api::API_VERSION)
+    });
     members.retain(|object| {
         let object = json!(object);
         let (account, stream) = (
