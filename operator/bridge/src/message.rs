@@ -45,8 +45,6 @@ pub struct Outgoing {
     pub target: String,
     pub key: Option<Bytes>,
     pub headers: Headers,
-    /// Changes the ID in a stream after the stream has rejected the message.
-    pub salt: u32,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -82,7 +82,7 @@ impl Position {
         format!("{bridge}:{}:{}:{}", self.log, self.offset, self.time)
     }
 
-    /// Reads [`Position::id`], with or without a `~SALT` at its end.
+    /// Reads [`Position::id`].
     pub fn from_id(id: &str, bridge: &str) -> Option<Position> {
         let (rest, time) = id
             .strip_prefix(bridge)?
@@ -92,7 +92,7 @@ impl Position {
         Some(Position {
             log: log.into(),
             offset: offset.parse().ok()?,
-            time: time.split('~').next()?.parse().ok()?,
+            time: time.parse().ok()?,
         })
     }
 }
@@ -119,10 +119,7 @@ mod tests {
     fn ids_and_json_keep_the_largest_offsets() {
         let position = at(u128::MAX, -1);
         let id = position.id("ns_in");
-        assert_eq!(
-            Position::from_id(&format!("{id}~2"), "ns_in"),
-            Some(position.clone())
-        );
+        assert_eq!(Position::from_id(&id, "ns_in"), Some(position.clone()));
         assert_eq!(Position::from_id(&id, "ns_i"), None);
         let positions = Positions::from_iter([position]);
         let json = serde_json::to_string(&positions).unwrap();

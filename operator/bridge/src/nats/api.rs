@@ -79,6 +79,29 @@ pub struct StreamInfo {
     pub state: StreamState,
     #[serde(deserialize_with = "nanoseconds")]
     pub created: i64,
+    #[serde(default)]
+    cluster: Option<Placement>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Placement {
+    name: String,
+    raft_group: String,
+}
+
+impl StreamInfo {
+    /// Whether a publish may expect a last message ID. A replicated stream of nats-server 2.15 takes a mismatch for a
+    /// write error and stops, and any stream of a cluster can become replicated. Weir names its groups `S-HEX`.
+    pub fn tolerates_wrong_last_id(&self) -> bool {
+        let is_standalone = self.config.num_replicas <= 1
+            && self.cluster.as_ref().is_none_or(|it| it.name.is_empty());
+        let group = self
+            .cluster
+            .as_ref()
+            .and_then(|it| it.raft_group.strip_prefix("S-"));
+        is_standalone || group.is_some_and(|number| u64::from_str_radix(number, 16).is_ok())
+    }
 }
 
 #[derive(Default, Deserialize)]

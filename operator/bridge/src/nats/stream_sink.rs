@@ -2,6 +2,7 @@
 //!
 //! Each message expects the ID of the one before it, so a failure rejects the rest of the window instead of reordering
 //! it. With a lease each also expects its exact sequence, which fences an instance that wakes up with an old window.
+//! Where IDs cannot be expected, each message waits for the acknowledgement of the one before it.
 
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ use crate::message::{Cause, Message, Receipt, State, find_header, pending};
 use crate::position::{Position, Positions};
 
 const MAX_WINDOW: usize = 4096;
+const SEQUENTIAL_WINDOW: usize = 128;
 const MIN_WINDOW: usize = 16;
 /// After other publishers have taken the expected sequence this often in a row, one window goes without it.
 const MAX_CONFLICTS: u32 = 3;
@@ -84,6 +86,10 @@ impl StreamSink {
         Ok(sink)
     }
 
+    fn is_sequential(&self) -> bool {
+        self.ordered && !self.info.tolerates_wrong_last_id()
+    }
+
     async fn refresh(&mut self) -> Result<()> {
         self.info = self.connection.stream_info(&self.stream).await?;
         self.resolve_doubt().await
@@ -125,7 +131,7 @@ impl StreamSink {
 
     /// A stream tells the ID of its last message, even a removed one, when it rejects a publish that expects another.
     async fn last_position(&self, subject: String) -> Result<Option<Position>> {
-        if !self.info.config.captures(&subject) {
+        if !self.info.config.captures(&subject) || !self.info.tolerates_wrong_last_id() {
             return Ok(None);
         }
         let mut headers = HeaderMap::new();
@@ -168,13 +174,13 @@ impl StreamSink {
         let mut prepared = Vec::with_capacity(attempt.len());
         let mut previous = None;
         for (message, expected) in attempt.iter_mut().zip(self.info.state.last_seq..) {
-            let id = match message.outgoing.salt {
-                0 => message.id.clone(),
-                salt => format!("{}~{salt}", message.id),
-            };
+            let id = message.id.clone();
             let mut map = headers::outgoing(message);
             map.insert(header::NATS_MESSAGE_ID, id.as_str());
-            match previous.replace(id).filter(|_| self.ordered) {
+            match previous
+                .replace(id)
+                .filter(|_| self.ordered && !self.is_sequential())
+            {
                 Some(previous) => map.insert(header::NATS_EXPECTED_LAST_MESSAGE_ID, previous),
                 None => map.insert(header::NATS_EXPECTED_STREAM, self.stream.as_str()),
             }
@@ -207,6 +213,25 @@ impl StreamSink {
         &mut self,
         attempt: &mut [&mut Message],
         prepared: Vec<HeaderMap>,
+    ) -> Result<Option<ApiError>> {
+        let in_flight = if self.is_sequential() {
+            1
+        } else {
+            attempt.len()
+        };
+        let mut prepared = prepared.into_iter();
+        for together in attempt.chunks_mut(in_flight) {
+            if let Some(rejection) = self.exchange(together, &mut prepared).await? {
+                return Ok(Some(rejection));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn exchange(
+        &mut self,
+        attempt: &mut [&mut Message],
+        prepared: impl Iterator<Item = HeaderMap>,
     ) -> Result<Option<ApiError>> {
         for (index, (message, headers)) in attempt.iter().zip(prepared).enumerate() {
             let (subject, reply) = (
@@ -243,8 +268,6 @@ impl StreamSink {
                         code::MESSAGE_TOO_LARGE | code::HEADERS_TOO_LARGE => {
                             message.refuse(Cause::TooLarge, &error)
                         }
-                        // A nats-server cluster keeps the ID of such a message reserved.
-                        code::WRONG_LAST_ID => message.outgoing.salt += 1,
                         _ => {}
                     }
                     rejections.push((index, error));
@@ -362,7 +385,11 @@ fn is_harmless(error: &ApiError) -> bool {
 #[async_trait]
 impl Sink for StreamSink {
     fn window(&self) -> usize {
-        self.window
+        if self.is_sequential() {
+            self.window.min(SEQUENTIAL_WINDOW)
+        } else {
+            self.window
+        }
     }
 
     fn positions(&self) -> Option<&Positions> {

@@ -186,7 +186,8 @@ impl StreamSource {
             self.request().await?;
         }
         let waiting = within(POLL + api::TIMEOUT, self.deliveries.next().map(anyhow::Ok));
-        let mut next = self.connection.guard(waiting).await?;
+        let first = self.connection.guard(waiting).await?;
+        let mut next = Some(first.context("the connection to NATS was lost")?);
         while let Some(delivery) = next {
             self.take(delivery, batch).await?;
             if self.pull.messages == 0 {
