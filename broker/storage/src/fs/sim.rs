@@ -92,6 +92,7 @@ struct Disk {
     names: Names,
     locks: BTreeSet<PathBuf>,
     failing: BTreeSet<SimOp>,
+    is_sparse: bool,
     counters: SimCounters,
     /// Grows with every crash; handles of earlier lives are dead.
     life: u64,
@@ -120,6 +121,7 @@ impl SimFs {
             options,
             locks: BTreeSet::new(),
             failing: BTreeSet::new(),
+            is_sparse: false,
             counters: SimCounters::default(),
             life: 0,
         };
@@ -153,6 +155,11 @@ impl SimFs {
     /// Changes the room for all files together.
     pub fn set_capacity_bytes(&self, capacity: Option<u64>) {
         self.disk.lock().options.capacity_bytes = capacity;
+    }
+
+    /// Lets [`File::allocate`] succeed beyond the capacity, as it does on ZFS.
+    pub fn reserve_nothing(&self) {
+        self.disk.lock().is_sparse = true;
     }
 
     /// Makes the next operation of this kind fail with an input/output error.

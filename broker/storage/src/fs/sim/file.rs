@@ -103,7 +103,10 @@ impl File for SimFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        self.grow(len)?;
+        let is_sparse = self.disk.lock().is_sparse;
+        if !is_sparse {
+            self.grow(len)?;
+        }
         self.with_disk(SimOp::Allocate, |disk, content| {
             disk.check(SimOp::Allocate)?;
             if len > content.len() {

@@ -374,6 +374,16 @@ fn a_full_disk_refuses_entries_but_takes_values_and_purges_which_make_room() {
 }
 
 #[test]
+fn a_disk_that_reserves_nothing_is_found_full_before_a_write_fails() {
+    let (fs, clock) = (SimFs::new(1), TestClock::default());
+    fs.reserve_nothing();
+    let (wal, log) = full_log(&fs, &clock);
+    commit_all(&wal);
+    assert!(fs.space(&dir()).unwrap().free > 0);
+    assert_entries(&log, 0..log.next_index(), 500);
+}
+
+#[test]
 fn a_full_disk_is_asked_again_and_works_when_somebody_made_room() {
     let (fs, clock) = (SimFs::new(1), TestClock::default());
     let (wal, log) = full_log(&fs, &clock);
