@@ -263,16 +263,20 @@ impl Broker {
         .await
     }
 
-    /// The value of an integer metric without labels, if the broker exports it.
-    pub async fn metric(&self, name: &str) -> Option<u64> {
+    /// The body of a monitoring page, if the broker answers.
+    pub async fn page(&self, path: &str) -> Option<String> {
         let address = (self.setup.home.host.as_str(), self.setup.monitor_port);
         let mut stream = TcpStream::connect(address).await.ok()?;
-        stream
-            .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
-            .await
-            .ok()?;
+        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.ok()?;
         let mut page = String::new();
         stream.read_to_string(&mut page).await.ok()?;
+        Some(page.split_once("\r\n\r\n")?.1.to_owned())
+    }
+
+    /// The value of an integer metric without labels, if the broker exports it.
+    pub async fn metric(&self, name: &str) -> Option<u64> {
+        let page = self.page("/metrics").await?;
         page.lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
     }

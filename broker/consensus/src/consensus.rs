@@ -149,6 +149,15 @@ impl Consensus {
         Ok(raft::admit_others(&self.shared.options, group, machine).await?)
     }
 
+    /// Makes this and all earlier changes of kind ([`Consensus::leave_others`], [`Consensus::admit_others`]) durable.
+    pub async fn sync_kind(&self, group: GroupId) -> Result<(), OpenError> {
+        let synced = Kind::sync(&self.shared.options.wal.log(group)).await;
+        let reason = |error: storage::wal::Error| error.to_string();
+        Ok(synced
+            .map_err(reason)
+            .map_err(|reason| StorageError::Log { group, reason })?)
+    }
+
     /// Opens this server's replica of a replicated group. Returns when the replica takes part;
     /// what was known to be committed before a restart has then been applied again.
     ///

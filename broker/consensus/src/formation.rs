@@ -119,6 +119,7 @@ pub struct Formation {
     was_on_roster: bool,
     /// Servers that were removed lately, and when.
     removed: BTreeMap<NodeId, u64>,
+    is_join_only: bool,
     started: bool,
     now_ms: u64,
     actions: Vec<Action>,
@@ -144,10 +145,16 @@ impl Formation {
             roster: None,
             was_on_roster: false,
             removed: BTreeMap::new(),
+            is_join_only: false,
             started: false,
             now_ms: 0,
             actions: Vec::new(),
         }
+    }
+
+    /// Keeps this server from taking part in a bootstrap: it waits for a cluster that is being rebuilt.
+    pub fn join_only(&mut self) {
+        self.is_join_only = true;
     }
 
     /// The cluster, once there is one.
@@ -167,6 +174,9 @@ impl Formation {
             .any(|hello| hello.cluster.is_some())
         {
             return "waiting to be admitted to the cluster".to_owned();
+        }
+        if self.is_join_only {
+            return "waiting for the survivor to finish the forced recovery".to_owned();
         }
         if let Some(grant) = &self.identity.grant {
             return format!(

@@ -30,6 +30,16 @@ impl Kind {
         log.state(KEY) == Some(self.mark())
     }
 
+    /// Waits until the mark of a log, and everything queued in the WAL before, is durable.
+    pub(crate) async fn sync(log: &Log) -> Result<(), storage::wal::Error> {
+        let Some(mark) = log.state(KEY) else {
+            return Ok(());
+        };
+        let (done, durable) = tokio::sync::oneshot::channel();
+        log.set_state(KEY, mark, move |result| drop(done.send(result)))?;
+        durable.await.unwrap_or(Err(storage::wal::Error::Closed))
+    }
+
     /// Marks a new log; refuses one of the other kind.
     pub(crate) fn claim(self, group: GroupId, log: &Log) -> Result<(), StorageError> {
         match log.state(KEY) {

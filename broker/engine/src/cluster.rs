@@ -12,6 +12,7 @@ pub(crate) mod meta_group;
 pub(crate) mod meta_plan;
 pub(crate) mod offline;
 pub(crate) mod placement;
+pub(crate) mod quorum;
 mod registry;
 pub(crate) mod reliance;
 pub(crate) mod succession;
@@ -28,7 +29,7 @@ use tokio::task::JoinSet;
 
 use crate::env::Env;
 use crate::meta::ServerFacts;
-use crate::peer::Question;
+use crate::peer::{Lineage, Question};
 use meta_group::MetaGroup;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -50,6 +51,8 @@ pub struct Cluster {
     leaderless: leaderless::Leaderless,
     /// The way to the task that forms the cluster and admits servers.
     pub(crate) formation: Mutex<Option<mpsc::Sender<Event>>>,
+    /// Which cluster the store belongs to.
+    pub(crate) lineage: watch::Sender<Lineage>,
     /// All that ends when JetStream stops.
     pub(crate) tasks: Mutex<JoinSet<()>>,
 }
@@ -67,6 +70,7 @@ impl Cluster {
             peers_up: Mutex::default(),
             leaderless: leaderless::Leaderless::default(),
             formation: Mutex::default(),
+            lineage: watch::Sender::default(),
             tasks: Mutex::default(),
         })
     }
@@ -76,6 +80,10 @@ impl Cluster {
         let mut ready = self.ready.subscribe();
         // The sender lives as long as this engine.
         ready.wait_for(|ready| *ready).await.ok();
+    }
+
+    pub fn lineage(&self) -> watch::Receiver<Lineage> {
+        self.lineage.subscribe()
     }
 
     pub fn is_ready(&self) -> bool {

@@ -19,6 +19,7 @@ mod leaving;
 mod leftovers;
 mod mending;
 mod mqtt_store;
+mod recovery;
 mod relocation;
 mod repacking;
 mod running;
@@ -49,7 +50,7 @@ use crate::cluster::meta_group::{Change, MetaGroup};
 use crate::env::{Env, Offer};
 use crate::leader::LocalStream;
 use crate::meta::{META_GROUP, ServerFacts};
-use crate::peer::{Question, UnsupportedRpc};
+use crate::peer::{Lineage, Question, UnsupportedRpc};
 use crate::router::{publishes, pulls, waiting_pulls};
 
 pub use formation::Founding;
@@ -133,6 +134,7 @@ impl Engine {
     pub fn start_clustered(&self, start: Start, founding: Founding, identity: Identity) {
         api::serve_requests(self);
         alone::revoke(self.env());
+        self.lineage.send_replace(Lineage::of(&identity));
         *self.formation.lock() = Some(founding.events.clone());
         self.spawn(formation::run(
             self.clone(),

@@ -38,6 +38,7 @@ pub mod testing;
 pub use cluster::info::MetaCluster;
 pub use cluster::meta_group::MetaGroup;
 pub use cluster::offline::OfflineReplica;
+pub use cluster::quorum::QuorumReport;
 pub use cluster::reliance::{Blocker, Reliance};
 pub use encrypt::encrypt_files;
 pub use engine::{

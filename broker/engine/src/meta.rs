@@ -102,6 +102,22 @@ impl MetaState {
         was_given && !held.any(|stream| stream.group == group)
     }
 
+    /// For a forced recovery: leaves one server with the only replicas of the streams that it has, and drops
+    /// the other streams. Each stream keeps the replica count that it asks for.
+    pub(crate) fn keep_only(&mut self, node: NodeId, has: impl Fn(&Assignment) -> bool) {
+        self.servers.retain(|server, _| *server == node);
+        self.evacuating.clear();
+        let streams = std::mem::take(&mut self.streams);
+        for stream in streams.iter().filter(|stream| has(stream)) {
+            self.streams.insert(Assignment {
+                replicas: vec![node],
+                founders: vec![node],
+                moving: None,
+                ..stream.clone()
+            });
+        }
+    }
+
     /// Applies one committed command.
     pub fn apply(&mut self, command: MetaCommand) -> MetaEvent {
         match command {

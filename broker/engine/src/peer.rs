@@ -16,7 +16,7 @@ use crate::meta::allowance::TierUsage;
 use crate::meta::ServerFacts;
 
 pub use forwarded::{BatchId, Forwarded, ForwardedRequest, Reader, RequestKey, WaitingPulls};
-pub use hello::Hello;
+pub use hello::{Hello, Lineage};
 
 /// Longest reason in an [`UnsupportedRpc`], in characters; a reason may quote the request.
 const REASON_CHARS_MAX: usize = 120;

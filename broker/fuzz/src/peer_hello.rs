@@ -8,7 +8,7 @@ pub fn check(input: &[u8]) {
     let Some(hello) = Hello::decode(&json) else {
         return;
     };
-    assert_eq!(Hello::decode(&hello.encode()), Some(hello));
+    assert_eq!(Hello::decode(&hello.encode()).as_ref(), Some(&hello));
     let (ours, theirs) = (ActiveLevel::default().range(), hello.levels);
     let is_shared = |level| (theirs.min.0..=theirs.max.0).contains(&level);
     assert_eq!(

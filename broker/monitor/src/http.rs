@@ -86,6 +86,7 @@ const PAGES: &[(&str, Page)] = &[
     }),
     ("/raftz", groups),
     ("/healthz", health),
+    ("/quorumz", quorum),
     ("/ipqueuesz", |sources, query| {
         let options = IpqueueszOptions {
             all: query.flag("all")?,
@@ -187,6 +188,13 @@ fn groups(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRe
             b"No Raft nodes registered".to_vec(),
         ),
     })
+}
+
+/// `?streams=N` lists up to N streams that this server has, and N that it lacks.
+fn quorum(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRequest> {
+    let listed = usize::try_from(query.number("streams")?).unwrap_or(0);
+    let report = sources.engine().map(|engine| engine.quorum_report(listed));
+    Ok(json(&report.unwrap_or_default()))
 }
 
 fn health(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRequest> {

@@ -13,6 +13,7 @@ const ENTRIES: &[(&str, &str)] = &[
     ("Raft Groups", "raftz"),
     ("Health Probe", "healthz"),
     ("Safe to Stop", "safez"),
+    ("Quorum", "quorumz"),
     ("Queues", "ipqueuesz"),
     ("Threads", "stacksz"),
     ("Expvar", "debug/vars"),

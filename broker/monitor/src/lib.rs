@@ -14,6 +14,7 @@
 //! | does it take part in the cluster: JetStream has recovered and knows its meta leader | `/healthz?js-meta-only=true` |
 //! | are all its streams in order, too | `/healthz` |
 //! | can it be stopped now, and has it caught up | `/safez`, see [`safez`] |
+//! | has it a quorum, and what would a forced recovery keep | `/quorumz`, see [`engine::QuorumReport`] |
 //!
 //! Start with [`varz::varz`], then `http`.
 

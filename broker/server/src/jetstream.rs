@@ -6,11 +6,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use consensus::formation::{ClusterId, Identity};
 use consensus::{Blocking, Consensus, Timing};
 use engine::batches::{BatchLimits, Batches};
 use engine::clock::SteadyClock;
 use engine::env::{Ceilings, Env, OFFERED_PERCENT, Offer, Options as EngineOptions};
 use engine::level::{ActiveLevel, Level};
+use engine::peer::Lineage;
 use engine::random::Random;
 use engine::{Engine, Founding};
 use hub::Hub;
@@ -31,9 +33,12 @@ use crate::{memory, routes};
 mod default_store;
 mod federation;
 mod foreign;
+mod recovery;
 
 pub use default_store::DefaultStore;
 pub use federation::federate;
+use recovery::Step;
+pub use recovery::Superseded;
 
 /// How long the first servers wait for the rest once a majority is there.
 const FOUNDING_SETTLE: Duration = Duration::from_secs(1);
@@ -46,6 +51,7 @@ pub struct JetStream {
     log: OpenLog,
     /// In a cluster.
     presence: Option<Presence>,
+    is_join_only: bool,
 }
 
 impl JetStream {
@@ -58,19 +64,26 @@ impl JetStream {
         options: &Options,
         hub: &Arc<Hub>,
         store_dir: PathBuf,
+        superseded: &Superseded,
     ) -> anyhow::Result<Self> {
         let cluster = match (&options.cluster.port, &options.server_name) {
             (None, _) => None,
             (Some(_), Some(name)) => Some(name.clone()),
             (Some(_), None) => bail!("jetstream cluster requires `server_name` to be set"),
         };
-        DiskFs.create_dir_all(&store_dir).with_context(|| {
-            format!("could not create storage directory {}", store_dir.display())
-        })?;
-        foreign::refuse(&DiskFs, &store_dir)?;
-        let fs = disk(&options.jetstream, &store_dir)?;
-        engine::check_store(&*fs, &store_dir)?;
-        let identity = engine::load_identity(&*fs, &store_dir, rand::random())?;
+        let step = |identity: &Identity| Step::of(options, superseded, &Lineage::of(identity));
+        let (mut fs, mut identity) = open_store(options, &store_dir)?;
+        if step(&identity) == Step::Fence {
+            // The lock keeps a store in place that another process uses.
+            let log_dir = store_dir.join(LOG_DIR);
+            let lock = DiskFs
+                .create_dir_all(&log_dir)
+                .and_then(|()| DiskFs.lock(&log_dir.join(wal::LOCK_NAME)));
+            let _lock = lock.context("cannot lock the fenced store")?;
+            recovery::set_aside(&store_dir, &identity)?;
+            (fs, identity) = open_store(options, &store_dir)?;
+        }
+        let step = step(&identity);
         let volume = fs.space(&store_dir).ok().filter(|space| space.total > 0);
         let sizing = Sizing {
             memory_bytes: memory::limit_bytes(),
@@ -81,7 +94,14 @@ impl JetStream {
         let log = OpenLog::open(options, sizing, &fs, &store_dir)?;
         engine::encrypt_files(&*fs, &store_dir).context("cannot encrypt existing store files")?;
         let level = ActiveLevel::default();
-        let links = Links::new(hub.clone(), identity.node, level.clone(), max_rtt);
+        let links = Links::new(
+            hub.clone(),
+            identity.node,
+            level.clone(),
+            max_rtt,
+            recovery::fenced(options),
+            superseded.clone(),
+        );
         let peers = Peers::new(Arc::new(links.clone()), sizing.peer_queue_bytes());
         let consensus = Consensus::new(consensus::Options {
             node: identity.node,
@@ -115,14 +135,21 @@ impl JetStream {
             archive: archive.transpose().context("jetstream archive")?,
         };
         let (engine, start) = Engine::new(env)?;
+        if let Err(error) = recover(&engine, &mut identity, options, step).await {
+            drop(engine);
+            log.close().await;
+            bail!("forced recovery failed: {error}");
+        }
         let mut jetstream = JetStream {
             engine: engine.clone(),
             log,
             presence: None,
+            is_join_only: step == Step::Join,
         };
         if let Some(name) = cluster {
             let expected = routes::expected_servers(options);
-            let founding = Founding::new(name, expected, FOUNDING_SETTLE, rand::random());
+            let mut founding = Founding::new(name, expected, FOUNDING_SETTLE, rand::random());
+            founding.is_join_only = jetstream.is_join_only;
             engine.start_clustered(start, founding, identity);
             jetstream.presence = Some(Presence::begin(links, peers, engine));
         } else if let Err(error) = engine.start_alone(start).await {
@@ -133,6 +160,16 @@ impl JetStream {
         Ok(jetstream)
     }
 
+    /// Whether only a new start of JetStream can do what a forced recovery asks of this server.
+    pub fn needs_restart(&self, options: &Options, superseded: &Superseded) -> bool {
+        let lineage = self.engine.lineage().borrow().clone();
+        match Step::of(options, superseded, &lineage) {
+            Step::Rebuild | Step::Fence => true,
+            Step::Join => !self.is_join_only,
+            Step::None => self.is_join_only && lineage.cluster.is_none(),
+        }
+    }
+
     /// Hands over all leaderships and makes everything durable. Clients are not served any more.
     pub async fn shutdown(self) {
         self.engine.shutdown().await;
@@ -141,6 +178,37 @@ impl JetStream {
         }
         self.log.close().await;
     }
+}
+
+fn open_store(
+    options: &Options,
+    store_dir: &Path,
+) -> anyhow::Result<(Arc<dyn FileSystem>, Identity)> {
+    DiskFs
+        .create_dir_all(store_dir)
+        .with_context(|| format!("could not create storage directory {}", store_dir.display()))?;
+    foreign::refuse(&DiskFs, store_dir)?;
+    let fs = disk(&options.jetstream, store_dir)?;
+    engine::check_store(&*fs, store_dir)?;
+    let identity = engine::load_identity(&*fs, store_dir, rand::random())?;
+    Ok((fs, identity))
+}
+
+/// Also finishes a recovery that a crash interrupted, whatever the configuration says now.
+async fn recover(
+    engine: &Engine,
+    identity: &mut Identity,
+    options: &Options,
+    step: Step,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    if step == Step::Rebuild {
+        let id = ClusterId(rand::random());
+        engine.begin_recovery(identity, id, recovery::fenced(options))?;
+    }
+    if identity.is_recovering && options.cluster.port.is_none() {
+        return Err("it was interrupted; start the server with its cluster configuration".into());
+    }
+    engine.finish_recovery(identity).await
 }
 
 /// The write-ahead log with the thread that writes it. Closed when dropped.

@@ -1,23 +1,25 @@
 //! Which server of the cluster is where: node ids, as consensus knows servers, to the addresses
 //! their routes are known by.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use consensus::formation::ClusterId;
 use consensus::{BoxFuture, NodeId};
 use engine::Engine;
 use engine::env::PeerCalls;
 use engine::level::{ActiveLevel, LevelRange};
-use engine::peer::{Hello, UnsupportedRpc};
+use engine::peer::{Hello, Lineage, UnsupportedRpc};
 use hub::{Hub, PeerHello, RouteEvent, WatchId};
 use parking_lot::RwLock;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
+use crate::jetstream::Superseded;
 use crate::peers::{Channel, Dialer, PeerStream, Peers, Reply, Service};
 use crate::pulse::Pulses;
 
@@ -32,6 +34,11 @@ pub struct Links {
     hub: Arc<Hub>,
     here: NodeId,
     level: ActiveLevel,
+    /// What the engine said of the store last.
+    lineage: Arc<RwLock<Lineage>>,
+    /// The clusters that the configuration fences.
+    fenced: Arc<BTreeSet<ClusterId>>,
+    superseded: Superseded,
     places: Arc<RwLock<Places>>,
     pulses: Arc<Pulses>,
 }
@@ -45,6 +52,7 @@ struct Place {
     server_id: String,
     address: String,
     levels: LevelRange,
+    lineage: Option<Lineage>,
 }
 
 impl Places {
@@ -73,11 +81,21 @@ impl Places {
 }
 
 impl Links {
-    pub fn new(hub: Arc<Hub>, here: NodeId, level: ActiveLevel, max_rtt: Duration) -> Self {
+    pub fn new(
+        hub: Arc<Hub>,
+        here: NodeId,
+        level: ActiveLevel,
+        max_rtt: Duration,
+        fenced: BTreeSet<ClusterId>,
+        superseded: Superseded,
+    ) -> Self {
         Links {
             hub,
             here,
             level,
+            lineage: Arc::default(),
+            fenced: Arc::new(fenced),
+            superseded,
             places: Arc::default(),
             pulses: Arc::new(Pulses::new(max_rtt)),
         }
@@ -85,7 +103,42 @@ impl Links {
 
     fn hello(&self) -> Value {
         let (node, levels) = (self.here, self.level.range());
-        Hello { node, levels }.encode()
+        let lineage = Some(self.lineage.read().clone());
+        Hello {
+            node,
+            levels,
+            lineage,
+        }
+        .encode()
+    }
+
+    /// Whether a peer is on the same side of every forced recovery. One of the first release cannot tell.
+    fn shares_lineage(&self, peer: Option<&Lineage>) -> bool {
+        let ours = self.lineage.read();
+        let Some(theirs) = peer else {
+            return ours.fenced.is_empty() && self.fenced.is_empty();
+        };
+        if theirs.fences(&ours) {
+            let id = ours.cluster;
+            self.superseded
+                .send_if_modified(|ids| id.is_some_and(|id| ids.insert(id)));
+            return false;
+        }
+        let is_fenced = |id| self.fenced.contains(&id) || self.superseded.borrow().contains(&id);
+        !ours.fences(theirs) && !theirs.cluster.is_some_and(is_fenced)
+    }
+
+    /// Whether a peer may take part; logs the refusal if not.
+    fn check(&self, peer: NodeId, place: &Place) -> bool {
+        let is_shared = self.shares_lineage(place.lineage.as_ref());
+        if !is_shared {
+            tracing::warn!(
+                %peer,
+                address = place.address,
+                "JetStream peer refused: a forced recovery separates its cluster from this one"
+            );
+        }
+        is_shared && self.check_levels(peer, place)
     }
 
     /// Whether a peer shares a feature level with this server; logs the refusal if not.
@@ -104,21 +157,26 @@ impl Links {
         is_compatible
     }
 
-    /// Announces each new feature level, and drops the peers that do not support it.
-    async fn follow_level(self, engine: Engine, peers: Peers) {
-        let mut changes = self.level.changes();
+    /// Announces each new feature level and lineage, and drops the peers that do not fit them.
+    async fn announce(self, engine: Engine, peers: Peers) {
+        let (mut levels, mut lineages) = (self.level.changes(), engine.lineage());
         loop {
+            *self.lineage.write() = lineages.borrow_and_update().clone();
             self.hub.set_route_info_extra(self.hello());
             let mut refused = Vec::new();
             self.places.write().0.retain(|node, place| {
-                let is_compatible = self.check_levels(*node, place);
+                let is_compatible = self.check(*node, place);
                 refused.extend((!is_compatible).then_some(*node));
                 is_compatible
             });
             for node in refused {
                 self.disconnect(node, &engine, &peers);
             }
-            if changes.changed().await.is_err() {
+            let changed = tokio::select! {
+                changed = levels.changed() => changed,
+                changed = lineages.changed() => changed,
+            };
+            if changed.is_err() {
                 return;
             }
         }
@@ -133,16 +191,21 @@ impl Links {
     /// Tells JetStream who has come, and who is gone.
     fn follow(&self, event: &RouteEvent, engine: &Engine, peers: &Peers) {
         match Hello::decode(&event.extra) {
-            Some(Hello { node, levels }) if event.up => {
+            Some(Hello {
+                node,
+                levels,
+                lineage,
+            }) if event.up => {
                 let (server_id, address) = (event.server_id.clone(), event.address.clone());
                 let place = Place {
                     server_id,
                     address,
                     levels,
+                    lineage,
                 };
                 // Checked under the lock, so that a concurrent raise of the level cannot miss the peer.
                 let mut places = self.places.write();
-                if !self.check_levels(node, &place) {
+                if !self.check(node, &place) {
                     places.0.remove(&node);
                     drop(places);
                     return self.disconnect(node, engine, peers);
@@ -151,7 +214,7 @@ impl Links {
                 let has_moved = places.come(node, place);
                 drop(places);
                 if is_known && !has_moved {
-                    // It only announced a new level.
+                    // It only announced a new level or lineage.
                     return;
                 }
                 if has_moved {
@@ -224,7 +287,8 @@ impl Presence {
     /// Serves the requests of the other servers, introduces this one, and follows who comes and goes.
     pub fn begin(links: Links, peers: Peers, engine: Engine) -> Presence {
         let hub = links.hub.clone();
-        let service = Arc::new(Answers(engine.clone()));
+        *links.lineage.write() = engine.lineage().borrow().clone();
+        let service = Arc::new(Answers(engine.clone(), links.clone()));
         hub.on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
             if let Some(from) = Hello::decode(&hello.hello) {
                 let stream: Box<dyn PeerStream> = Box::new(stream);
@@ -232,7 +296,7 @@ impl Presence {
             }
         }));
         hub.set_route_info_extra(links.hello());
-        let announcer = tokio::spawn(links.clone().follow_level(engine.clone(), peers.clone()));
+        let announcer = tokio::spawn(links.clone().announce(engine.clone(), peers.clone()));
         let (following, callers) = (links.clone(), peers.clone());
         let watch = hub.on_route_change(Arc::new(move |event: &RouteEvent| {
             following.follow(event, &engine, &callers);
@@ -320,11 +384,12 @@ impl PeerCalls for Calls {
 }
 
 /// Answers consensus and JetStream requests of peers.
-struct Answers(Engine);
+struct Answers(Engine, Links);
 
 impl Service for Answers {
     fn admits(&self, peer: &Hello) -> bool {
         self.0.env().level.range().overlaps(peer.levels)
+            && self.1.shares_lineage(peer.lineage.as_ref())
     }
 
     fn handle(&self, from: NodeId, mut request: Bytes) -> Reply {
@@ -364,6 +429,7 @@ mod tests {
             server_id: server_id.to_owned(),
             address: address.to_owned(),
             levels: LevelRange::default(),
+            lineage: None,
         };
         let mut places = Places::default();
         let node = NodeId(2);

@@ -254,6 +254,7 @@ mod tests {
                 min: level,
                 max: level,
             },
+            lineage: None,
         }
     }
 

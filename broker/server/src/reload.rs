@@ -162,11 +162,14 @@ impl Reloader {
         let staples = wait_for(Staples::get(&after));
         self.parts.files.write(&after)?;
         self.parts.log.apply(&after.logging)?;
-        self.switch_jetstream(&mut after);
+        let was_restarted = self.switch_jetstream(&mut after);
         self.parts.jetstream.announce_domain(&after);
         // If it could not be turned on, the next reload tries it again.
         new.jetstream.enabled = after.jetstream.enabled;
         self.apply(&before, &after, &plan, prepared);
+        if was_restarted {
+            self.readmit_accounts(&after);
+        }
         match staples {
             Ok(staples) => *trust.stapling.lock() = staples.show(&trust.revoked),
             Err(error) => tracing::warn!("Can't restart OCSP features: {error:#}"),
@@ -181,16 +184,44 @@ impl Reloader {
         Ok(())
     }
 
-    /// Turns JetStream on or off, if these options want that. They learn whether it is on.
-    fn switch_jetstream(&self, options: &mut Options) {
+    /// Restarts JetStream if a peer has reported that a forced recovery replaced this server's cluster.
+    pub fn follow_recovery(&self) {
+        let mut configured = self.configured.lock();
+        let mut options = self.bound.apply(configured.clone());
+        let completed = operators::read(&configured)
+            .and_then(|operators| operators::complete(&mut options, &operators));
+        if let Err(error) = completed {
+            tracing::warn!("cannot read the operators again: {error:#}");
+        }
+        if self.switch_jetstream(&mut options) {
+            self.readmit_accounts(&options);
+        }
+        configured.jetstream.enabled = options.jetstream.enabled;
+    }
+
+    /// A new engine knows only the accounts of the configuration, not those with JWTs.
+    fn readmit_accounts(&self, options: &Options) {
+        let Parts { claims, trust, .. } = &self.parts;
+        claims.follow_jetstream(options, &trust.resolver);
+    }
+
+    /// Turns JetStream on or off, if these options want that. They learn whether it is on. Returns whether it was
+    /// restarted for a forced recovery.
+    fn switch_jetstream(&self, options: &mut Options) -> bool {
         let jetstream = &self.parts.jetstream;
         if !options.jetstream.enabled {
-            return wait_for(jetstream.turn_off());
+            wait_for(jetstream.turn_off());
+            return false;
+        }
+        let needs_restart = wait_for(jetstream.needs_restart(options));
+        if needs_restart {
+            wait_for(jetstream.turn_off());
         }
         if let Err(error) = wait_for(jetstream.turn_on(options)) {
             tracing::error!("Can't start JetStream: {error:#}");
             options.jetstream.enabled = false;
         }
+        needs_restart
     }
 
     fn apply(&self, before: &Options, after: &Options, plan: &Plan, prepared: Prepared) {

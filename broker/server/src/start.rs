@@ -260,7 +260,17 @@ struct Following<'a> {
 
 impl Following<'_> {
     async fn until_the_end(&self, signals: &mut Signals) {
-        let Parts { trust, log, .. } = self.reloader.parts();
+        let Parts {
+            trust,
+            log,
+            jetstream,
+            ..
+        } = self.reloader.parts();
+        let mut superseded = jetstream.superseded().subscribe();
+        // A peer may have said so since the routes were opened.
+        if !superseded.borrow().is_empty() {
+            superseded.mark_changed();
+        }
         let mut is_leaving = false;
         let mut leaving = pin!(self.leave());
         loop {
@@ -268,6 +278,11 @@ impl Following<'_> {
                 wish = signals.next() => wish,
                 () = trust.revoked.notified() => Wish::Stop,
                 () = &mut leaving, if is_leaving => Wish::Quit,
+                Ok(()) = superseded.changed() => {
+                    let reloader = self.reloader.clone();
+                    tokio::task::spawn_blocking(move || reloader.follow_recovery()).await.ok();
+                    continue;
+                }
             };
             match wish {
                 Wish::Stop if is_leaving => {}

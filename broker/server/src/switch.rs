@@ -13,7 +13,7 @@ use settings::options::Cipher;
 use tokio::sync::Mutex;
 
 use crate::accounts;
-use crate::jetstream::{DefaultStore, JetStream, federate};
+use crate::jetstream::{DefaultStore, JetStream, Superseded, federate};
 
 /// How long tasks and readers of a JetStream that was turned off may keep its files open.
 const REMAINS_MAX: Duration = Duration::from_secs(10);
@@ -25,6 +25,7 @@ pub struct Switch {
     running: Running,
     /// Whether it could not be turned on when it should have been.
     has_failed: AtomicBool,
+    superseded: Superseded,
     /// Locked while it is being turned on or off.
     state: Mutex<State>,
 }
@@ -61,6 +62,7 @@ impl Switch {
             hub: hub.clone(),
             running,
             has_failed: AtomicBool::new(false),
+            superseded: Superseded::default(),
             state: Mutex::default(),
         }
     }
@@ -89,7 +91,8 @@ impl Switch {
             bail!("store files are still in use from before JetStream was disabled");
         }
         tracing::info!("Starting JetStream");
-        let jetstream = JetStream::start(options, &self.hub, state.store_dir(options)?).await?;
+        let store_dir = state.store_dir(options)?;
+        let jetstream = JetStream::start(options, &self.hub, store_dir, &self.superseded).await?;
         tell_offer(options, &jetstream);
         accounts::admit(options, &jetstream.engine);
         federate(options, &jetstream.engine);
@@ -101,6 +104,17 @@ impl Switch {
         state.jetstream = Some(jetstream);
         self.has_failed.store(false, Ordering::Relaxed);
         Ok(())
+    }
+
+    pub fn superseded(&self) -> &Superseded {
+        &self.superseded
+    }
+
+    /// Whether a forced recovery needs JetStream to be turned off and on.
+    pub async fn needs_restart(&self, options: &Options) -> bool {
+        let state = self.state.lock().await;
+        let jetstream = state.jetstream.as_ref();
+        jetstream.is_some_and(|jetstream| jetstream.needs_restart(options, &self.superseded))
     }
 
     /// Announces the domain of a server without JetStream: it decides which API requests cross its leafnode links.

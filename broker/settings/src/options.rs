@@ -32,7 +32,9 @@ pub use authorization::{
 };
 pub use cluster::{Cluster, ClusterAuthorization, Compression, RoutePool};
 pub use gateway::{Gateway, GatewayRemote};
-pub use jetstream::{Archive, BatchLimits, Cipher, JetStream, JetStreamLimits, SyncInterval};
+pub use jetstream::{
+    Archive, BatchLimits, Cipher, JetStream, JetStreamLimits, Rebuild, Recovery, SyncInterval,
+};
 pub use leafnodes::{
     HttpProxy, LeafAuthorization, LeafRemote, LeafUser, Leafnodes, RemoteCredentials,
 };

@@ -18,6 +18,7 @@ mod mappings;
 mod mqtt;
 mod nkey;
 mod ocsp;
+mod recovery;
 mod resolver;
 mod scalars;
 mod sharing;

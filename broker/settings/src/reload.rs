@@ -184,6 +184,7 @@ impl Options {
             max_store_bytes: self.jetstream.max_store_bytes,
             max_feature_level: self.jetstream.max_feature_level,
             limits: self.jetstream.limits.clone(),
+            recovery: self.jetstream.recovery.clone(),
             ..jetstream
         };
         self.default_jetstream_domain = default_jetstream_domain;

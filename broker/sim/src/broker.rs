@@ -357,6 +357,7 @@ impl Broker {
         identity.cluster = Some(Membership {
             cluster: READY_MADE,
             founders: self.setup.nodes.iter().copied().collect(),
+            fenced: Default::default(),
         });
         identity
     }

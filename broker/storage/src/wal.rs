@@ -42,6 +42,7 @@ mod window;
 mod writer;
 
 pub use error::Error;
+pub use open::LOCK_NAME;
 pub use options::{Now, OnFatal, Options, SyncPolicy, monotonic_clock};
 pub use stats::{BUCKETS, Histogram, Stats};
 

@@ -27,6 +27,7 @@ mod mqtt_conformance;
 mod mqtt_failover;
 mod mqtt_listener;
 mod mqtt_routing;
+mod quorum_loss;
 mod reference;
 mod refusals;
 mod restart;

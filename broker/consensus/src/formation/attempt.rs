@@ -54,7 +54,8 @@ impl Formation {
             .any(|hello| hello.cluster.is_some());
         let candidates = self.candidates();
         let expected = self.expected();
-        if !fresh || meets_cluster || !is_majority(candidates.len(), expected) {
+        if !fresh || meets_cluster || self.is_join_only || !is_majority(candidates.len(), expected)
+        {
             self.majority_since_ms = None;
             return;
         }
@@ -177,7 +178,7 @@ impl Formation {
             && ask.founders.contains(&self.identity.node)
             && ask.founders.contains(&peer)
             && is_majority(ask.founders.len(), self.expected());
-        if !well_formed || self.identity.cluster.is_some() {
+        if !well_formed || self.is_join_only || self.identity.cluster.is_some() {
             return Verdict::Deny;
         }
         let Some(held) = &self.identity.grant else {
@@ -217,6 +218,7 @@ impl Formation {
         self.become_member(Membership {
             cluster: self.settings.cluster,
             founders,
+            fenced: BTreeSet::new(),
         });
     }
 

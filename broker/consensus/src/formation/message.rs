@@ -29,6 +29,9 @@ pub struct Identity {
     pub grant: Option<Grant>,
     /// The last attempt that this server began itself.
     pub attempt: u64,
+    /// A forced recovery has begun, and must finish before any group is opened.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_recovering: bool,
 }
 
 /// Membership in a cluster.
@@ -38,6 +41,9 @@ pub struct Membership {
     pub cluster: ClusterId,
     /// Its first members. The present ones are in its meta group.
     pub founders: BTreeSet<NodeId>,
+    /// The clusters that forced recoveries replaced with this one.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub fenced: BTreeSet<ClusterId>,
 }
 
 /// An attempt to found a cluster: who, for how many-eth time, with whom.
@@ -144,6 +150,7 @@ impl Identity {
             cluster: None,
             grant: None,
             attempt: 0,
+            is_recovering: false,
         }
     }
 

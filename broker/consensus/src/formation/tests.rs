@@ -349,6 +349,7 @@ fn a_store_of_another_cluster_is_refused() {
     let foreign = Membership {
         cluster: ClusterId(5),
         founders: BTreeSet::from([NodeId(7)]),
+        fenced: BTreeSet::new(),
     };
     let hello = Hello {
         name: "x".to_owned(),
@@ -562,10 +563,12 @@ fn a_replacement_does_not_take_its_predecessor_for_its_successor() {
     };
     let founders = [1, 2, 3].map(NodeId).into();
     let identity = Identity {
-        node: NodeId(4),
-        cluster: Some(Membership { cluster, founders }),
-        grant: None,
-        attempt: 0,
+        cluster: Some(Membership {
+            cluster,
+            founders,
+            fenced: BTreeSet::new(),
+        }),
+        ..Identity::fresh(NodeId(4))
     };
     let mut server = Formation::new(settings, identity);
     let replaced = [3, 4, 5].map(NodeId).map(|by| {

@@ -28,7 +28,8 @@ pub(crate) async fn leave_others(
     let failed = |error: wal::Error| log_error(group, &error);
     let seal = machine.seal();
     // After a crash in the middle only the log is left to go.
-    let is_local = |seal: &Bytes| seal.first() == Some(&LOCAL_SEAL);
+    // The seal of a local group that was empty outlives `admit_others`, so it says nothing about the log.
+    let is_local = |seal: &Bytes| seal.first() == Some(&LOCAL_SEAL) && *seal != encode_seal(0);
     if !seal.as_ref().is_some_and(is_local) {
         let next = apply_all(group, &log, seal, &*machine)?;
         if let Some(last) = next.checked_sub(1) {

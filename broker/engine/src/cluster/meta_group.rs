@@ -223,6 +223,21 @@ impl MetaGroup {
         Ok(())
     }
 
+    /// Changes the state outside the log, durably. The group must be closed, with a checkpoint that covers its log.
+    pub(crate) fn rewrite(&self, change: impl FnOnce(&mut MetaState)) -> Result<(), MachineError> {
+        self.check()?;
+        let mut held = self.held.read().clone();
+        change(&mut held.state);
+        let seal = self.seal.lock().clone();
+        if let Some(seal) = seal {
+            // Twice, so that the previous checkpoint is no way back either.
+            self.store(&seal, &held)?;
+            self.store(&seal, &held)?;
+        }
+        *self.held.write() = held;
+        Ok(())
+    }
+
     /// Fails once a command could not be read: what was not applied must not count as done, here or
     /// elsewhere.
     fn check(&self) -> Result<(), MachineError> {

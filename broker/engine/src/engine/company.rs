@@ -14,6 +14,7 @@ use crate::cluster::Cluster;
 use crate::cluster::offline::Reason;
 use crate::env::Env;
 use crate::meta::{Assignment, META_GROUP};
+use crate::peer::Lineage;
 use crate::replica::{Replica, is_volatile};
 
 /// Until the next try, when the disk refused what has to be written.
@@ -63,6 +64,7 @@ async fn try_bring(
     identity.cluster = Some(Membership {
         cluster: id,
         founders: [env.node()].into(),
+        fenced: Lineage::of(&identity).fenced,
     });
     identity.grant = None;
     let stored = store_identity(&*env.fs, &env.options.store_dir, &identity);

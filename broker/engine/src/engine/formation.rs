@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::cluster::membership::{replace_everywhere, tell};
 use crate::cluster::meta_group::Change;
 use crate::meta::MetaCommand;
-use crate::peer::Question;
+use crate::peer::{Lineage, Question};
 
 /// Time between two looks at what is missing.
 const TICK: Duration = Duration::from_millis(250);
@@ -29,6 +29,8 @@ const MAX_WAITING: usize = 1024;
 /// How this server's cluster is founded, and the way to the task that does it.
 pub struct Founding {
     settings: Settings,
+    /// The server takes part in no bootstrap, because a forced recovery is under way.
+    pub is_join_only: bool,
     pub(super) events: mpsc::Sender<Event>,
     waiting: mpsc::Receiver<Event>,
 }
@@ -47,6 +49,7 @@ impl Founding {
         };
         Founding {
             settings,
+            is_join_only: false,
             events,
             waiting,
         }
@@ -79,12 +82,18 @@ pub(super) async fn run(
 ) {
     let Founding {
         settings,
+        is_join_only,
         waiting: mut events,
         ..
     } = founding;
     let identity = company::bring_streams(&engine, settings.cluster, identity).await;
+    announce(&engine, &identity);
+    let mut formation = Formation::new(settings, identity);
+    if is_join_only {
+        formation.join_only();
+    }
     let mut driver = Driver {
-        formation: Formation::new(settings, identity),
+        formation,
         engine,
         changes: Some(changes),
         roster: Roster::new(),
@@ -105,6 +114,13 @@ pub(super) async fn run(
             driver.tick();
         }
         driver.handle(event);
+    }
+}
+
+fn announce(cluster: &Cluster, identity: &Identity) {
+    let lineage = Lineage::of(identity);
+    if *cluster.lineage.borrow() != lineage {
+        cluster.lineage.send_replace(lineage);
     }
 }
 
@@ -147,8 +163,8 @@ impl Driver {
 
     fn act(&mut self, action: Action) {
         match action {
-            // Done before.
-            Action::Persist(_) => {}
+            // It is stored already.
+            Action::Persist(identity) => announce(&self.engine, &identity),
             Action::Send(to, message) => self.send(to, &message),
             Action::Start(membership) => self.start(membership),
             Action::Admit {

@@ -1,6 +1,9 @@
 //! The peer handshake: what a JetStream server says in its route INFO and when it dials a peer.
 
+use std::collections::BTreeSet;
+
 use consensus::NodeId;
+use consensus::formation::{ClusterId, Identity};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -11,15 +14,61 @@ const NODE_KEY: &str = "weir_node";
 /// Absent at level 1.
 const LEVELS_KEY: &str = "weir_levels";
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Absent in the first release.
+const LINEAGE_KEY: &str = "weir_lineage";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
     pub node: NodeId,
     pub levels: LevelRange,
+    pub lineage: Option<Lineage>,
+}
+
+/// The cluster that a store belongs to, and those that forced recoveries replaced with it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Lineage {
+    pub cluster: Option<ClusterId>,
+    pub fenced: BTreeSet<ClusterId>,
+}
+
+impl Lineage {
+    pub fn of(identity: &Identity) -> Lineage {
+        let membership = identity.cluster.as_ref();
+        membership.map_or_else(Lineage::default, |membership| Lineage {
+            cluster: Some(membership.cluster),
+            fenced: membership.fenced.clone(),
+        })
+    }
+
+    /// Whether the other store belongs to a cluster that this one replaced.
+    pub fn fences(&self, other: &Lineage) -> bool {
+        other.cluster.is_some_and(|id| self.fenced.contains(&id))
+    }
+
+    /// The own cluster first; empty before the store has one.
+    fn encode(&self) -> Vec<String> {
+        let ids = self.cluster.iter().chain(&self.fenced);
+        ids.map(ClusterId::to_string).collect()
+    }
+
+    fn decode(ids: &Value) -> Option<Lineage> {
+        let id = |id: &Value| u64::from_str_radix(id.as_str()?, 16).ok().map(ClusterId);
+        let ids: Vec<_> = ids.as_array()?.iter().map(id).collect::<Option<_>>()?;
+        let mut ids = ids.into_iter();
+        Some(Lineage {
+            cluster: ids.next(),
+            fenced: ids.collect(),
+        })
+    }
 }
 
 impl Hello {
     pub fn encode(&self) -> Value {
-        json!({ NODE_KEY: self.node.to_string(), LEVELS_KEY: self.levels })
+        let mut hello = json!({ NODE_KEY: self.node.to_string(), LEVELS_KEY: self.levels });
+        if let Some(lineage) = &self.lineage {
+            hello[LINEAGE_KEY] = lineage.encode().into();
+        }
+        hello
     }
 
     /// `None` for a server without JetStream, and for a malformed hello.
@@ -29,6 +78,7 @@ impl Hello {
         Some(Hello {
             node: NodeId(node),
             levels: levels.transpose().ok()?.unwrap_or_default(),
+            lineage: hello.get(LINEAGE_KEY).and_then(Lineage::decode),
         })
     }
 }
@@ -58,8 +108,22 @@ mod tests {
         let hello = json!({"weir_node": "1", "weir_levels": {"min": 3, "max": 4, "x": 0}, "y": 0});
         let hello = Hello::decode(&hello).unwrap();
         assert_eq!(hello.levels, range(3, 4));
-        assert_eq!(Hello::decode(&hello.encode()), Some(hello));
+        assert_eq!(Hello::decode(&hello.encode()).as_ref(), Some(&hello));
         assert!(!hello.levels.overlaps(range(1, 2)));
+    }
+
+    #[test]
+    fn a_recovered_cluster_fences_only_those_that_it_replaced() {
+        let lineage = |ids: &[&str]| {
+            let hello = Hello::decode(&json!({"weir_node": "1", "weir_lineage": ids})).unwrap();
+            assert_eq!(Hello::decode(&hello.encode()).as_ref(), Some(&hello));
+            hello.lineage.unwrap()
+        };
+        let (old, new) = (lineage(&["a"]), lineage(&["b", "a"]));
+        assert!(new.fences(&old) && !old.fences(&new));
+        for other in [&[][..], &["b", "a"], &["c"]] {
+            assert!(!new.fences(&lineage(other)), "{other:?}");
+        }
     }
 
     #[test]

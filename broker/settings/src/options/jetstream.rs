@@ -1,5 +1,6 @@
 //! JetStream on this server.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ pub struct JetStream {
     pub extension_hint: Option<String>,
     /// Where old segments of streams go, if anywhere.
     pub archive: Option<Archive>,
+    pub recovery: Recovery,
     /// The feature level is not raised above this, so that a rollback stays possible. Weir only.
     pub max_feature_level: Option<u32>,
     /// Longest round trip between servers; stretches leases and failure detection.
@@ -68,6 +70,7 @@ impl Default for JetStream {
             cipher: None,
             extension_hint: None,
             archive: None,
+            recovery: Recovery::default(),
             max_feature_level: None,
             max_rtt: None,
             limits: JetStreamLimits::default(),
@@ -109,6 +112,21 @@ pub enum SyncInterval {
 pub enum Cipher {
     ChaCha,
     Aes,
+}
+
+/// Forced recovery after a permanent loss of quorum. Weir only.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Recovery {
+    pub rebuild: Option<Rebuild>,
+    /// IDs of clusters whose stores must not be used again.
+    pub fenced: BTreeSet<u64>,
+}
+
+/// Which server's store becomes a new cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rebuild {
+    pub cluster_id: u64,
+    pub survivor: String,
 }
 
 /// Object storage for old segments of streams.

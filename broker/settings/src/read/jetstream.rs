@@ -69,6 +69,7 @@ impl Reader<'_> {
                 jetstream.extension_hint = hint.map(|hint| hint.to_ascii_lowercase());
             }
             "archive" => set(&mut jetstream.archive, self.archive(entry).map(Some)),
+            "recovery" => set(&mut jetstream.recovery, self.recovery(entry)),
             "max_rtt" => set(
                 &mut jetstream.max_rtt,
                 self.duration_string(entry).map(Some),

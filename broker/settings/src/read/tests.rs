@@ -439,3 +439,25 @@ proptest::proptest! {
         let _ = read(&text);
     }
 }
+
+#[test]
+fn a_recovery_needs_a_survivor_and_whole_cluster_ids() {
+    let recovery = |block: &str| read(&format!("jetstream {{ recovery {{ {block} }} }}"));
+    let block = "cluster_id: '00000000000000aA', survivor: n1, fenced: ['0000000000000001']";
+    let found = recovery(block).unwrap().jetstream.recovery;
+    assert_eq!(found.fenced, [1, 0xaa].into());
+    let rebuild = found.rebuild.unwrap();
+    assert_eq!(
+        (rebuild.cluster_id, rebuild.survivor.as_str()),
+        (0xaa, "n1")
+    );
+    for (block, reason) in [
+        ("survivor: n1", "must be set together"),
+        ("cluster_id: '00000000000000aa'", "must be set together"),
+        ("cluster_id: 'aa', survivor: n1", "invalid cluster ID"),
+        ("fenced: ['+0000000000000aa']", "invalid cluster ID"),
+    ] {
+        let error = recovery(block).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+}

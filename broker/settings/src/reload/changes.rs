@@ -154,6 +154,9 @@ impl Changes {
         self.note(Part::JetStream, levels, |_| {
             "JetStream max_feature_level".to_owned()
         });
+        self.note(Part::JetStream, (&old.recovery, &new.recovery), |_| {
+            "JetStream recovery".to_owned()
+        });
         self.note(Part::JetStream, (&old.limits, &new.limits), |_| {
             "JetStream limits".to_owned()
         });

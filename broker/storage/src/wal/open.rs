@@ -21,7 +21,8 @@ use super::writer::{Core, UNKNOWN_SYNC, Writer};
 use super::{Error, Options, Stats};
 use crate::fs::{File, FileSystem, LockGuard};
 
-const LOCK_NAME: &str = "lock";
+/// The file in the WAL's directory that its process holds a lock on.
+pub const LOCK_NAME: &str = "lock";
 
 /// Smallest and largest segment; the format has 32 bits for an offset.
 const SEGMENT_SIZES: (u64, u64) = (16 << 10, 1 << 30);

@@ -107,6 +107,7 @@
     prev_encryption_key, prev_key, prev_ek: [string, "", "Previous encryption key, during a key rotation."]
     cipher: [string, "`chacha`", "Cipher for encryption at rest: `chacha` (or `chachapoly`) or `aes`."]
     archive: ["{Archive}", "", Tiered storage of old messages. Weir only.]
+    recovery: ["{Recovery}", "", Forced recovery after a permanent loss of quorum. Weir only.]
     max_rtt: [duration, '`"375ms"`', Longest round-trip time between servers. A higher value slows failover. Weir only.]
     max_feature_level: [integer, the newest, "Highest feature level to activate, so that a rollback stays possible. Weir only."]
     limits: ["{JetStream limits}", "", Limits on streams and consumers.]
@@ -139,6 +140,13 @@
     max_inflight_total: [integer, "1000 atomic, 50000 fast", Open batches on this server.]
     max_msgs: [integer, "`1000`", Messages in an atomic batch. Capped at 100000.]
     timeout: [duration, '`"10s"`', Idle time after which a batch is abandoned.]
+
+- title: Recovery
+  block: true
+  options:
+    cluster_id: [string, "", "ID of the cluster that lost its quorum, from `/quorumz`. It is fenced."]
+    survivor: [string, "", "The `server_name` whose store becomes the new cluster. Requires `cluster_id`."]
+    fenced: [strings, "", IDs of replaced clusters. A store that belongs to one is moved aside.]
 
 - title: Archive
   block: true

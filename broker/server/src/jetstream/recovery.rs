@@ -1,0 +1,83 @@
+//! What a forced recovery means for this server's store: the survivor's is rebuilt, and those of the other former
+//! members are fenced.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Context;
+use consensus::formation::{ClusterId, Identity};
+use engine::peer::Lineage;
+use settings::Options;
+use storage::fs::{DiskFs, FileSystem};
+use tokio::sync::watch;
+
+/// The clusters that peers have reported as replaced while this process ran.
+pub type Superseded = Arc<watch::Sender<BTreeSet<ClusterId>>>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    /// Start as always.
+    None,
+    /// Join a cluster, but bootstrap none.
+    Join,
+    Rebuild,
+    /// Move the store aside, and start empty.
+    Fence,
+}
+
+impl Step {
+    pub fn of(options: &Options, superseded: &Superseded, lineage: &Lineage) -> Step {
+        let rebuild = options.jetstream.recovery.rebuild.as_ref();
+        let superseded = superseded.borrow();
+        match lineage.cluster {
+            _ if options.cluster.port.is_none() => Step::None,
+            // Before a rebuild, so that a copy of the survivor's store does not become a second cluster.
+            Some(id) if superseded.contains(&id) => Step::Fence,
+            Some(id)
+                if rebuild.is_some_and(|rebuild| {
+                    rebuild.cluster_id == id.0
+                        && options.server_name.as_ref() == Some(&rebuild.survivor)
+                }) =>
+            {
+                Step::Rebuild
+            }
+            Some(id) if fenced(options).contains(&id) => Step::Fence,
+            None if rebuild.is_some() || !superseded.is_empty() => Step::Join,
+            _ => Step::None,
+        }
+    }
+}
+
+pub fn fenced(options: &Options) -> BTreeSet<ClusterId> {
+    let ids = options.jetstream.recovery.fenced.iter();
+    ids.copied().map(ClusterId).collect()
+}
+
+/// Renames the store, which may hold the only copy of messages that the survivor lacked.
+pub fn set_aside(store_dir: &Path, identity: &Identity) -> anyhow::Result<()> {
+    let parent = store_dir
+        .parent()
+        .context("the store has no parent directory")?;
+    let mut aside = (1..).map(|copy| parent.join(format!("fenced-{}-{copy}", identity.node)));
+    let aside = aside.find(|dir| !dir.exists()).unwrap_or_default();
+    // The layout lets `store_dir` name the new directory.
+    let moved = DiskFs
+        .create_dir_all(&aside)
+        .and_then(|()| DiskFs.rename(store_dir, &aside.join("jetstream")))
+        .and_then(|()| DiskFs.sync_dir(&aside))
+        .and_then(|()| DiskFs.sync_dir(parent));
+    moved.with_context(|| {
+        format!(
+            "the store {} belongs to a cluster that a forced recovery replaced, and cannot be \
+             moved aside; empty it",
+            store_dir.display()
+        )
+    })?;
+    tracing::warn!(
+        moved_to = %aside.display(),
+        "fenced: this store belongs to a cluster that a forced recovery replaced; joining with an \
+         empty store"
+    );
+    Ok(())
+}
