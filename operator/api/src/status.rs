@@ -39,6 +39,20 @@ pub struct SyncStatus {
     /// When the server was last brought in sync with the spec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_sync_time: Option<Time>,
+    /// For a Stream, KVBucket or ObjectStore with file storage: the stream last seen on the server. If it vanishes,
+    /// it is not recreated without approval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_seen: Option<SeenStream>,
+}
+
+/// A stream that existed on the server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct SeenStream {
+    /// Hash of the account or servers, the domain and the stream's name.
+    pub location: String,
+    /// When the server created it.
+    pub created: String,
 }
 
 /// A field that differs between the server and the spec.

@@ -11,7 +11,7 @@ use crate::broker::{RequestError, call};
 use crate::config::{Config, compare};
 use crate::observe::{Freshness, Observer};
 use crate::owner::{Mark, OwnerId};
-use crate::plan::{Contents, Observed, Plan, Why, plan, plan_deletion};
+use crate::plan::{Contents, History, Observed, Plan, Why, plan, plan_deletion};
 use crate::report::{Action, Status};
 use crate::set::Lookup;
 use crate::status::Verdict;
@@ -27,6 +27,7 @@ pub(crate) struct Session<'a> {
     pub(crate) mark: &'a Mark,
     pub(crate) owner: &'a OwnerId,
     pub(crate) lookup: &'a dyn Lookup,
+    pub(crate) history: &'a History,
 }
 
 /// How it went, with what is known about the asset.
@@ -102,7 +103,9 @@ async fn try_reconcile(
 ) -> Result<Reconciled, RequestError> {
     match observe(session, &mut wanted, Freshness::Listed).await? {
         Seen::NoStream(verdict) => return Ok(Reconciled::new(wanted.id.kind, verdict)),
-        Seen::Asset(info, Plan::Nothing) => return Ok(settled(&wanted, info, Verdict::Synced)),
+        Seen::Asset(info, Plan::Nothing) => {
+            return Ok(settled(session, &wanted, info, Verdict::Synced));
+        }
         // Only what is true now is acted on.
         Seen::Asset(..) => {}
     }
@@ -162,6 +165,11 @@ async fn act(
     let (info, verdict, diff) = match plan {
         Plan::Nothing | Plan::Delete => (info, Verdict::Synced, Vec::new()),
         Plan::Blocked { reason, diff } => (info, Verdict::of_blocked(reason), diff),
+        Plan::Create if let Some(objection) = session.history.objection(wanted) => (
+            None,
+            Verdict::stalled("StreamVanished", &objection),
+            Vec::new(),
+        ),
         Plan::Create => {
             let info = session.create(wanted).await?;
             (Some(info), Verdict::Changed(Action::Created), Vec::new())
@@ -179,15 +187,25 @@ async fn act(
     let (verdict, diff) = confirm(wanted, info.as_ref(), verdict, diff);
     Ok(Reconciled {
         diff,
-        ..settled(wanted, info, verdict)
+        ..settled(session, wanted, info, verdict)
     })
 }
 
-fn settled(wanted: &ValidatedAsset, info: Option<Value>, verdict: Verdict) -> Reconciled {
+fn settled(
+    session: Session<'_>,
+    wanted: &ValidatedAsset,
+    info: Option<Value>,
+    verdict: Verdict,
+) -> Reconciled {
+    let mut status = status(wanted.id.kind, info.as_ref());
+    // A stream that is somebody else's is not this resource's to lose.
+    if !matches!(verdict, Verdict::Conflict(_)) {
+        status.sync_mut().last_seen = session.history.record(info.as_ref());
+    }
     Reconciled {
         verdict,
         diff: Vec::new(),
-        status: status(wanted.id.kind, info.as_ref()),
+        status,
     }
 }
 

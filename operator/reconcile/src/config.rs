@@ -85,6 +85,12 @@ pub(crate) struct Difference {
 }
 
 impl Config {
+    pub(crate) fn is_in_memory(&self) -> bool {
+        self.0
+            .get("storage")
+            .is_some_and(|storage| storage == "memory")
+    }
+
     pub(crate) fn from_map(map: &Map<String, Value>) -> Config {
         let fields = map
             .iter()

@@ -10,6 +10,7 @@ use crate::environment::Environment;
 use crate::identities::{Registry, accounts, mqtt, usage, users};
 use crate::observe::{Listings, Observer};
 use crate::owner::OwnerId;
+use crate::plan::History;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
 use crate::status::{Verdict, mqtt_condition, sync_status};
@@ -72,7 +73,7 @@ pub(crate) async fn reconcile(
     resource: &Resource,
     before: Option<&SyncStatus>,
 ) -> Outcome {
-    let judged = judge.resource(resource).await;
+    let judged = judge.resource(resource, before).await;
     outcome(resource, judged, before, judge.environment)
 }
 
@@ -85,6 +86,7 @@ fn outcome(
     let mut status = judged.status;
     status.keep_known(resource);
     status.name_asset(resource);
+    let seen = status.sync_mut().last_seen.take();
     *status.sync_mut() = sync_status(
         &judged.verdict,
         judged.diff,
@@ -92,6 +94,9 @@ fn outcome(
         before,
         environment.now(),
     );
+    if seen.is_some() {
+        status.sync_mut().last_seen = seen;
+    }
     let generation = resource.metadata().generation;
     let mqtt = judged
         .mqtt
@@ -147,7 +152,7 @@ pub fn held_up(resource: &Resource, obstacle: Obstacle, environment: &Environmen
 }
 
 impl Judge<'_> {
-    async fn resource(self, resource: &Resource) -> Judged {
+    async fn resource(self, resource: &Resource, before: Option<&SyncStatus>) -> Judged {
         let kind = resource.kind();
         let inherited = inherit(self.lookup, resource);
         let resource = inherited.as_ref().unwrap_or(resource);
@@ -174,7 +179,7 @@ impl Judge<'_> {
             (Ok(Validated::Account(account)), Site::Cluster(registry), _) => {
                 Self::account(registry, resource, &account).await
             }
-            (Ok(Validated::Asset(asset)), ..) => self.asset(resource, asset).await,
+            (Ok(Validated::Asset(asset)), ..) => self.asset(resource, asset, before).await,
             (Ok(Validated::Account(_) | Validated::User(_)), ..) => {
                 let message = "Accounts and Users cannot be managed on external servers";
                 Judged::plain(kind, Verdict::stalled("NotServed", &message))
@@ -213,7 +218,12 @@ impl Judge<'_> {
         }
     }
 
-    async fn asset(self, resource: &Resource, wanted: ValidatedAsset) -> Judged {
+    async fn asset(
+        self,
+        resource: &Resource,
+        wanted: ValidatedAsset,
+        before: Option<&SyncStatus>,
+    ) -> Judged {
         let kind = wanted.id.kind;
         let signed;
         let (broker, caller) = match (self.site, &wanted.place) {
@@ -243,6 +253,8 @@ impl Judge<'_> {
             }
         };
         let domain = wanted.domain.clone();
+        let seen = before.and_then(|before| before.last_seen.as_ref());
+        let history = History::of(resource, &wanted, seen);
         let session = Session {
             observer: Observer {
                 broker,
@@ -254,6 +266,7 @@ impl Judge<'_> {
             mark: &self.owner.mark(&wanted.id),
             owner: self.owner,
             lookup: self.lookup,
+            history: &history,
         };
         let reconciled = if resource.is_deleted() {
             assets::delete(session, wanted).await

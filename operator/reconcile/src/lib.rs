@@ -45,6 +45,7 @@ pub use broker::{Broker, Caller, RequestError, Servers, Tls, call};
 pub use dereference::{inherit, stream_id};
 pub use environment::Environment;
 pub use export::{Export, Exported, Target, export};
+pub use identities::users::issued_for;
 pub use identities::{Ledgers, Password};
 pub use judge::{Obstacle, held_up};
 pub use keys::{Directory, Entry, KeyStore, KeyStoreError, Secret};

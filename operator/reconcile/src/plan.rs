@@ -3,6 +3,7 @@
 mod loss;
 #[cfg(test)]
 mod tests;
+mod vanished;
 
 use api::{AdoptionPolicy, DeletionPolicy, FieldDiff, ManagementPolicy};
 
@@ -11,6 +12,7 @@ use crate::owner::Mark;
 use crate::validate::ValidatedAsset;
 
 pub(crate) use loss::Contents;
+pub(crate) use vanished::History;
 
 /// What the server has.
 #[derive(Clone, Debug, Default)]

@@ -193,6 +193,7 @@ pub(crate) fn sync_status(
         } else {
             before.and_then(|before| before.last_sync_time.clone())
         },
+        last_seen: before.and_then(|before| before.last_seen.clone()),
     }
 }
 

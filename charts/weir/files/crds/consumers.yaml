@@ -526,6 +526,20 @@ spec:
                   - observed
                   type: object
                 type: array
+              lastSeen:
+                description: |-
+                  For a Stream, KVBucket or ObjectStore with file storage: the stream last seen on the server. If it vanishes,
+                  it is not recreated without approval.
+                properties:
+                  created:
+                    default: ''
+                    description: When the server created it.
+                    type: string
+                  location:
+                    default: ''
+                    description: Hash of the account or servers, the domain and the stream's name.
+                    type: string
+                type: object
               lastSyncTime:
                 description: When the server was last brought in sync with the spec.
                 format: date-time

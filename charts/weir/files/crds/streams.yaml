@@ -737,6 +737,20 @@ spec:
                 description: Sequence of the oldest message.
                 minimum: 0.0
                 type: integer
+              lastSeen:
+                description: |-
+                  For a Stream, KVBucket or ObjectStore with file storage: the stream last seen on the server. If it vanishes,
+                  it is not recreated without approval.
+                properties:
+                  created:
+                    default: ''
+                    description: When the server created it.
+                    type: string
+                  location:
+                    default: ''
+                    description: Hash of the account or servers, the domain and the stream's name.
+                    type: string
+                type: object
               lastSequence:
                 description: Sequence of the newest message.
                 minimum: 0.0

@@ -257,11 +257,27 @@ impl Plan {
     fn owns(&self, secret: &core::Secret) -> bool {
         let mut owners = secret.owner_references().iter();
         secret.annotations().get(SHARED_WITH) == Some(&self.owner.name)
+            || self.adopts(secret)
             || owners.any(|owner| {
                 let (group, _) = owner.api_version.split_once('/').unwrap_or_default();
                 (group, &owner.kind, &owner.name)
                     == (api::GROUP, &self.owner.kind, &self.owner.name)
             })
+    }
+
+    /// Restores drop owner references. The credentials still name their User, so no User takes another's Secret.
+    fn adopts(&self, secret: &core::Secret) -> bool {
+        let is_orphan = secret.owner_references().is_empty()
+            && !secret.annotations().contains_key(SHARED_WITH)
+            && secret
+                .labels()
+                .get(MANAGED_BY)
+                .is_some_and(|by| by == MANAGER);
+        let name = |key: &str| {
+            let ByteString(bytes) = secret.data.as_ref()?.get(key)?;
+            reconcile::issued_for(std::str::from_utf8(bytes).ok()?)
+        };
+        is_orphan && name(CREDS_KEY).or_else(|| name(TOKEN_KEY)).as_ref() == Some(&self.owner.name)
     }
 
     fn build(&self, key: &'static str, credentials: ByteString) -> core::Secret {

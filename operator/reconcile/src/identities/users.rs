@@ -255,6 +255,12 @@ pub(crate) async fn adopt(registry: Registry<'_>, id: &ResourceId) -> Result<(),
     registry.commit(&mut open).await
 }
 
+/// The name of the User for which a credentials file or a token was issued.
+pub fn issued_for(credentials: &str) -> Option<String> {
+    let token = UserClaims::decode(identity::creds::token_in(credentials).trim());
+    token.ok().map(|token| token.name)
+}
+
 pub(super) fn account_of(token: &UserClaims) -> &str {
     match token.body.issuer_account.as_str() {
         "" => &token.issuer,

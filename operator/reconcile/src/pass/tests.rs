@@ -6,6 +6,7 @@ mod keys;
 mod passwords;
 mod revocation;
 mod tenancy;
+mod vanished;
 
 use std::sync::atomic::{AtomicI64, AtomicU8, Ordering};
 

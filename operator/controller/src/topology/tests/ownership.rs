@@ -105,3 +105,35 @@ async fn a_secret_that_is_already_shared_keeps_its_seed() {
         assert!(secret()["metadata"]["ownerReferences"].is_null());
     }
 }
+
+#[tokio::test]
+async fn a_restored_secret_is_adopted_only_by_the_user_that_it_names() {
+    use identity::jwt::UserClaims;
+    use identity::nkey::{KeyPair, Kind};
+
+    for name in ["web", "other"] {
+        let mut claims = UserClaims::new(&KeyPair::from_entropy(Kind::User, [1; 32]).public_key());
+        claims.name = name.to_owned();
+        let account = KeyPair::from_entropy(Kind::Account, [2; 32]);
+        let token = claims.encode(&account, 1).expect("a token");
+        let kubernetes = Kubernetes::default();
+        save(&kubernetes, &web(TEMPLATE), &token)
+            .await
+            .expect("saved");
+        let secret = || kubernetes.get(CONTESTED).expect("it exists");
+        let saved = secret();
+        let mut restored = saved.clone();
+        restored["metadata"]["ownerReferences"] = Value::Null;
+        restored["data"]["url"] = "b2xk".into();
+        kubernetes.put(CONTESTED, restored.clone());
+        let kept = tidy(&kubernetes, &web(TEMPLATE)).await;
+        if name == "web" {
+            assert_eq!(kept.expect("it is adopted"), Some(Secret::new(token)));
+            assert_eq!(secret()["data"], saved["data"]);
+            assert_eq!(secret()["metadata"]["ownerReferences"][0]["name"], "web");
+        } else {
+            assert!(is_harmless_conflict(&kept.expect_err("it is taken")));
+            assert_eq!(secret(), restored);
+        }
+    }
+}

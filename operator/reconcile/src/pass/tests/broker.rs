@@ -20,6 +20,8 @@ pub(super) struct FakeBroker {
     /// How many messages every listed stream has.
     pub(super) messages: AtomicUsize,
     pushes: AtomicUsize,
+    /// Stands in for the time at which streams were created.
+    losses: AtomicUsize,
     requests: AtomicUsize,
     claims: Mutex<BTreeMap<String, String>>,
     /// By `STREAM` or `STREAM.CONSUMER`.
@@ -33,6 +35,7 @@ impl FakeBroker {
             is_reachable: AtomicBool::new(true),
             drops_updates: AtomicBool::new(false),
             messages: AtomicUsize::new(0),
+            losses: AtomicUsize::new(0),
             pushes: AtomicUsize::new(0),
             requests: AtomicUsize::new(0),
             claims: Mutex::default(),
@@ -60,6 +63,18 @@ impl FakeBroker {
     pub(super) fn meddle(&self, name: &str, field: &str, value: Value) {
         let mut configs = self.configs.lock();
         configs.get_mut(name).expect("it exists")[field] = value;
+    }
+
+    /// Removes a stream with its consumers, and returns its configuration.
+    pub(super) fn lose(&self, name: &str) -> Value {
+        let mut configs = self.configs.lock();
+        configs.retain(|other, _| !other.starts_with(&format!("{name}.")));
+        self.losses.fetch_add(1, Ordering::Relaxed);
+        configs.remove(name).expect("it exists")
+    }
+
+    pub(super) fn restore(&self, name: &str, config: Value) {
+        self.configs.lock().insert(name.to_owned(), config);
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
@@ -123,11 +138,16 @@ impl FakeBroker {
     }
 
     /// A page holds two streams.
+    fn info(&self, config: &Value, state: &Value) -> Value {
+        let created = self.losses.load(Ordering::Relaxed).to_string();
+        json!({"config": config, "created": created, "state": state})
+    }
+
     fn list(&self, offset: u64) -> Value {
         let configs = self.configs.lock();
         let streams = configs.iter().filter(|(name, _)| !name.contains('.'));
         let state = json!({"messages": self.messages.load(Ordering::Relaxed)});
-        let infos = streams.map(|(_, config)| json!({"config": config, "state": state}));
+        let infos = streams.map(|(_, config)| self.info(config, &state));
         let infos: Vec<Value> = infos.collect();
         let page: Vec<&Value> = infos.iter().skip(offset as usize).take(2).collect();
         json!({"total": infos.len(), "offset": offset, "limit": 2, "streams": page})
@@ -165,7 +185,7 @@ impl FakeBroker {
             }
         }
         match configs.get(name) {
-            Some(config) => json!({"config": config, "state": {"messages": 0}}),
+            Some(config) => self.info(config, &json!({"messages": 0})),
             None => {
                 json!({"error": {"code": 404, "err_code": missing, "description": "not found"}})
             }

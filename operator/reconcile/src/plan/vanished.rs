@@ -1,0 +1,69 @@
+//! Streams that existed and are gone. Recreating one would hide the loss, and block its restore.
+
+use api::status::SeenStream;
+use api::{APPROVE_ANNOTATION, Resource};
+use data_encoding::HEXLOWER;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use crate::validate::{Address, ValidatedAsset};
+
+/// Bytes of a hash that tell the locations, or the streams, of one resource apart.
+const HASH_BYTES: usize = 4;
+
+/// What is known of a resource's stream from earlier passes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct History {
+    /// `None` for consumers, and for memory streams, which a restart of a standalone server removes.
+    location: Option<String>,
+    /// Only at that location: a resource that is pointed elsewhere starts anew.
+    seen: Option<SeenStream>,
+}
+
+impl History {
+    pub(crate) fn of(
+        resource: &Resource,
+        wanted: &ValidatedAsset,
+        seen: Option<&SeenStream>,
+    ) -> History {
+        let Address::Stream(name) = &wanted.address else {
+            return History::default();
+        };
+        if wanted.config.is_in_memory() {
+            return History::default();
+        }
+        let (account, connection) = resource.target();
+        let namespace = &wanted.id.namespace;
+        let account = account.map(|points| crate::set::account_id(namespace, points).to_string());
+        let servers = connection.map(|connection| &connection.servers);
+        let location = hash(&json!([account, servers, wanted.domain, name]));
+        History {
+            seen: seen.filter(|seen| seen.location == location).cloned(),
+            location: Some(location),
+        }
+    }
+
+    /// What to remember of the server's description of the stream.
+    pub(crate) fn record(&self, info: Option<&Value>) -> Option<SeenStream> {
+        Some(SeenStream {
+            location: self.location.clone()?,
+            created: info?["created"].as_str().unwrap_or_default().to_owned(),
+        })
+    }
+
+    /// Why a missing stream must not be created, if so. An approval covers only the stream that was seen last.
+    pub(crate) fn objection(&self, wanted: &ValidatedAsset) -> Option<String> {
+        let seen = self.seen.as_ref()?;
+        let change = format!("recreate-{}", hash(&json!([seen.location, seen.created])));
+        (!wanted.approval.covers(&change)).then(|| {
+            format!(
+                "the stream existed on the server and is gone, with its messages and consumers; restore it from a \
+                 backup, or approve an empty one with the annotation {APPROVE_ANNOTATION}: {change}"
+            )
+        })
+    }
+}
+
+fn hash(value: &Value) -> String {
+    HEXLOWER.encode(&Sha256::digest(value.to_string())[..HASH_BYTES])
+}
