@@ -2435,6 +2435,9 @@ spec:
                       type: string
                   type: object
                 type: array
+              clusterId:
+                description: ID of the JetStream cluster that the volumes belong to. A forced recovery changes it.
+                type: string
               conditions:
                 description: |-
                   Conditions: `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`,
@@ -2547,6 +2550,11 @@ spec:
                     format: int32
                     type: integer
                 type: object
+              fencedClusterIds:
+                description: IDs of the clusters that forced recoveries replaced. A volume of one of them joins as an empty one.
+                items:
+                  type: string
+                type: array
               image:
                 default: ''
                 description: Desired broker image.
@@ -2669,6 +2677,105 @@ spec:
                     maximum: 4294967295.0
                     minimum: 0.0
                     type: integer
+                type: object
+              recovery:
+                description: The latest forced recovery. It is offered once the quorum is permanently lost.
+                properties:
+                  approval:
+                    default: ''
+                    description: The value of the annotation `weir.dev/approve` that starts this recovery, and no other.
+                    type: string
+                  clusterId:
+                    default: ''
+                    description: ID of the cluster that lost its quorum.
+                    type: string
+                  completionTime:
+                    description: When every stream had all its replicas again.
+                    format: date-time
+                    type: string
+                  displacedBrokers:
+                    description: Other brokers that hold streams. Their stores are moved aside, and none of their data is used.
+                    items:
+                      type: string
+                    type: array
+                  keptStreamCount:
+                    default: 0
+                    description: Number of streams that the survivor has a replica of.
+                    maximum: 4294967295.0
+                    minimum: 0.0
+                    type: integer
+                  keptStreams:
+                    description: The first 100 of them. Messages and acknowledgements after the given position may be lost.
+                    items:
+                      description: A stream on the survivor's volume, or missing from it.
+                      properties:
+                        account:
+                          default: ''
+                          description: Public key of its account.
+                          type: string
+                        lastSequence:
+                          description: Sequence of the last message that the survivor has applied.
+                          minimum: 0.0
+                          type: integer
+                        lastTime:
+                          description: When that message was stored.
+                          format: date-time
+                          type: string
+                        name:
+                          default: ''
+                          description: Name of the stream on the brokers.
+                          type: string
+                      type: object
+                    type: array
+                  lostBrokers:
+                    default: []
+                    description: Brokers whose volumes are gone.
+                    items:
+                      type: string
+                    type: array
+                  lostStreamCount:
+                    default: 0
+                    description: Number of streams that the survivor has no replica of. The recovery removes them.
+                    maximum: 4294967295.0
+                    minimum: 0.0
+                    type: integer
+                  lostStreams:
+                    description: The first 100 of them.
+                    items:
+                      description: A stream on the survivor's volume, or missing from it.
+                      properties:
+                        account:
+                          default: ''
+                          description: Public key of its account.
+                          type: string
+                        lastSequence:
+                          description: Sequence of the last message that the survivor has applied.
+                          minimum: 0.0
+                          type: integer
+                        lastTime:
+                          description: When that message was stored.
+                          format: date-time
+                          type: string
+                        name:
+                          default: ''
+                          description: Name of the stream on the brokers.
+                          type: string
+                      type: object
+                    type: array
+                  phase:
+                    default: AwaitingApproval
+                    description: How far the recovery is.
+                    enum:
+                    - AwaitingApproval
+                    - Fencing
+                    - Rebuilding
+                    - Replicating
+                    - Completed
+                    type: string
+                  survivor:
+                    default: ''
+                    description: The broker whose volume the cluster is rebuilt from.
+                    type: string
                 type: object
               replicas:
                 default: 0

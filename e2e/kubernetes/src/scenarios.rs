@@ -17,6 +17,7 @@ mod placement;
 mod platform;
 mod plugin;
 mod pools;
+mod quorum_loss;
 mod refusals;
 mod release;
 mod repairs;
@@ -120,6 +121,9 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("restart and rebalance", |world| {
         Box::pin(platform::restart_and_rebalance(world))
+    }),
+    shown("quorum lost", |world| {
+        Box::pin(quorum_loss::recovered(world))
     }),
     shown("backups and a lost namespace", |world| {
         Box::pin(backups::namespace_lost(world))

@@ -5,6 +5,7 @@ mod links;
 mod mqtt;
 mod pods;
 mod quota;
+mod recovery;
 mod settings;
 mod status;
 mod tls;
@@ -26,6 +27,7 @@ pub use pods::{
     Retention, Storage, VolumeRetention,
 };
 pub use quota::NamespaceQuota;
+pub use recovery::{RecoveryPhase, RecoveryStatus, RecoveryStream};
 pub use settings::{
     Archive, Cipher, ClientListener, Encryption, JetStream, JetStreamCeilings, Limits, Listeners,
     LogLevel, RouteListener, ServerTags, WebSocketListener,

@@ -10,7 +10,7 @@
 //! 5. `apply`: makes the Kubernetes API hold them;
 //! 6. `fleet`, `config_sync`, `roll`, `volumes`: what running servers need next; pure; `act` does it; `upkeep` adds
 //!    restarts on request, spreading over nodes and rebalancing;
-//! 7. `status`: conditions out of all that.
+//! 7. `status`, `recovery`: conditions out of all that, and the next step of a forced recovery.
 
 mod act;
 pub(crate) mod apply;
@@ -33,6 +33,7 @@ mod observe;
 mod overrides;
 mod quantity;
 mod rebalance;
+mod recovery;
 mod roll;
 mod route_tls;
 mod scale;
@@ -72,7 +73,7 @@ use act::Acts;
 use catching_up::CatchingUp;
 use config_sync::Sync;
 use dereference::Found;
-use fleet::Server;
+use fleet::{PodState, Server};
 use observe::Observed;
 use roll::{Decision, Rules};
 use scale::Plan;
@@ -339,8 +340,11 @@ impl Pass<'_> {
             now: self.now,
         })?;
         let mut built = build::build(valid, &plan.sizes, &route_tls);
-        if catching_up.is_any() {
+        if catching_up.is_any() || valid.recovery.is_active() {
             built.objects.forbid_disruption();
+        }
+        if self.is_without_quorum(&observed) {
+            built.objects.serve_from_unready_brokers();
         }
         let client = &self.context.client;
         let was_settled = status::is_settled(self.cluster);
@@ -372,9 +376,18 @@ impl Pass<'_> {
                 &acts,
                 &servers,
                 &built.config_hashes,
-                route_tls.is_cutover(),
+                route_tls.is_cutover() || valid.recovery.is_rebuilding(),
             )
             .await?;
+        for server in &servers {
+            let is_unreloaded = unreloaded.contains(&server.name);
+            if valid
+                .recovery
+                .needs_restart(server, is_unreloaded, &observed.quorum)
+            {
+                acts.restart(server).await?;
+            }
+        }
         let roll = self.roll(&acts, &servers, &unreloaded, &plan).await?;
         let (growing, not_growing) = self.tend_volumes(&acts, &plan, &observed).await?;
         let situation = Situation {
@@ -407,6 +420,20 @@ impl Pass<'_> {
         };
         report(self.cluster, self.context, status).await?;
         Ok(Action::requeue(wait))
+    }
+
+    /// Whether a cluster that once had a quorum has none. An election with ready brokers does not count.
+    fn is_without_quorum(&self, observed: &Observed) -> bool {
+        let recovery = &self.valid.recovery;
+        let mut pods = self.found.pods.values();
+        let is_leaderless = observed.meta_leader.is_none() && !observed.quorum.is_empty();
+        let is_unserved = match recovery.cluster_id {
+            Some(_) if is_leaderless => {
+                recovery.is_offered() || !pods.any(|pod| fleet::state(pod) == PodState::Ready)
+            }
+            _ => false,
+        };
+        is_unserved || recovery.is_rebuilding()
     }
 
     /// Deletes and grows volumes, and says whom they belong to. Which ones grow, and why others do not.

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::LinkStatus;
+use super::{LinkStatus, RecoveryStatus};
 use crate::{Quantity, quantity};
 
 /// Clients can use it: most servers are ready, and the cluster has a leader.
@@ -54,6 +54,15 @@ pub struct ClusterStatus {
     /// The broker that is the JetStream meta leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub meta_leader: Option<String>,
+    /// ID of the JetStream cluster that the volumes belong to. A forced recovery changes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
+    /// IDs of the clusters that forced recoveries replaced. A volume of one of them joins as an empty one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fenced_cluster_ids: Vec<String>,
+    /// The latest forced recovery. It is offered once the quorum is permanently lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<RecoveryStatus>,
     /// Status of each broker.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]

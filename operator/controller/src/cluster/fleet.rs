@@ -121,7 +121,7 @@ pub fn assess(
         .collect()
 }
 
-fn state(pod: &Pod) -> PodState {
+pub fn state(pod: &Pod) -> PodState {
     if pod.metadata.deletion_timestamp.is_some() {
         return PodState::Stopping;
     }

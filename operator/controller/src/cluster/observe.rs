@@ -10,6 +10,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
 
 use super::certificates::Listener;
+use super::recovery::{LISTED_STREAMS_MAX, Reports};
 use super::{names, pages};
 
 /// What was heard.
@@ -24,6 +25,8 @@ pub struct Observed {
     pub meta_leader: Option<String>,
     /// Servers that the cluster counts on and that are away.
     pub offline: Vec<String>,
+    /// Each server's own view of the quorum. Brokers of the first release have none.
+    pub quorum: Reports,
 }
 
 /// What one server says about itself.
@@ -191,6 +194,7 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
             break;
         }
     }
+    observed.check_quorum(&addresses).await;
     let address_of = |server: &String| {
         let address = addresses.get(server).copied();
         address.filter(|_| observed.servers.contains_key(server))
@@ -261,6 +265,26 @@ async fn reliance(server: &str, asked: &[IpAddr]) -> Option<Result<Reliance, Str
 }
 
 impl Observed {
+    /// Forgets a leader that hears no majority: it still calls itself the leader on other pages.
+    async fn check_quorum(&mut self, addresses: &BTreeMap<&String, IpAddr>) {
+        let path = &format!("/quorumz?streams={LISTED_STREAMS_MAX}");
+        let answering = addresses
+            .iter()
+            .filter(|(server, _)| self.servers.contains_key(**server));
+        let asked = answering.map(|(server, address)| async move {
+            let report = pages::read(*address, PORT, path, 200).await.ok()?;
+            Some(((*server).clone(), report))
+        });
+        self.quorum = join_all(asked).await.into_iter().flatten().collect();
+        let claimed = self
+            .meta_leader
+            .as_ref()
+            .and_then(|leader| self.quorum.get(leader));
+        if claimed.is_some_and(|report| !report.leads) {
+            self.meta_leader = None;
+        }
+    }
+
     /// Asks for the meta group's leader, and for all its servers, which only the leader knows. Whether
     /// they are known now.
     async fn hear_of_meta_group(&mut self, address: IpAddr) -> bool {

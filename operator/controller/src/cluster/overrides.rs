@@ -156,6 +156,11 @@ const DECIDED: &[Decided] = &[
         },
     ),
     (
+        "jetstream.recovery",
+        "the operator runs forced recoveries; approve the one that status.recovery offers",
+        |options| format!("{:?}", options.jetstream.recovery),
+    ),
+    (
         "jetstream.store_dir",
         "streams are stored on the brokers' volumes; remove it, or use storage",
         |options| {

@@ -96,6 +96,12 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
     let brokers = situation.servers.iter().map(|server| server.name.as_str());
     let links = state::assess(valid, &brokers.collect::<Vec<_>>(), situation.observed);
     claims.extend(state::condition(&links));
+    let reports = &situation.observed.quorum;
+    let recovery = valid.recovery.clone();
+    let recovery = recovery.next(cluster, situation.servers, reports, now);
+    if !valid.spec.hibernated {
+        recovery.correct(&mut claims);
+    }
     ClusterStatus {
         observed_generation: cluster.metadata.generation,
         conditions: conditions::merge(&before.conditions, claims, cluster.metadata.generation, now),
@@ -105,6 +111,9 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         selector: selector(&valid.name),
         image: valid.image.clone(),
         meta_leader: situation.observed.meta_leader.clone(),
+        cluster_id: recovery.cluster_id,
+        fenced_cluster_ids: recovery.fenced,
+        recovery: recovery.recovery,
         members: members::members(&before.members, situation),
         endpoints: Some(endpoints::endpoints(valid, situation.applied)),
         links: links.iter().map(state::Link::status).collect(),

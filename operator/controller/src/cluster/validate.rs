@@ -49,6 +49,8 @@ pub struct ValidCluster {
     pub spec: ClusterSpec,
     /// Where clients were told to connect when the status was written last.
     pub endpoints: Endpoints,
+    /// The forced recovery, as the status has stored it.
+    pub recovery: super::recovery::State,
     /// Labels of each server's node.
     pub node_labels: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -209,6 +211,7 @@ pub fn validate(
         endpoints: status
             .and_then(|status| status.endpoints.clone())
             .unwrap_or_default(),
+        recovery: super::recovery::State::of(status),
         node_labels: found.labels_by_server(),
         name,
     };

@@ -180,7 +180,7 @@ fn write(
     write_mqtt(out, cluster, &mut more)?;
     links::write_leafnodes(out, cluster, &mut more)?;
     links::write_gateway(out, cluster, &host, &mut more)?;
-    write_jetstream(out, cluster, pool, &mut more)?;
+    write_jetstream(out, cluster, pool, server, &mut more)?;
     writeln!(out, "cluster {{")?;
     writeln!(out, "  name: {}", quoted(&cluster.name))?;
     writeln!(out, "  listen: \"0.0.0.0:{}\"", names::CLUSTER_PORT)?;
@@ -325,6 +325,7 @@ fn write_jetstream(
     out: &mut String,
     cluster: &ValidCluster,
     pool: &ValidPool,
+    server: &str,
     more: &mut Overrides,
 ) -> fmt::Result {
     let jetstream = &cluster.spec.jetstream;
@@ -349,6 +350,7 @@ fn write_jetstream(
     }
     write_encryption(out, cluster)?;
     write_archive(out, cluster)?;
+    write_more(out, "  ", Vec::from_iter(cluster.recovery.config(server)))?;
     let more_limits = more.take(&["jetstream", "limits"]);
     if jetstream.limits.is_some() || !more_limits.is_empty() {
         let ceilings = jetstream.limits.clone().unwrap_or_default();

@@ -7,7 +7,21 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::super::names;
 use super::super::validate::ValidCluster;
-use super::metadata;
+use super::{Objects, metadata};
+
+impl Objects {
+    /// Without a meta leader no broker is ready, but all of them still serve core NATS.
+    pub fn serve_from_unready_brokers(&mut self) {
+        let others = [&mut self.websocket_service, &mut self.leafnode_service];
+        let services = others
+            .into_iter()
+            .flatten()
+            .chain([&mut self.client_service]);
+        for spec in services.filter_map(|service| service.spec.as_mut()) {
+            spec.publish_not_ready_addresses = Some(true);
+        }
+    }
+}
 
 /// Leads clients to any server that is ready.
 pub fn client(cluster: &ValidCluster) -> Service {

@@ -30,6 +30,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         name: "shop".into(),
         namespace: "default".into(),
         owner: Default::default(),
+        recovery: Default::default(),
         image: String::new(),
         pools: vec![pool],
         bootstrap: reconcile::Bootstrap {

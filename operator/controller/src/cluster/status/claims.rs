@@ -172,8 +172,9 @@ fn quorum(situation: &Situation<'_>) -> Claim {
             Claim::new(QUORUM_HEALTHY, true, "Leader", message)
         }
         None => {
-            let message =
-                "no meta leader: quorum requires a majority of the brokers to reach each other";
+            let message = "no meta leader: quorum requires a majority of the brokers to reach each other; if the \
+                 volumes of the missing brokers are gone for good, delete their PVCs and pods to be offered a \
+                 forced recovery";
             Claim::new(QUORUM_HEALTHY, false, "NoLeader", message)
         }
     }

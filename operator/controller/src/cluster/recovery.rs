@@ -1,0 +1,328 @@
+//! Forced recovery after a permanent loss of quorum. Pure.
+//!
+//! All progress is in the status. The brokers' configuration follows the status that is stored, never the one
+//! being computed, so an operator that is killed at any point resumes with the same steps.
+
+mod conditions;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::APPROVE_ANNOTATION;
+use api::cluster::{Cluster, ClusterStatus, RecoveryPhase, RecoveryStatus, RecoveryStream};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+use serde::Deserialize;
+
+use super::apply::hash;
+use super::conditions::whole_seconds;
+use super::fleet::{ConfigState, Server};
+
+/// Streams of each kind that the status lists.
+pub const LISTED_STREAMS_MAX: usize = 100;
+/// Hex digits that tell the approvals of one Cluster apart.
+const APPROVAL_DIGITS: usize = 8;
+
+/// One broker's page `quorumz`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// Its store's node ID. Empty while JetStream is off.
+    pub peer: String,
+    pub cluster_id: String,
+    pub fenced: Vec<String>,
+    /// It is the meta leader and hears a majority.
+    pub leads: bool,
+    pub meta_index: u64,
+    pub members: Vec<Member>,
+    pub under_replicated: u32,
+    pub held_count: u32,
+    pub missing_count: u32,
+    pub held: Vec<Stream>,
+    pub missing: Vec<Stream>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(default)]
+pub struct Member {
+    pub name: String,
+    pub peer: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Stream {
+    pub account: String,
+    pub name: String,
+    pub last_seq: Option<u64>,
+    pub last_ts: Option<String>,
+}
+
+/// By the broker's name.
+pub type Reports = BTreeMap<String, Report>;
+
+/// The part of the status that drives a recovery.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct State {
+    pub cluster_id: Option<String>,
+    pub fenced: Vec<String>,
+    pub recovery: Option<RecoveryStatus>,
+}
+
+impl State {
+    pub fn of(status: Option<&ClusterStatus>) -> State {
+        status.map_or_else(State::default, |status| State {
+            cluster_id: status.cluster_id.clone(),
+            fenced: status.fenced_cluster_ids.clone(),
+            recovery: status.recovery.clone(),
+        })
+    }
+
+    fn phase(&self) -> Option<RecoveryPhase> {
+        self.recovery.as_ref().map(|recovery| recovery.phase)
+    }
+
+    pub fn is_offered(&self) -> bool {
+        self.phase() == Some(RecoveryPhase::AwaitingApproval)
+    }
+
+    /// Whether the brokers must get their configuration at once, whatever their health.
+    pub fn is_rebuilding(&self) -> bool {
+        matches!(
+            self.phase(),
+            Some(RecoveryPhase::Fencing | RecoveryPhase::Rebuilding)
+        )
+    }
+
+    /// Whether streams may have only the survivor's replica.
+    pub fn is_active(&self) -> bool {
+        self.is_rebuilding() || self.phase() == Some(RecoveryPhase::Replicating)
+    }
+
+    /// The `recovery` block of a broker's configuration. The survivor gets it last: while its JetStream restarts,
+    /// empty brokers without the block would bootstrap a cluster of their own.
+    pub fn config(&self, server: &str) -> Option<String> {
+        let fenced = serde_json::json!(self.fenced);
+        match self.recovery.as_ref().filter(|_| self.is_rebuilding()) {
+            Some(recovery)
+                if recovery.phase == RecoveryPhase::Rebuilding || recovery.survivor != server =>
+            {
+                let (id, survivor) = (&recovery.cluster_id, &recovery.survivor);
+                Some(format!(
+                    "recovery {{ cluster_id: {id:?}, survivor: {survivor:?}, fenced: {fenced} }}"
+                ))
+            }
+            _ => (!self.fenced.is_empty()).then(|| format!("recovery {{ fenced: {fenced} }}")),
+        }
+    }
+
+    /// Whether a reload has failed to do a broker's part: it was refused, or left JetStream off. No quorum is
+    /// left that a restart could break.
+    pub fn needs_restart(&self, server: &Server, is_unreloaded: bool, reports: &Reports) -> bool {
+        let is_off = reports
+            .get(&server.name)
+            .is_some_and(|report| !report.has_store());
+        self.is_rebuilding() && (is_unreloaded || is_off && server.config == ConfigState::Current)
+    }
+
+    /// The state after what the brokers report now.
+    pub fn next(
+        mut self,
+        cluster: &Cluster,
+        servers: &[Server],
+        reports: &Reports,
+        now: Timestamp,
+    ) -> State {
+        if self.is_rebuilding() {
+            return self.rebuild(servers, reports);
+        }
+        self.follow_cluster_id(servers, reports);
+        let Some(id) = &self.cluster_id else {
+            return self;
+        };
+        if let Some(mut offer) = offer(id, reports) {
+            if is_approved(cluster, &offer.approval) {
+                offer.phase = RecoveryPhase::Fencing;
+            }
+            self.recovery = Some(offer);
+            return self;
+        }
+        let leader = leader_of(id, reports);
+        match &mut self.recovery {
+            // The offer stands while the survivor restarts.
+            Some(offer)
+                if offer.phase == RecoveryPhase::AwaitingApproval
+                    && (leader.is_some() || offer.cluster_id != *id) =>
+            {
+                self.recovery = None;
+            }
+            Some(recovery)
+                if recovery.phase == RecoveryPhase::Replicating
+                    && leader.is_some_and(|leader| is_replicated(leader, servers)) =>
+            {
+                recovery.phase = RecoveryPhase::Completed;
+                recovery.completion_time = Some(Time(now));
+            }
+            _ => {}
+        }
+        self
+    }
+
+    /// Another cluster takes the place of the known one only once no volume of that is left.
+    fn follow_cluster_id(&mut self, servers: &[Server], reports: &Reports) {
+        let Some(leader) = reports.values().find(|report| report.leads) else {
+            return;
+        };
+        let is_gone = |id: &String| {
+            leader.fenced.contains(id)
+                || servers.iter().all(|server| {
+                    let report = reports.get(&server.name);
+                    report.is_some_and(|report| report.has_store() && report.cluster_id != *id)
+                })
+        };
+        if self.cluster_id.as_ref().is_none_or(is_gone) {
+            self.cluster_id = Some(leader.cluster_id.clone());
+        }
+        if self.cluster_id.as_ref() == Some(&leader.cluster_id) {
+            self.fence(&leader.fenced);
+        }
+    }
+
+    fn rebuild(mut self, servers: &[Server], reports: &Reports) -> State {
+        let Some(mut recovery) = self.recovery.take() else {
+            return self;
+        };
+        let old = recovery.cluster_id.clone();
+        let successor = reports.values().find(|report| report.fenced.contains(&old));
+        let survivor = reports
+            .get(&recovery.survivor)
+            .filter(|report| report.has_store());
+        let is_survivor_lost = survivor
+            .is_some_and(|report| report.cluster_id != old && !report.fenced.contains(&old));
+        let answers = |server: &Server| reports.get(&server.name).is_some_and(Report::has_store);
+        if is_survivor_lost && successor.is_none() && servers.iter().all(answers) {
+            // Nothing is left to rebuild from, so the brokers may bootstrap again.
+            return self;
+        }
+        // Empty brokers may have bootstrapped a cluster before they got the configuration.
+        let rivals = reports.values().filter(|report| {
+            !["", &old].contains(&report.cluster_id.as_str()) && !report.fenced.contains(&old)
+        });
+        let rivals: Vec<String> = rivals.map(|report| report.cluster_id.clone()).collect();
+        self.fence(&rivals);
+        // A broker that is down reads the configuration when it starts.
+        let is_fenced = |server: &Server| {
+            server.name == recovery.survivor
+                || matches!(server.config, ConfigState::Current | ConfigState::Unknown)
+        };
+        if let Some(successor) = successor {
+            self.cluster_id = Some(successor.cluster_id.clone());
+            self.fence(&successor.fenced);
+            let leader = leader_of(&successor.cluster_id, reports);
+            recovery.phase = match leader {
+                Some(leader) if leader.members.len() * 2 > servers.len() => {
+                    RecoveryPhase::Replicating
+                }
+                _ => RecoveryPhase::Rebuilding,
+            };
+        } else if survivor.is_some() && servers.iter().all(is_fenced) {
+            recovery.phase = RecoveryPhase::Rebuilding;
+        }
+        self.recovery = Some(recovery);
+        self
+    }
+
+    fn fence(&mut self, ids: &[String]) {
+        let all: BTreeSet<String> = self.fenced.iter().chain(ids).cloned().collect();
+        self.fenced = all.into_iter().collect();
+    }
+}
+
+impl Report {
+    fn has_store(&self) -> bool {
+        !self.peer.is_empty()
+    }
+}
+
+fn leader_of<'a>(id: &str, reports: &'a Reports) -> Option<&'a Report> {
+    let mut reports = reports.values();
+    reports.find(|report| report.leads && report.cluster_id == id)
+}
+
+fn is_replicated(leader: &Report, servers: &[Server]) -> bool {
+    let has_joined = |server: &Server| {
+        let mut members = leader.members.iter();
+        members.any(|member| member.name == server.name)
+    };
+    leader.under_replicated == 0 && servers.iter().all(has_joined)
+}
+
+/// A recovery is offered only if the quorum could not return even with every broker that is silent. A volume
+/// counts as lost when its broker runs with another store.
+fn offer(id: &str, reports: &Reports) -> Option<RecoveryStatus> {
+    if leader_of(id, reports).is_some() {
+        return None;
+    }
+    let survivors = reports.iter().filter(|(_, report)| {
+        let mut members = report.members.iter();
+        report.cluster_id == id && members.any(|member| member.peer == report.peer)
+    });
+    let (_, newest) = survivors
+        .clone()
+        .max_by_key(|(_, report)| report.meta_index)?;
+    let lost = newest.members.iter().filter(|member| {
+        let report = reports.get(&member.name);
+        report.is_some_and(|report| report.has_store() && report.peer != member.peer)
+    });
+    let lost: BTreeSet<&Member> = lost.collect();
+    if (newest.members.len() - lost.len()) * 2 > newest.members.len() {
+        return None;
+    }
+    let (name, survivor) = survivors.max_by_key(|(_, report)| {
+        let messages = report.held.iter().filter_map(|stream| stream.last_seq);
+        let messages: u128 = messages.map(u128::from).sum();
+        (report.held_count, report.meta_index, messages)
+    })?;
+    let displaced = reports
+        .iter()
+        .filter(|(other, report)| *other != name && report.held_count > 0);
+    let displaced: Vec<String> = displaced.map(|(other, _)| other.clone()).collect();
+    let mut approval = hash(&(id, &survivor.peer, survivor.missing_count, &displaced));
+    approval.truncate(APPROVAL_DIGITS);
+    let mut lost_brokers: Vec<String> = lost.iter().map(|member| member.name.clone()).collect();
+    lost_brokers.dedup();
+    Some(RecoveryStatus {
+        phase: RecoveryPhase::AwaitingApproval,
+        approval: format!("recover-{approval}"),
+        cluster_id: id.to_owned(),
+        survivor: name.clone(),
+        lost_brokers,
+        displaced_brokers: displaced,
+        kept_stream_count: survivor.held_count,
+        kept_streams: survivor.held.iter().map(listed).collect(),
+        lost_stream_count: survivor.missing_count,
+        lost_streams: survivor.missing.iter().map(listed).collect(),
+        completion_time: None,
+    })
+}
+
+fn listed(stream: &Stream) -> RecoveryStream {
+    let time = stream
+        .last_ts
+        .as_ref()
+        .filter(|_| stream.last_seq > Some(0));
+    let time = time.and_then(|time| time.parse().ok());
+    RecoveryStream {
+        account: stream.account.clone(),
+        name: stream.name.clone(),
+        last_sequence: stream.last_seq,
+        last_time: time.map(|time| Time(whole_seconds(time))),
+    }
+}
+
+fn is_approved(cluster: &Cluster, approval: &str) -> bool {
+    let given = cluster.annotations().get(APPROVE_ANNOTATION);
+    given.is_some_and(|given| given.split([',', ' ']).any(|name| name == approval))
+}

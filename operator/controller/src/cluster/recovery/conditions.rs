@@ -1,0 +1,90 @@
+//! What the conditions say during a recovery. Pure.
+
+use api::APPROVE_ANNOTATION;
+use api::cluster::{AVAILABLE, QUORUM_HEALTHY, RecoveryPhase, RecoveryStatus, SAFE_TO_RESTART};
+use api::status::{READY, RECONCILING, STALLED};
+
+use super::State;
+use crate::cluster::conditions::Claim;
+
+const QUORUM_LOST: &str = "QuorumLost";
+const RECOVERING: &str = "Recovering";
+/// Lost streams that a message names.
+const NAMED_MAX: usize = 5;
+
+impl State {
+    /// Replaces the conditions that would otherwise tell people to wait.
+    pub fn correct(&self, claims: &mut [Claim]) {
+        let Some(recovery) = &self.recovery else {
+            return;
+        };
+        let survivor = &recovery.survivor;
+        let (reason, message) = match recovery.phase {
+            RecoveryPhase::AwaitingApproval => (QUORUM_LOST, offer(recovery)),
+            RecoveryPhase::Fencing => (
+                RECOVERING,
+                format!("forced recovery: fencing all brokers except {survivor}"),
+            ),
+            RecoveryPhase::Rebuilding => (
+                RECOVERING,
+                format!(
+                    "forced recovery: rebuilding the cluster from the volume of broker {survivor}, and waiting \
+                     for the other brokers to join"
+                ),
+            ),
+            RecoveryPhase::Replicating => (
+                RECOVERING,
+                format!(
+                    "forced recovery: copying streams from broker {survivor} until all brokers have joined and \
+                     every stream has all its replicas"
+                ),
+            ),
+            RecoveryPhase::Completed => return,
+        };
+        let is_waiting = recovery.phase == RecoveryPhase::AwaitingApproval;
+        let has_no_quorum = recovery.phase != RecoveryPhase::Replicating;
+        let is_stalled = |claim: &Claim| claim.type_ == STALLED && claim.holds == Some(true);
+        let is_stalled = is_waiting || claims.iter().any(is_stalled);
+        for claim in claims {
+            let holds = match claim.type_ {
+                READY | SAFE_TO_RESTART => false,
+                RECONCILING => !is_stalled,
+                STALLED if is_waiting => true,
+                AVAILABLE | QUORUM_HEALTHY if has_no_quorum => false,
+                _ => continue,
+            };
+            *claim = Claim::new(claim.type_, holds, reason, message.clone());
+        }
+    }
+}
+
+fn offer(recovery: &RecoveryStatus) -> String {
+    let RecoveryStatus {
+        survivor,
+        approval,
+        kept_stream_count: kept,
+        ..
+    } = recovery;
+    let names = recovery.lost_streams.iter().take(NAMED_MAX);
+    let names: Vec<&str> = names.map(|stream| stream.name.as_str()).collect();
+    let lost = match recovery.lost_stream_count as usize {
+        0 => String::new(),
+        count => {
+            let more = if count > names.len() { ", ..." } else { "" };
+            let names = names.join(", ");
+            format!(
+                " It removes {count} stream(s) that {survivor} has no replica of ({names}{more})."
+            )
+        }
+    };
+    let displaced = match recovery.displaced_brokers.join(", ") {
+        brokers if brokers.is_empty() => brokers,
+        brokers => format!(" It moves the stores of {brokers} aside."),
+    };
+    format!(
+        "quorum is permanently lost with the volumes of {}. A forced recovery keeps {kept} stream(s) from broker \
+         {survivor}, without messages that had not reached it; see status.recovery.{lost}{displaced} Restore the \
+         volumes, or approve the recovery with the annotation {APPROVE_ANNOTATION}: {approval}",
+        recovery.lost_brokers.join(", ")
+    )
+}

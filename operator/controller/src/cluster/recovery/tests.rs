@@ -1,0 +1,240 @@
+use super::*;
+use crate::cluster::conditions::Claim;
+
+const OLD: &str = "00000000000000aa";
+const NEW: &str = "00000000000000bb";
+const RIVAL: &str = "00000000000000cc";
+
+struct World {
+    cluster: Cluster,
+    servers: Vec<Server>,
+    reports: Reports,
+    state: State,
+}
+
+fn name(broker: usize) -> String {
+    format!("main-{broker}")
+}
+
+/// The store of a broker in a cluster whose members are the first `size` brokers.
+fn member_of(id: &str, broker: usize, size: usize) -> Report {
+    let member = |broker| Member {
+        name: name(broker),
+        peer: format!("{id}-{broker}"),
+    };
+    Report {
+        peer: member(broker).peer,
+        cluster_id: id.to_owned(),
+        fenced: (id == NEW).then(|| OLD.to_owned()).into_iter().collect(),
+        members: (0..size).map(member).collect(),
+        held_count: 2,
+        ..Report::default()
+    }
+}
+
+impl World {
+    /// A cluster that was healthy, and has just lost its leader.
+    fn new(size: usize) -> World {
+        let server = |broker| Server {
+            name: name(broker),
+            config: ConfigState::Current,
+            ..Server::default()
+        };
+        let mut world = World {
+            cluster: Cluster::new("main", Default::default()),
+            servers: (0..size).map(server).collect(),
+            reports: (0..size)
+                .map(|b| (name(b), member_of(OLD, b, size)))
+                .collect(),
+            state: State::default(),
+        };
+        world.report(0).leads = true;
+        assert_eq!(world.pass(), None);
+        world.report(0).leads = false;
+        world
+    }
+
+    fn report(&mut self, broker: usize) -> &mut Report {
+        self.reports.entry(name(broker)).or_default()
+    }
+
+    fn wipe(&mut self, brokers: &[usize]) {
+        for broker in brokers {
+            *self.report(*broker) = Report {
+                peer: format!("empty-{broker}"),
+                ..Report::default()
+            };
+        }
+    }
+
+    /// Each pass starts from the stored status alone, as after a restart of the operator.
+    fn pass(&mut self) -> Option<RecoveryPhase> {
+        let state = self.state.clone();
+        self.state = state.next(
+            &self.cluster,
+            &self.servers,
+            &self.reports,
+            Timestamp::UNIX_EPOCH,
+        );
+        self.state.phase()
+    }
+
+    fn offer(&self) -> &RecoveryStatus {
+        self.state.recovery.as_ref().expect("a recovery is offered")
+    }
+
+    fn annotate(&mut self, approval: String) {
+        let annotations = self.cluster.annotations_mut();
+        annotations.insert(APPROVE_ANNOTATION.to_owned(), approval);
+    }
+
+    fn approve(&mut self) {
+        assert_eq!(self.pass(), Some(RecoveryPhase::AwaitingApproval));
+        self.annotate(self.offer().approval.clone());
+        assert_eq!(self.pass(), Some(RecoveryPhase::Fencing));
+    }
+}
+
+#[test]
+fn a_recovery_is_offered_only_when_the_quorum_cannot_return() {
+    let mut world = World::new(3);
+    world.wipe(&[2]);
+    world.reports.remove(&name(1));
+    assert_eq!(world.pass(), None);
+    // JetStream is off there, so nothing is known of its volume.
+    *world.report(1) = Report::default();
+    assert_eq!(world.pass(), None);
+    world.wipe(&[1]);
+    assert_eq!(world.pass(), Some(RecoveryPhase::AwaitingApproval));
+    assert_eq!(world.offer().lost_brokers, ["main-1", "main-2"]);
+    assert_eq!(world.state.config("main-1"), None);
+
+    *world.report(1) = member_of(OLD, 1, 3);
+    world.report(1).leads = true;
+    assert_eq!(world.pass(), None);
+}
+
+#[test]
+fn the_conditions_say_what_is_lost_and_how_to_go_on() {
+    let mut world = World::new(3);
+    world.wipe(&[1, 2]);
+    world.report(0).missing_count = 1;
+    world.report(0).missing = vec![Stream {
+        name: "SINGLE".to_owned(),
+        ..Stream::default()
+    }];
+    world.pass();
+    let types = ["QuorumHealthy", "Stalled", "Reconciling"];
+    let mut claims = types.map(|type_| Claim::new(type_, type_ != "Stalled", "Before", ""));
+    world.state.correct(&mut claims);
+    let said = claims
+        .each_ref()
+        .map(|claim| (claim.holds == Some(true), claim.reason));
+    assert_eq!(
+        said,
+        [false, true, false].map(|holds| (holds, "QuorumLost"))
+    );
+    let message = &claims[1].message;
+    assert!(message.contains("(SINGLE)") && message.ends_with(&world.offer().approval));
+}
+
+#[test]
+fn an_approved_recovery_runs_to_full_replication_once() {
+    let mut world = World::new(3);
+    world.wipe(&[1, 2]);
+    world.annotate("recover-00000000".to_owned());
+    world.approve();
+    assert_eq!(world.state.config("main-0"), None);
+    let block = format!("recovery {{ cluster_id: {OLD:?}, survivor: \"main-0\", fenced: [] }}");
+    assert_eq!(world.state.config("main-1").as_ref(), Some(&block));
+
+    world.servers[2].config = ConfigState::Stale { asked: None };
+    assert_eq!(world.pass(), Some(RecoveryPhase::Fencing));
+    world.servers[2].config = ConfigState::Current;
+    assert_eq!(world.pass(), Some(RecoveryPhase::Rebuilding));
+    assert_eq!(world.state.config("main-0"), Some(block));
+
+    for (size, short, phase) in [
+        (1, 2, RecoveryPhase::Rebuilding),
+        (2, 0, RecoveryPhase::Replicating),
+        (3, 1, RecoveryPhase::Replicating),
+        (3, 0, RecoveryPhase::Completed),
+    ] {
+        world
+            .reports
+            .extend((0..size).map(|b| (name(b), member_of(NEW, b, size))));
+        world.report(0).leads = true;
+        world.report(0).under_replicated = short;
+        assert_eq!(world.pass(), Some(phase));
+    }
+    assert_eq!(world.state.cluster_id.as_deref(), Some(NEW));
+    let fence = format!("recovery {{ fenced: [{OLD:?}] }}");
+    assert_eq!(world.state.config("main-0"), Some(fence));
+
+    // The annotation is still there.
+    world.report(0).leads = false;
+    world.wipe(&[1, 2]);
+    assert_eq!(world.pass(), Some(RecoveryPhase::AwaitingApproval));
+}
+
+#[test]
+fn an_empty_cluster_beside_the_survivor_is_fenced_or_adopted() {
+    let split = || {
+        let mut world = World::new(3);
+        world
+            .reports
+            .extend([1, 2].map(|b| (name(b), member_of(RIVAL, b, 3))));
+        world.report(1).leads = true;
+        world
+    };
+    let mut world = split();
+    world.approve();
+    assert_eq!(world.offer().displaced_brokers, ["main-1", "main-2"]);
+    world.pass();
+    assert_eq!(world.state.fenced, [RIVAL]);
+
+    let mut world = split();
+    assert_eq!(world.pass(), Some(RecoveryPhase::AwaitingApproval));
+    world.wipe(&[0]);
+    assert_eq!(world.pass(), None);
+    assert_eq!(world.state.cluster_id.as_deref(), Some(RIVAL));
+}
+
+#[test]
+fn the_survivor_with_most_streams_is_chosen() {
+    let mut world = World::new(5);
+    world.wipe(&[0, 1, 2]);
+    world.report(3).held_count = 3;
+    world.pass();
+    assert_eq!(world.offer().survivor, "main-3");
+    assert_eq!(world.offer().displaced_brokers, ["main-4"]);
+}
+
+#[test]
+fn losing_the_survivor_ends_the_recovery() {
+    let mut world = World::new(3);
+    world.wipe(&[1, 2]);
+    world.approve();
+    world.wipe(&[0]);
+    assert_eq!(world.pass(), None);
+    assert_eq!(world.state.config("main-1"), None);
+}
+
+#[test]
+fn a_broker_whose_reload_fails_is_restarted_only_after_the_approval() {
+    let mut world = World::new(3);
+    world.wipe(&[1, 2]);
+    let restarts = |world: &World, is_unreloaded| {
+        let state = &world.state;
+        state.needs_restart(&world.servers[0], is_unreloaded, &world.reports)
+    };
+    world.pass();
+    assert!(!restarts(&world, true));
+    world.approve();
+    assert!(restarts(&world, true) && !restarts(&world, false));
+    *world.report(0) = Report::default();
+    assert!(restarts(&world, false));
+    // JetStream is also off while the reload rebuilds the store.
+    world.servers[0].config = ConfigState::Stale { asked: None };
+    assert!(!restarts(&world, false));
+}
