@@ -10,6 +10,7 @@ pub(crate) mod backup;
 mod backups;
 mod changes;
 mod consumers;
+mod dead_letters;
 pub(crate) mod departures;
 pub(crate) mod federated;
 mod leaders;

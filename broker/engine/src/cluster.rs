@@ -4,6 +4,7 @@
 pub(crate) mod accounts;
 pub(crate) mod advisory;
 pub(crate) mod candidates;
+pub(crate) mod dead_letters;
 mod desired;
 pub(crate) mod info;
 mod leaderless;

@@ -10,6 +10,7 @@ mod checkpoints;
 mod clocks;
 mod company;
 mod copied;
+mod dead_letters;
 mod federation;
 mod formation;
 mod housekeeping;
@@ -161,6 +162,13 @@ impl Engine {
         from: NodeId,
         question: Bytes,
     ) -> Result<Bytes, UnsupportedRpc> {
+        if question.first() == Some(&dead_letters::target::REQUEST_KIND) {
+            let request = dead_letters::target::Request::decode(question);
+            let receipt = dead_letters::target::store(self, request.map_err(UnsupportedRpc::new)?);
+            return Ok(serde_json::to_vec(&receipt.await)
+                .unwrap_or_default()
+                .into());
+        }
         Ok(self.answer_peer(from, Question::decode(&question)?).await)
     }
 

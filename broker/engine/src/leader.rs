@@ -18,6 +18,7 @@ mod remote_pulls;
 mod stream;
 mod subscriptions;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -83,6 +84,17 @@ impl Leadership {
     /// At most so many waiting pull requests of each consumer where they may have changed since the last call.
     pub fn waiting_pulls(&self, most: usize) -> Vec<(String, Vec<crate::peer::Reader>)> {
         crate::blocking::lock(&self.consumers).take_readers(most)
+    }
+
+    /// Waits until consumers have dead letters to copy, and returns their names. Cancel safe.
+    pub(crate) async fn dead_letters(&self) -> BTreeSet<String> {
+        loop {
+            let names = std::mem::take(&mut *self.mailbox.dead_letters.lock());
+            if !names.is_empty() {
+                return names;
+            }
+            self.mailbox.dead_letters_arrived.notified().await;
+        }
     }
 
     /// Returns once clients find the subjects and direct gets that the configuration names now, or after a while if this

@@ -65,6 +65,8 @@ pub enum Action {
     Copy(Copied),
     /// Add ids of stored messages to the duplicate window. Needs feature level 2.
     RememberIds(Vec<MessageId>),
+    /// Store dead letters of another stream's consumer. Needs feature level 2.
+    StoreDeadLetters(DeadLetterBatch),
     /// Remove one message.
     DeleteMsg { seq: u64, no_erase: bool },
     /// Remove messages.
@@ -122,6 +124,17 @@ pub struct Copied {
     pub messages: Vec<CopiedMessage>,
     /// A mirror adds the ids of these messages to its duplicate window. Needs feature level 2.
     pub remembers_ids: bool,
+}
+
+/// Dead letters of one consumer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeadLetterBatch {
+    pub stream: String,
+    pub consumer: String,
+    /// See [`DeadLetters::epoch`](crate::consumer::DeadLetters::epoch).
+    pub epoch: u64,
+    /// The messages to store with their numbers, ascending.
+    pub letters: Vec<(u64, Publish)>,
 }
 
 /// The `Nats-Msg-Id` of a stored message.

@@ -29,9 +29,9 @@ pub use config::{
     ReplayPolicy, StreamFacts, validate_create, validate_update,
 };
 pub use delivery::{Delivery, End, Setup, Step};
-pub use info::{ConsumerInfo, LiveInfo, PriorityGroupState, SequenceInfo};
+pub use info::{ConsumerInfo, DeadLetterInfo, LiveInfo, PriorityGroupState, SequenceInfo};
 pub use progress::{Fact, Progress};
 pub use request::PullRequest;
 pub use source::{MessageSource, StoreSource};
 pub use start::validate_reset;
-pub use state::{Pending, SequencePair, State};
+pub use state::{DeadLetter, DeadLetters, Pending, SequencePair, State};

@@ -13,6 +13,7 @@ pub mod command;
 pub mod config;
 pub mod consumer;
 pub mod copier;
+pub mod dead_letter;
 pub mod decimal;
 pub mod error;
 pub mod fast;

@@ -15,6 +15,7 @@ mod consumer_set;
 mod consumers;
 mod copy;
 mod counter;
+mod dead_letters;
 mod dedupe;
 mod effect;
 mod encoding;
@@ -157,7 +158,9 @@ impl StreamMachine {
                 self.publish_atomically(id, messages, &mut changes, effects)?
             }
             Action::Copy(copied) => self.copy(copied, &mut changes, effects)?,
-            Action::ConsumerProgress(progress) => self.consumer_progress(progress, &mut changes)?,
+            Action::ConsumerProgress(progress) => {
+                self.consumer_progress(progress, &mut changes, effects)?
+            }
             Action::Tick => {}
             action => {
                 let outcome = self.manage(action, &mut changes, effects)?;

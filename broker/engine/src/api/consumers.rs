@@ -18,7 +18,7 @@ use jetstream::level;
 use jetstream::timestamp::Timestamp;
 use wire::headers::Builder;
 
-use super::{Job, Outcome, account};
+use super::{Job, Outcome, account, dead_letters};
 use crate::api::Api;
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
@@ -43,6 +43,9 @@ pub async fn create(
         Ok(body) => body,
         Err(error) => return error.into(),
     };
+    if let Err(error) = dead_letters::check_config(replica, &body.config).await {
+        return error.into();
+    }
     let Some(lock) = ConsumerLock::acquire(replica, &body.config.name).await else {
         return Outcome::Leaderless;
     };
@@ -379,6 +382,9 @@ pub async fn delete(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<
         return ApiError::NOT_EMPTY_REQUEST.into();
     }
     let name = request.consumer.to_owned();
+    if let Err(error) = dead_letters::check_deletion(replica, &name).await {
+        return error.into();
+    }
     match replica.decide(Action::DeleteConsumer { name }).await {
         Ok(Ok(_)) => {
             tell_events(replica);
@@ -552,10 +558,14 @@ pub fn consumer_info(
             Some(info)
         })
     };
-    match replica.leadership() {
+    let mut info = match replica.leadership() {
         Some(leadership) => leadership.with_settled_consumers(replica, |consumers| {
             describe(consumers.inspect(replica, name))
         }),
         None => describe(None),
+    }?;
+    if let Some(dead_letter) = &mut info.dead_letter {
+        cluster.check_dead_letter_route(&replica.key(), dead_letter);
     }
+    Some(info)
 }

@@ -3,7 +3,7 @@
 mod groups;
 
 use jetstream::api::{ClusterInfo, stream::StreamInfo};
-use jetstream::consumer::ConsumerInfo;
+use jetstream::consumer::{ConsumerInfo, DeadLetterInfo};
 
 use crate::Engine;
 use crate::api;
@@ -24,6 +24,8 @@ pub struct ConsumerNumbers {
     pub num_redelivered: u64,
     /// Pull requests that wait for messages.
     pub num_waiting: u64,
+    /// Present if it has a dead-letter stream.
+    pub dead_letter: Option<DeadLetterInfo>,
 }
 
 impl Engine {
@@ -57,6 +59,7 @@ impl Engine {
                     num_ack_pending: consumer.state.pending().len() as u64,
                     num_redelivered: consumer.state.redelivered() as u64,
                     num_waiting: 0,
+                    dead_letter: None,
                 })
                 .collect()
         });
@@ -66,9 +69,17 @@ impl Engine {
                     let info = delivery.live_info();
                     numbers.num_pending = info.num_pending;
                     numbers.num_waiting = info.num_waiting;
+                    numbers.dead_letter = DeadLetterInfo::of(
+                        delivery.config(),
+                        delivery.state(),
+                        info.dead_letter_error,
+                    );
                 }
             }
         });
+        for info in numbers.iter_mut().flat_map(|one| &mut one.dead_letter) {
+            self.check_dead_letter_route(&replica.key(), info);
+        }
         numbers
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use consensus::Role;
 use jetstream::consumer::End;
 
-use super::{changes, mqtt_store, transfer};
+use super::{changes, dead_letters, mqtt_store, transfer};
 use crate::api::backup::restore;
 use crate::api::{self, Api};
 use crate::cluster::Cluster;
@@ -43,6 +43,7 @@ pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
                 biased;
                 () = leader.run() => {}
                 () = mqtt_store::run(&replica, &leadership, role_count) => {}
+                () = dead_letters::run(&api, &replica, &leadership) => {}
                 is_due = transfer::until_suspended(&api, &replica) => is_cut_over_due = is_due,
             }
         };

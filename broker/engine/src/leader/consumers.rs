@@ -1,6 +1,7 @@
 //! The live deliveries of a led stream's consumers.
 
 mod actions;
+mod dead_letters;
 mod inactivity;
 mod pauses;
 mod requests;
@@ -225,6 +226,7 @@ impl Consumers {
                     self.tell_pause(replica, &name, before, &mut out);
                 }
                 ChangeEvent::ConsumerDeleted(name) => self.close(replica, &name, &mut out),
+                ChangeEvent::DeadLettersWaiting(name) => self.copy_dead_letters(name),
                 ChangeEvent::ConfigUpdated => self.config_changes += 1,
                 ChangeEvent::Copied { source, stalled } => self.copied.push((source, stalled)),
                 ChangeEvent::InterestChanged(name) => {
@@ -246,6 +248,9 @@ impl Consumers {
         }) else {
             return;
         };
+        if self.dead_letters_waiting(name) > 0 {
+            self.copy_dead_letters(name.to_owned());
+        }
         self.watch_push_interest(replica, id);
         self.check_push_interest(replica, id, now_ns);
         self.ready.push(id);
@@ -297,6 +302,9 @@ impl Consumers {
         seq: u64,
     ) -> Option<Result<u64, ApiError>> {
         let id = self.wake(name)?;
+        if let Err(error) = self.check_no_dead_letters(name, "reset the consumer") {
+            return Some(Err(error));
+        }
         self.with_source(replica, id, |delivery, source| {
             let start = validate_reset(delivery.config(), delivery.state(), seq, source)?;
             delivery.reset(start, source);

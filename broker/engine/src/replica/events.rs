@@ -1,5 +1,6 @@
 //! What the log changed, as far as live deliveries care.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jetstream::{ApiError, Effect};
@@ -13,6 +14,9 @@ pub struct Mailbox {
     /// Consumers with the sequence at which a purge has the stream begin for them. Filled under the lock of the state.
     pub purges: Mutex<Vec<(String, u64)>>,
     pub wake: Arc<Notify>,
+    /// Consumers whose dead letters are to be copied, and the signal for it.
+    pub dead_letters: Mutex<BTreeSet<String>>,
+    pub dead_letters_arrived: Notify,
 }
 
 impl Mailbox {
@@ -29,6 +33,8 @@ pub enum ChangeEvent {
     MessagesChanged,
     ConsumerChanged(String),
     ConsumerDeleted(String),
+    /// This consumer has new dead letters in the log.
+    DeadLettersWaiting(String),
     ConfigUpdated,
     /// A stretch of this source came through the log; `stalled` tells why the stream could not
     /// take all of it.
@@ -51,6 +57,7 @@ impl ChangeEvent {
                 ChangeEvent::ConsumerChanged(name)
             }
             Effect::ConsumerDeleted { name } => ChangeEvent::ConsumerDeleted(name),
+            Effect::DeadLettersWaiting { name } => ChangeEvent::DeadLettersWaiting(name),
             Effect::ConfigUpdated => ChangeEvent::ConfigUpdated,
             Effect::Copied { source, stalled } => ChangeEvent::Copied { source, stalled },
             Effect::Published { .. }

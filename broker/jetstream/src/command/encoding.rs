@@ -5,8 +5,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{
-    Action, BatchBounds, Command, ConsumerProgress, Copied, CopiedMessage, MAX_ATOMIC_MESSAGES,
-    MAX_BATCH_IDS, MAX_BATCH_MESSAGES, MessageId, ProposalId, Publish, Purge, Restore,
+    Action, BatchBounds, Command, ConsumerProgress, Copied, CopiedMessage, DeadLetterBatch,
+    MAX_ATOMIC_MESSAGES, MAX_BATCH_IDS, MAX_BATCH_MESSAGES, MessageId, ProposalId, Publish, Purge,
+    Restore,
 };
 use crate::codec::{Damaged, Reader, Writer};
 use crate::consumer::{ConsumerConfig, Progress, State};
@@ -36,6 +37,7 @@ const RESTORE: u8 = 12;
 const FAST_BATCH: u8 = 13;
 const COPY_REMEMBERING_IDS: u8 = 14;
 const REMEMBER_IDS: u8 = 15;
+const STORE_DEAD_LETTERS: u8 = 16;
 
 const RESTORE_BEGIN: u8 = 1;
 const RESTORE_CONSUMER: u8 = 2;
@@ -139,6 +141,7 @@ impl Action {
             Action::Copy(copied) if copied.remembers_ids => COPY_REMEMBERING_IDS,
             Action::Copy(_) => COPY,
             Action::RememberIds(_) => REMEMBER_IDS,
+            Action::StoreDeadLetters(_) => STORE_DEAD_LETTERS,
             Action::DeleteMsg { .. } => DELETE_MSG,
             Action::Purge(_) => PURGE,
             Action::UpdateConfig(_) => UPDATE_CONFIG,
@@ -173,6 +176,7 @@ fn write_action(out: &mut Writer, action: &Action) {
         }
         Action::Copy(copied) => write_copied(out, copied),
         Action::RememberIds(ids) => write_ids(out, ids),
+        Action::StoreDeadLetters(batch) => batch.write(out),
         Action::DeleteMsg { seq, no_erase } => {
             out.u64(*seq);
             out.bool(*no_erase);
@@ -210,6 +214,7 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
         },
         COPY | COPY_REMEMBERING_IDS => Action::Copy(read_copied(kind, input)?),
         REMEMBER_IDS => Action::RememberIds(read_ids(input)?),
+        STORE_DEAD_LETTERS => Action::StoreDeadLetters(DeadLetterBatch::read(input)?),
         DELETE_MSG => Action::DeleteMsg {
             seq: input.u64("sequence")?,
             no_erase: input.bool("erase")?,
@@ -294,6 +299,34 @@ fn write_copies(out: &mut Writer, copies: &[CopiedMessage]) {
         out.u64(copy.seq);
         out.i64(copy.time_ns);
         write_message(out, &copy.message);
+    }
+}
+
+impl DeadLetterBatch {
+    /// The form for the log, and for the way to the target's leader.
+    pub fn write(&self, out: &mut Writer) {
+        out.str(&self.stream);
+        out.str(&self.consumer);
+        out.u64(self.epoch);
+        out.u64(self.letters.len() as u64);
+        for (number, message) in &self.letters {
+            out.u64(*number);
+            write_message(out, message);
+        }
+    }
+
+    pub fn read(input: &mut Reader) -> Result<DeadLetterBatch, Damaged> {
+        let mut batch = DeadLetterBatch {
+            stream: input.string(MAX_NAME_BYTES, "stream name")?,
+            consumer: read_name(input)?,
+            epoch: input.u64("dead letter epoch")?,
+            letters: Vec::new(),
+        };
+        for _ in 0..input.count(MAX_BATCH_MESSAGES, "dead letter count")? {
+            let number = input.u64("dead letter number")?;
+            batch.letters.push((number, read_message(input)?));
+        }
+        Ok(batch)
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod acks;
 mod choice;
+mod dead_letters;
 mod inactivity;
 mod pace;
 mod priority;
@@ -32,6 +33,7 @@ use super::state::State;
 use super::status;
 
 use choice::{Candidate, MAX_RUN_SKIPS, Wait};
+pub use dead_letters::MAX_DEAD_LETTERS_WAITING;
 use pace::Pace;
 use priority::Load;
 use pulls::{Offer, Pulls, Receiver};
@@ -97,6 +99,7 @@ pub struct Delivery {
     starts_beyond_end: bool,
     is_short_of_memory: bool,
     redelivery: Redelivery,
+    dead_letters: dead_letters::Copying,
     mode: Mode,
     pace: Pace,
     /// Counts towards the next sampled acknowledgement.
@@ -132,6 +135,7 @@ impl Delivery {
             starts_beyond_end: false,
             is_short_of_memory: false,
             redelivery: Redelivery::new(&config, &state),
+            dead_letters: dead_letters::Copying::default(),
             mode,
             pace: Pace::new(&config, max_message_bytes, source.last_seq()),
             sample_credit: 0,
@@ -142,6 +146,7 @@ impl Delivery {
             config,
             state,
         };
+        delivery.follow_dead_letter_stream();
         delivery.list_newest(source);
         delivery
     }
@@ -172,7 +177,12 @@ impl Delivery {
 
     /// An estimate of the memory that grows with what it has to deliver and what is unacknowledged.
     pub fn memory_bytes(&self) -> u64 {
-        self.skip_list.memory_bytes() + self.state.pending().len() as u64 * PENDING_BYTES
+        // Twice: the replicated state has them too.
+        let dead = self
+            .state
+            .dead_letters()
+            .map_or(0, |dead| 2 * dead.memory_bytes());
+        self.skip_list.memory_bytes() + self.state.pending().len() as u64 * PENDING_BYTES + dead
     }
 
     /// While the server is short of memory, few messages may be unacknowledged whatever the configuration allows.
@@ -200,7 +210,7 @@ impl Delivery {
     pub fn undelivered(&mut self, now_ns: i64, to: &[u8], stream_seq: u64) {
         self.set_push_interest(now_ns, false);
         self.interest_lost(to);
-        if self.state.pending().contains_key(&stream_seq) {
+        if self.state.pending().contains_key(&stream_seq) && !self.state.is_dead(stream_seq) {
             self.record(Fact::Undelivered { stream_seq });
             self.redelivery.queue(stream_seq);
         }
@@ -342,6 +352,7 @@ impl Delivery {
             last_delivered_ns: self.last_delivered_ns,
             last_acked_ns: self.last_acked_ns,
             pinned: self.pinned(),
+            dead_letter_error: self.dead_letters.error.clone(),
         }
     }
 
@@ -407,7 +418,7 @@ impl Delivery {
             self.pace.back_off(now_ns);
             return Ok(Err(Wait::Time));
         }
-        let candidate = match self.next_candidate(source, skips, out)? {
+        let candidate = match self.next_candidate(now_ns, source, skips, out)? {
             Ok(candidate) => candidate,
             Err(wait) => return Ok(Err(wait)),
         };
@@ -529,6 +540,9 @@ impl Delivery {
     fn expire_acks(&mut self, now_ns: i64, out: &mut Vec<Action>) -> Step {
         let (expired, step) = self.redelivery.expired(now_ns, &self.config, &self.state);
         for stream_seq in expired {
+            if self.give_up(now_ns, stream_seq, out) {
+                continue;
+            }
             if self.config.max_deliver == 1 {
                 let pending = self.state.pending().get(&stream_seq);
                 let deliveries = pending.map_or(1, |pending| pending.deliveries);

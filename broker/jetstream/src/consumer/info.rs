@@ -43,6 +43,37 @@ pub struct ConsumerInfo<Cluster = serde_json::Value> {
     pub ts: Timestamp,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub priority_groups: Vec<PriorityGroupState>,
+    /// Only Weir has this, and only for a consumer with a dead-letter stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dead_letter: Option<DeadLetterInfo>,
+}
+
+/// What became of a consumer's dead letters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeadLetterInfo {
+    pub stream: String,
+    /// Waiting to be copied.
+    pub pending: u64,
+    pub copied: u64,
+    /// Removed from the consumer's stream before they were copied.
+    pub dropped: u64,
+    /// Why the target takes none now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+impl DeadLetterInfo {
+    /// `None` if the consumer has no dead-letter stream. `error` is that of the last attempt to copy.
+    pub fn of(config: &ConsumerConfig, state: &State, error: Option<String>) -> Option<Self> {
+        let pending = state.dead_letters_waiting() as u64;
+        Some(DeadLetterInfo {
+            stream: config.dead_letter_stream()?.to_owned(),
+            pending,
+            copied: state.dead_letters().map_or(0, |dead| dead.copied),
+            dropped: state.dead_letters().map_or(0, |dead| dead.dropped),
+            error: error.filter(|_| pending > 0),
+        })
+    }
 }
 
 /// A priority group and the client pinned in it.
@@ -66,6 +97,8 @@ pub struct LiveInfo {
     pub last_acked_ns: Option<i64>,
     /// The pinned client of the priority group, and since when, nanoseconds since 1970.
     pub pinned: Option<(String, i64)>,
+    /// Why the last attempt to copy dead letters failed.
+    pub dead_letter_error: Option<String>,
 }
 
 impl<Cluster> ConsumerInfo<Cluster> {
@@ -101,6 +134,7 @@ impl<Cluster> ConsumerInfo<Cluster> {
             pause_remaining_ns: if paused { until_ns - now_ns } else { 0 },
             ts: Timestamp(now_ns),
             priority_groups: priority_groups(config, live.pinned),
+            dead_letter: DeadLetterInfo::of(config, state, live.dead_letter_error),
         }
     }
 }

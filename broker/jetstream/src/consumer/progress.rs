@@ -1,8 +1,11 @@
 //! What happened to a consumer, as facts in the order in which they happened.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::codec::{Damaged, Reader, Writer};
+use crate::dead_letter::MAX_DETAIL_BYTES;
 
 /// Most messages one fact may cover, so that no input makes a reader work without end.
 pub const MAX_RUN: u64 = 4096;
@@ -10,7 +13,7 @@ pub const MAX_RUN: u64 = 4096;
 pub const MAX_FACTS: usize = 16_384;
 
 /// One thing that happened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
     /// `count` messages were delivered for the first time, with consecutive sequences.
     Delivered {
@@ -37,6 +40,14 @@ pub enum Fact {
     Undelivered { stream_seq: u64 },
     /// A pending message was delivered as often as allowed and waits no longer.
     Exhausted { stream_seq: u64 },
+    /// A pending message becomes a [`DeadLetter`](super::DeadLetter). Needs feature level 2, like the next.
+    Died {
+        stream_seq: u64,
+        number: u64,
+        termination: Option<Arc<str>>,
+    },
+    /// The dead-letter stream has the message, so it is done.
+    DeadLetterStored { stream_seq: u64 },
     /// There is nothing for this consumer up to `stream_seq`.
     Skipped { stream_seq: u64 },
     /// Everything below `first_seq` has left the stream.
@@ -107,7 +118,7 @@ impl Progress {
 }
 
 fn join(last: &mut Fact, next: &Fact) -> bool {
-    match (last, *next) {
+    match (last, next) {
         (
             Fact::Delivered {
                 stream_seq,
@@ -115,7 +126,7 @@ fn join(last: &mut Fact, next: &Fact) -> bool {
                 count,
                 time_ns,
             },
-            Fact::Delivered {
+            &Fact::Delivered {
                 stream_seq: seq,
                 consumer_seq: cseq,
                 count: more,
@@ -131,7 +142,7 @@ fn join(last: &mut Fact, next: &Fact) -> bool {
         }
         (
             Fact::Acked { stream_seq, count },
-            Fact::Acked {
+            &Fact::Acked {
                 stream_seq: seq,
                 count: more,
             },
@@ -139,7 +150,7 @@ fn join(last: &mut Fact, next: &Fact) -> bool {
             *count += more;
             true
         }
-        (Fact::Skipped { stream_seq }, Fact::Skipped { stream_seq: seq }) => {
+        (Fact::Skipped { stream_seq }, &Fact::Skipped { stream_seq: seq }) => {
             *stream_seq = seq.max(*stream_seq);
             true
         }
@@ -158,6 +169,8 @@ const SKIPPED: u8 = 8;
 const PURGED: u8 = 9;
 const RESET: u8 = 10;
 const ACKED_THROUGH_DELIVERY: u8 = 11;
+const DIED: u8 = 12;
+const DEAD_LETTER_STORED: u8 = 13;
 
 fn encode_fact(out: &mut Writer, fact: &Fact) {
     let (kind, seq) = match *fact {
@@ -172,6 +185,8 @@ fn encode_fact(out: &mut Writer, fact: &Fact) {
         Fact::Rescheduled { stream_seq, .. } => (RESCHEDULED, stream_seq),
         Fact::Undelivered { stream_seq } => (UNDELIVERED, stream_seq),
         Fact::Exhausted { stream_seq } => (EXHAUSTED, stream_seq),
+        Fact::Died { stream_seq, .. } => (DIED, stream_seq),
+        Fact::DeadLetterStored { stream_seq } => (DEAD_LETTER_STORED, stream_seq),
         Fact::Skipped { stream_seq } => (SKIPPED, stream_seq),
         Fact::Purged { first_seq } => (PURGED, first_seq),
         Fact::Reset { stream_seq } => (RESET, stream_seq),
@@ -202,6 +217,14 @@ fn encode_fact(out: &mut Writer, fact: &Fact) {
         Fact::Acked { count, .. } => out.u64(count),
         Fact::AckedThrough { consumer_seq, .. } if consumer_seq > 0 => out.u64(consumer_seq),
         Fact::Rescheduled { time_ns, .. } => out.i64(time_ns),
+        Fact::Died {
+            number,
+            ref termination,
+            ..
+        } => {
+            out.u64(number);
+            write_termination(out, termination.as_deref());
+        }
         _ => {}
     }
 }
@@ -240,6 +263,12 @@ fn decode_fact(input: &mut Reader) -> Result<Fact, Damaged> {
         },
         UNDELIVERED => Fact::Undelivered { stream_seq },
         EXHAUSTED => Fact::Exhausted { stream_seq },
+        DIED => Fact::Died {
+            stream_seq,
+            number: sequence(input)?,
+            termination: termination(input)?,
+        },
+        DEAD_LETTER_STORED => Fact::DeadLetterStored { stream_seq },
         SKIPPED => Fact::Skipped { stream_seq },
         PURGED => Fact::Purged {
             first_seq: stream_seq,
@@ -262,6 +291,16 @@ pub(super) fn deliveries(input: &mut Reader) -> Result<u32, Damaged> {
         Ok(deliveries) if deliveries > 0 => Ok(deliveries),
         _ => Err(input.damaged("deliveries")),
     }
+}
+
+pub(super) fn write_termination(out: &mut Writer, reason: Option<&str>) {
+    out.option(reason, Writer::str);
+}
+
+pub(super) fn termination(input: &mut Reader) -> Result<Option<Arc<str>>, Damaged> {
+    input.option("termination", |input| {
+        Ok(input.string(MAX_DETAIL_BYTES, "termination reason")?.into())
+    })
 }
 
 fn run(input: &mut Reader) -> Result<u64, Damaged> {

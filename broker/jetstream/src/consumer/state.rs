@@ -1,11 +1,14 @@
 //! The replicated half of a consumer: what was delivered and what is still unacknowledged.
 
+mod dead_letters;
 mod encoding;
 
 use std::collections::BTreeMap;
 
 use super::config::AckPolicy;
 use super::progress::{Fact, MAX_SEQ, Progress};
+
+pub use dead_letters::{DeadLetter, DeadLetters};
 
 /// Most exhausted messages a consumer remembers; beyond it the oldest are forgotten.
 pub const MAX_EXHAUSTED: usize = 65_536;
@@ -47,6 +50,7 @@ pub struct State {
     repeated: usize,
     /// Messages that reached `max_deliver` without an ack, with their deliveries.
     exhausted: BTreeMap<u64, u32>,
+    dead_letters: Option<Box<DeadLetters>>,
 }
 
 /// What a backup says of a consumer.
@@ -119,6 +123,7 @@ impl State {
             last_per_subject_until,
             pending,
             exhausted,
+            dead_letters: None,
         })
     }
 
@@ -156,6 +161,22 @@ impl State {
     /// Messages that reached `max_deliver` without an ack, with their deliveries.
     pub fn exhausted(&self) -> &BTreeMap<u64, u32> {
         &self.exhausted
+    }
+
+    /// `None` until the consumer's first dead letter.
+    pub fn dead_letters(&self) -> Option<&DeadLetters> {
+        self.dead_letters.as_deref()
+    }
+
+    /// How many of the pending messages wait to be copied to the dead-letter stream.
+    pub fn dead_letters_waiting(&self) -> usize {
+        self.dead_letters().map_or(0, |dead| dead.waiting().len())
+    }
+
+    /// Whether the message is one of them.
+    pub fn is_dead(&self, stream_seq: u64) -> bool {
+        self.dead_letters()
+            .is_some_and(|dead| dead.waiting().contains_key(&stream_seq))
     }
 
     /// How many messages were delivered more than once and are not acknowledged.
@@ -210,6 +231,9 @@ impl State {
             }
             Fact::Acked { stream_seq, count } => {
                 for seq in stream_seq..stream_seq + count {
+                    if let Some(dead) = &mut self.dead_letters {
+                        dead.dropped += u64::from(dead.remove(seq));
+                    }
                     self.ack(seq, done);
                 }
             }
@@ -232,6 +256,31 @@ impl State {
                 }
             }
             Fact::Exhausted { stream_seq } => self.exhaust(stream_seq),
+            Fact::Died {
+                stream_seq,
+                number,
+                ref termination,
+            } => {
+                if self.pending.contains_key(&stream_seq) {
+                    let termination = termination.clone();
+                    let dead = self.dead_letters.get_or_insert_default();
+                    dead.push(
+                        stream_seq,
+                        DeadLetter {
+                            number,
+                            termination,
+                        },
+                    );
+                }
+            }
+            Fact::DeadLetterStored { stream_seq } => {
+                if let Some(dead) = &mut self.dead_letters
+                    && dead.remove(stream_seq)
+                {
+                    dead.copied += 1;
+                    self.ack(stream_seq, done);
+                }
+            }
             Fact::Skipped { stream_seq } => self.passed = self.passed.max(stream_seq),
             Fact::Purged { first_seq } => self.purge(first_seq),
             Fact::Reset { stream_seq } => {
@@ -294,6 +343,9 @@ impl State {
         let Some(pending) = self.take_pending(stream_seq) else {
             return;
         };
+        if let Some(dead) = &mut self.dead_letters {
+            dead.remove(stream_seq);
+        }
         self.exhausted.insert(stream_seq, pending.deliveries);
         if self.exhausted.len() > MAX_EXHAUSTED {
             self.exhausted.pop_first();
@@ -332,6 +384,9 @@ impl State {
     }
 
     fn take_pending_below(&mut self, stream_seq: u64) -> BTreeMap<u64, Pending> {
+        if let Some(dead) = &mut self.dead_letters {
+            dead.drop_below(stream_seq);
+        }
         let rest = self.pending.split_off(&stream_seq);
         let taken = std::mem::replace(&mut self.pending, rest);
         self.repeated -= count_repeated(&taken);
@@ -344,7 +399,12 @@ impl State {
             consumer_seq: 0,
             stream_seq,
         };
+        if let Some(dead) = &mut self.dead_letters {
+            dead.drop_below(u64::MAX);
+        }
         *self = State {
+            // The target remembers their numbers.
+            dead_letters: self.dead_letters.take(),
             delivered: start,
             ack_floor: start,
             passed: stream_seq,

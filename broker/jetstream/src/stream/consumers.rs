@@ -143,6 +143,7 @@ impl StreamMachine {
         &mut self,
         progress: &[ConsumerProgress],
         changes: &mut Changes,
+        effects: &mut Vec<Effect>,
     ) -> Result<(), messages::Error> {
         let mut done = Vec::new();
         for ConsumerProgress { consumer, progress } in progress {
@@ -153,6 +154,10 @@ impl StreamMachine {
                 .then(|| self.consumers.get(consumer).cloned())
                 .flatten();
             self.consumers.apply(consumer, progress, &mut done);
+            if (progress.facts().iter()).any(|fact| matches!(fact, Fact::Died { .. })) {
+                let name = consumer.clone();
+                effects.push(Effect::DeadLettersWaiting { name });
+            }
             for seq in done.drain(..) {
                 self.remove_if_done(seq, changes)?;
             }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::StreamMachine;
 use super::ahead::Ahead;
+use super::dead_letters::SENDER_PREFIX;
 use super::dedupe::message_id;
 use super::effect::{Changes, Effect};
 use super::headers::{self, PublishHeaders};
@@ -226,7 +227,8 @@ impl StreamMachine {
         }
         let sources = self.config.sources.iter();
         let keys: Vec<String> = sources.map(|source| source.key()).collect();
-        self.copied.retain(|key, _| keys.contains(key));
+        self.copied
+            .retain(|key, _| keys.contains(key) || key.starts_with(SENDER_PREFIX));
     }
 
     pub(super) fn encode_positions(&self, out: &mut Writer) {

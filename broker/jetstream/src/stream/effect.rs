@@ -55,6 +55,8 @@ pub enum Effect {
     ConsumerUpdated { name: String },
     /// A consumer is gone.
     ConsumerDeleted { name: String },
+    /// A consumer has new dead letters, for the leader to copy.
+    DeadLettersWaiting { name: String },
     /// The stream's configuration changed.
     ConfigUpdated,
 }
@@ -78,6 +80,11 @@ pub enum Answer {
     ConsumerDeleted,
     /// The message ids are in the duplicate window.
     IdsRemembered,
+    /// The sender's dead letters up to this number are stored; `refused` says why the next is not.
+    DeadLettersStored {
+        through: u64,
+        refused: Option<ApiError>,
+    },
     /// The part of the backup is in the stream.
     Restored,
 }

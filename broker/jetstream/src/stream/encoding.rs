@@ -20,6 +20,9 @@ use crate::consumer::State;
 const VERSION: u8 = 6;
 /// The same with message ids in pages of their own. For checkpoints only; needs feature level 2.
 const VERSION_PAGED: u8 = 7;
+/// Both again, if the state of a consumer has dead letters. They need feature level 2.
+const VERSION_DEAD_LETTERS: u8 = 8;
+const VERSION_DEAD_LETTERS_PAGED: u8 = 9;
 /// The first version, which knew no sources.
 const VERSION_WITHOUT_SOURCES: u8 = 1;
 /// The last version that knew no schedules.
@@ -50,10 +53,13 @@ impl StreamMachine {
 
     fn encode_with(&self, page_keys: &[u64]) -> Bytes {
         let mut out = Writer::with_capacity(4096);
-        out.u8(if page_keys.is_empty() {
-            VERSION
-        } else {
-            VERSION_PAGED
+        let has_dead_letters =
+            (self.consumers.iter()).any(|(_, one)| one.state.dead_letters().is_some());
+        out.u8(match (has_dead_letters, page_keys.is_empty()) {
+            (false, true) => VERSION,
+            (false, false) => VERSION_PAGED,
+            (true, true) => VERSION_DEAD_LETTERS,
+            (true, false) => VERSION_DEAD_LETTERS_PAGED,
         });
         write_json(&mut out, &self.config);
         out.i64(self.created_ns);
@@ -98,8 +104,13 @@ impl StreamMachine {
     ) -> Result<StreamMachine, Damaged> {
         let mut input = Reader::new(input);
         let version = input.u8("stream state version")?;
-        let pages = pages.filter(|_| version == VERSION_PAGED);
-        if pages.is_none() && !(VERSION_WITHOUT_SOURCES..=VERSION).contains(&version) {
+        let pages = pages.filter(|_| matches!(version, VERSION_PAGED | VERSION_DEAD_LETTERS_PAGED));
+        if pages.is_none()
+            && !matches!(
+                version,
+                VERSION_WITHOUT_SOURCES..=VERSION | VERSION_DEAD_LETTERS
+            )
+        {
             return Err(input.newer("stream state"));
         }
         let mut machine = StreamMachine {

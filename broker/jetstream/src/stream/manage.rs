@@ -37,6 +37,7 @@ impl StreamMachine {
                 self.remember_ids(ids);
                 Ok(Ok(Answer::IdsRemembered))
             }
+            Action::StoreDeadLetters(batch) => self.store_dead_letters(batch, changes, effects),
             Action::Restore(part) => self.restore(part, changes),
             Action::PublishBatch(_)
             | Action::FastBatch { .. }

@@ -2,6 +2,7 @@ mod batches;
 mod consumers;
 mod copies;
 mod counters;
+mod dead_letters;
 mod determinism;
 mod fast;
 mod limits;

@@ -198,6 +198,14 @@ definitions! {
         "Unacknowledged messages that have been redelivered. Reported by the stream leader.";
     CONSUMER_WAITING: GAUGE "weir_consumer_waiting_requests" ["account", "stream", "consumer"]
         "Waiting pull requests. Reported by the stream leader.";
+    DEAD_LETTERS_PENDING: GAUGE "weir_consumer_dead_letters_pending" ["account", "stream", "consumer"]
+        "Dead letters not yet copied. Reported by the stream leader, for consumers with a dead-letter stream.";
+    DEAD_LETTERS_BLOCKED: GAUGE "weir_consumer_dead_letters_blocked" ["account", "stream", "consumer"]
+        "1 if the dead-letter stream is missing, full or otherwise cannot take the consumer's dead letters.";
+    DEAD_LETTERS_COPIED: COUNTER "weir_consumer_dead_letters_copied_total" ["account", "stream", "consumer"]
+        "Dead letters stored in the dead-letter stream since the consumer was created.";
+    DEAD_LETTERS_DROPPED: COUNTER "weir_consumer_dead_letters_dropped_total" ["account", "stream", "consumer"]
+        "Dead letters whose original was removed by a limit, purge or deletion before its copy was confirmed.";
 
     // Upgrades.
     FEATURE_LEVEL: GAUGE "weir_feature_level" []

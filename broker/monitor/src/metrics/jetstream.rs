@@ -123,6 +123,12 @@ fn fill_consumer(names: [&str; 3], numbers: &ConsumerNumbers, sheet: &mut Sheet)
     sheet.count(&CONSUMER_ACK_PENDING, &names, numbers.num_ack_pending);
     sheet.count(&CONSUMER_REDELIVERED, &names, numbers.num_redelivered);
     sheet.count(&CONSUMER_WAITING, &names, numbers.num_waiting);
+    if let Some(dead) = &numbers.dead_letter {
+        sheet.count(&DEAD_LETTERS_PENDING, &names, dead.pending);
+        sheet.count(&DEAD_LETTERS_BLOCKED, &names, dead.error.is_some().into());
+        sheet.count(&DEAD_LETTERS_COPIED, &names, dead.copied);
+        sheet.count(&DEAD_LETTERS_DROPPED, &names, dead.dropped);
+    }
 }
 
 fn add(sum: &mut ConsumerNumbers, more: &ConsumerNumbers) {
@@ -130,6 +136,13 @@ fn add(sum: &mut ConsumerNumbers, more: &ConsumerNumbers) {
     sum.num_ack_pending += more.num_ack_pending;
     sum.num_redelivered += more.num_redelivered;
     sum.num_waiting += more.num_waiting;
+    if let Some(more) = &more.dead_letter {
+        let sum = sum.dead_letter.get_or_insert_default();
+        sum.pending += more.pending;
+        sum.copied += more.copied;
+        sum.dropped += more.dropped;
+        sum.error = sum.error.take().or_else(|| more.error.clone());
+    }
 }
 
 fn fill_group(

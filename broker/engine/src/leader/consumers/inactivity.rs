@@ -77,6 +77,9 @@ impl Consumers {
         if expiry_ns > now_ns {
             return Some(expiry_ns);
         }
+        if consumer.delivery.state().dead_letters_waiting() > 0 {
+            return Some(now_ns + DELETE_RETRY_NS);
+        }
         consumer.is_expiring = true;
         let name = name.to_owned();
         replica.propose(Action::DeleteConsumer { name }, None).ok();

@@ -14,6 +14,7 @@ use messages::{Filters, MessageStore};
 use super::{Consumer, Consumers};
 use crate::budget::Holding;
 use crate::leader::pacing::Pacer;
+use crate::level::Level;
 use crate::replica::Replica;
 
 impl Consumers {
@@ -79,6 +80,9 @@ impl Consumers {
                 delivery.catch_up(&news, &source, &mut Vec::new());
             }
             delivery.set_short_of_memory(replica.env.memory.state.is_short());
+            if delivery.has_dead_letter_stream() {
+                delivery.allow_dead_letters(replica.env.level.get() >= Level::V2);
+            }
             let result = work(delivery, &source);
             memory.set(delivery.memory_bytes());
             this.feed.set_interest(

@@ -174,6 +174,7 @@ pub fn checked(
         return Err(ApiError::CONSUMER_CREATE_DURABLE_AND_NAME_MISMATCH);
     }
     check_metadata(&config)?;
+    config.check_dead_letter_stream(&stream.config.name)?;
     check_priorities(&config)?;
     check_direct(&config)?;
     if config.is_durable() {

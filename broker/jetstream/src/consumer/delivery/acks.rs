@@ -34,6 +34,11 @@ impl Delivery {
         }
         self.mark_used(now_ns);
         let answer = match AckVerb::parse(payload) {
+            // Its copy may be stored already, so there is no way back.
+            AckVerb::Next(request) if self.state.is_dead(token.stream_seq) => {
+                return self.pull(now_ns, request, reply, source, out);
+            }
+            _ if self.state.is_dead(token.stream_seq) => Answer::Confirm,
             AckVerb::Ack => self.acknowledge(now_ns, token, out),
             AckVerb::Next(request) => {
                 self.acknowledge(now_ns, token, out);
@@ -114,6 +119,9 @@ impl Delivery {
             consumer_seq: token.consumer_seq,
             deliveries: token.deliveries,
         }));
+        if self.give_up(now_ns, stream_seq, out) {
+            return Answer::Confirm;
+        }
         let delay_ns = delay_ns.unwrap_or(0).max(0);
         let due_ns = now_ns.saturating_add(delay_ns);
         let wait_ns = self.config.ack_wait_of_ns(pending.deliveries);
@@ -156,7 +164,11 @@ impl Delivery {
         if stream_seq >= self.next_seq {
             return Answer::Silence;
         }
-        if self.config.ack_policy == AckPolicy::Explicit {
+        if self.has_dead_letter_stream() && self.state.pending().contains_key(&stream_seq) {
+            if !self.add_dead_letter(now_ns, stream_seq, Some(reason)) {
+                return Answer::Silence;
+            }
+        } else if self.config.ack_policy == AckPolicy::Explicit {
             self.finish(now_ns, stream_seq);
         } else if self.acknowledge(now_ns, token, out) == Answer::Silence {
             return Answer::Silence;

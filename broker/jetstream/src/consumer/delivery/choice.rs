@@ -6,7 +6,7 @@ use crate::consumer::action::{Action, Advisory};
 use crate::consumer::progress::Fact;
 use crate::consumer::source::MessageSource;
 
-use super::Delivery;
+use super::{Delivery, MAX_DEAD_LETTERS_WAITING};
 
 /// Most messages that one call of [`Delivery::run`] finds to be gone or exhausted.
 pub(super) const MAX_RUN_SKIPS: usize = 1024;
@@ -40,6 +40,7 @@ impl Delivery {
     /// The message to send next: one to be sent again, or else a new one.
     pub(super) fn next_candidate(
         &mut self,
+        now_ns: i64,
         source: &dyn MessageSource,
         skips: &mut usize,
         out: &mut Vec<Action>,
@@ -48,7 +49,9 @@ impl Delivery {
             let pending = self.state.pending().get(&stream_seq);
             let deliveries = pending.map_or(0, |pending| pending.deliveries);
             if deliveries > 0 && self.is_exhausted(deliveries) {
-                self.exhaust(stream_seq, deliveries, out);
+                if !self.give_up(now_ns, stream_seq, out) {
+                    self.exhaust(stream_seq, deliveries, out);
+                }
             } else if let Some(message) = source.get(stream_seq)?.filter(|_| deliveries > 0) {
                 return Ok(Ok(Candidate {
                     message,
@@ -111,10 +114,12 @@ impl Delivery {
         }
     }
 
-    /// Whether too many messages are unacknowledged to send new ones.
+    /// Whether too many messages are unacknowledged to send new ones. Dead letters have a limit of their own.
     pub(super) fn is_stalled(&self) -> bool {
         let (limit, pending) = (self.config.max_ack_pending, self.state.pending().len());
-        limit > 0 && pending as u64 >= limit.unsigned_abs()
+        let dead = self.state.dead_letters_waiting();
+        limit > 0 && (pending - dead) as u64 >= limit.unsigned_abs()
+            || dead >= MAX_DEAD_LETTERS_WAITING
             || self.is_short_of_memory && pending >= ACK_PENDING_WHEN_SHORT
     }
 

@@ -52,7 +52,7 @@ impl Redelivery {
         let unqueued = state
             .pending()
             .iter()
-            .filter(|(seq, _)| !self.tickets.contains_key(seq));
+            .filter(|(seq, _)| !self.tickets.contains_key(seq) && !state.is_dead(**seq));
         let entries = unqueued.map(|(&seq, pending)| Reverse((deadline_ns(config, pending), seq)));
         self.deadlines = entries.collect();
     }
@@ -92,7 +92,8 @@ impl Redelivery {
     /// The same with every pending message, where messages are ever sent again.
     pub(super) fn queue_all(&mut self, config: &ConsumerConfig, state: &State) {
         if config.ack_policy != AckPolicy::FlowControl {
-            state.pending().keys().for_each(|seq| self.queue(*seq));
+            let alive = state.pending().keys().filter(|seq| !state.is_dead(**seq));
+            alive.for_each(|seq| self.queue(*seq));
         }
     }
 
@@ -163,7 +164,7 @@ impl Redelivery {
         let (at_ns, stream_seq) = entry;
         match state.pending().get(&stream_seq) {
             Some(pending) if deadline_ns(config, pending) == at_ns => {
-                !self.tickets.contains_key(&stream_seq)
+                !self.tickets.contains_key(&stream_seq) && !state.is_dead(stream_seq)
             }
             _ => false,
         }

@@ -1,6 +1,7 @@
 //! Scenarios with explicit times: what is sent to whom after which inputs.
 
 mod acks;
+mod dead_letters;
 mod harness;
 mod interleavings;
 mod priorities;

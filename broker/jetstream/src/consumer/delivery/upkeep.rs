@@ -118,6 +118,7 @@ impl Delivery {
             Mode::Pull(_) => {}
         }
         self.config = config;
+        self.follow_dead_letter_stream();
         self.list_newest(source);
     }
 

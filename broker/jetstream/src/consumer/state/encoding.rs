@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::codec::{Damaged, Reader, Writer};
 
 use super::super::progress::{deliveries, sequence};
-use super::{MAX_EXHAUSTED, Pending, SequencePair, State};
+use super::{DeadLetters, MAX_EXHAUSTED, Pending, SequencePair, State};
 
 /// Most pending messages in an encoded state.
 const MAX_PENDING: usize = 16 * 1024 * 1024;
@@ -33,6 +33,10 @@ impl State {
             out.u64(stream_seq);
             out.u64(u64::from(deliveries));
         }
+        // Needs feature level 2, and a stream state version that says so.
+        if let Some(dead) = &self.dead_letters {
+            dead.encode(&mut out);
+        }
         out.finish()
     }
 
@@ -47,7 +51,19 @@ impl State {
             last_per_subject_until: sequence(&mut input)?,
             pending: decode_pending(&mut input)?,
             exhausted: decode_exhausted(&mut input)?,
+            dead_letters: None,
         };
+        if input.remaining() > 0 {
+            let dead = DeadLetters::decode(&mut input, state.pending.len())?;
+            if !dead
+                .waiting()
+                .keys()
+                .all(|seq| state.pending.contains_key(seq))
+            {
+                return Err(input.damaged("dead letter"));
+            }
+            state.dead_letters = Some(Box::new(dead));
+        }
         input.finish("consumer state")?;
         state.repeated = super::count_repeated(&state.pending);
         Ok(state)

@@ -51,7 +51,7 @@ fn explicit_acks_raise_the_floor_when_the_lowest_is_acked() {
     for (acks, floor) in cases {
         let facts: Vec<Fact> = start
             .iter()
-            .copied()
+            .cloned()
             .chain(acks.iter().map(|&seq| acked(seq)))
             .collect();
         let (state, done) = apply(AckPolicy::Explicit, &facts);
@@ -81,7 +81,10 @@ fn an_ack_that_covers_all_below_finishes_them() {
         deliveries: 2,
         time_ns: 9,
     };
-    let (first, _) = apply(AckPolicy::All, &[delivered(1, 1, 3), again, through(2)]);
+    let (first, _) = apply(
+        AckPolicy::All,
+        &[delivered(1, 1, 3), again.clone(), through(2)],
+    );
     let (second, _) = apply(AckPolicy::All, &[delivered(1, 1, 3), again, through(4)]);
     assert_eq!(
         [first.ack_floor(), second.ack_floor()],
@@ -231,7 +234,7 @@ proptest! {
                 prop_assert!(after.consumer_seq >= before.consumer_seq);
             }
             prop_assert!(after.stream_seq <= one_by_one.next_seq());
-            progress.push(*fact);
+            progress.push(fact.clone());
         }
         let mut at_once = State::starting_at(1);
         let decoded = Progress::decode(progress.encode()).unwrap();

@@ -1,0 +1,86 @@
+//! What dead letters add to the requests that create, update and delete a consumer.
+
+use std::time::Duration;
+
+use jetstream::ApiError;
+use jetstream::config::Retention;
+use jetstream::consumer::ConsumerConfig;
+use jetstream::dead_letter::refusal;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::cluster::dead_letters::LEVEL_TOO_LOW;
+use crate::leader::LocalStream;
+use crate::level::Level;
+
+/// How long a request waits for a new cluster to raise its level, or for pending dead letters to be copied.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Refuses a dead-letter stream that older brokers would ignore, and filters that would release pending dead letters.
+pub(super) async fn check_config(
+    replica: &LocalStream,
+    config: &ConsumerConfig,
+) -> Result<(), ApiError> {
+    if config.dead_letter_stream().is_none() {
+        return Ok(());
+    }
+    let mut levels = replica.env.level.changes();
+    let raised = timeout(WAIT_MAX, levels.wait_for(|level| *level >= Level::V2));
+    if raised.await.is_err() {
+        return Err(refusal(LEVEL_TOO_LOW));
+    }
+    let changes_filters = replica.read(|machine| {
+        let existing = machine.consumers().get(&config.name);
+        existing.is_some_and(|existing| !existing.config.filters().eq(config.filters()))
+    });
+    match changes_filters && retention(replica) != Retention::Limits {
+        true => drain(replica, &config.name, "change the filters").await,
+        false => Ok(()),
+    }
+}
+
+/// Lets pending dead letters be copied first. If they cannot be, the deletion is refused where it would remove them.
+pub(super) async fn check_deletion(replica: &LocalStream, name: &str) -> Result<(), ApiError> {
+    let has_target = replica.read(|machine| {
+        let consumer = machine.consumers().get(name);
+        consumer.is_some_and(|consumer| consumer.config.dead_letter_stream().is_some())
+    });
+    if !has_target {
+        return Ok(());
+    }
+    let drained = drain(replica, name, "delete the consumer").await;
+    if drained.is_err() && retention(replica) != Retention::Interest {
+        let (account, stream) = replica.key();
+        tracing::warn!(
+            account,
+            stream,
+            consumer = name,
+            "deleting a consumer with pending dead letters; their messages stay in the stream"
+        );
+        return Ok(());
+    }
+    drained
+}
+
+fn retention(replica: &LocalStream) -> Retention {
+    replica.read(|machine| machine.config().retention)
+}
+
+async fn drain(replica: &LocalStream, name: &str, change: &str) -> Result<(), ApiError> {
+    let deadline = Instant::now() + WAIT_MAX;
+    // Without a leadership the change is not proposed here.
+    while let Some(leadership) = replica.leadership() {
+        let checked = leadership.with_settled_consumers(replica, |consumers| {
+            consumers.check_no_dead_letters(name, change)
+        });
+        let is_committed = replica.read(|machine| {
+            let consumer = machine.consumers().get(name);
+            consumer.is_none_or(|consumer| consumer.state.dead_letters_waiting() == 0)
+        });
+        if checked.is_ok() && is_committed || Instant::now() >= deadline {
+            return checked;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}

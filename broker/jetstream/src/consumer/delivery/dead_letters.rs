@@ -1,0 +1,120 @@
+//! When a message becomes a dead letter, and when it is done. The engine copies it in between.
+
+use crate::consumer::action::{Action, Advisory};
+use crate::consumer::progress::Fact;
+use crate::dead_letter;
+
+use super::Delivery;
+
+/// With this many dead letters waiting, no new messages are delivered, and further ones keep no termination reason.
+pub const MAX_DEAD_LETTERS_WAITING: usize = 10_000;
+
+/// The live side of a consumer's dead letters.
+#[derive(Debug, Default)]
+pub(super) struct Copying {
+    /// The consumer has a dead-letter stream.
+    pub(super) is_configured: bool,
+    /// The feature level allows the facts. Until it does, a message that would become a dead letter stays pending.
+    is_allowed: bool,
+    pub(super) error: Option<String>,
+}
+
+impl Delivery {
+    /// Whether the consumer has a dead-letter stream.
+    pub fn has_dead_letter_stream(&self) -> bool {
+        self.dead_letters.is_configured
+    }
+
+    /// Tells whether the feature level allows dead letters.
+    pub fn allow_dead_letters(&mut self, is_allowed: bool) {
+        self.dead_letters.is_allowed = is_allowed;
+    }
+
+    /// Tells that the dead-letter stream has committed the copy of this message.
+    pub fn dead_letter_stored(&mut self, stream_seq: u64) {
+        if self.state.is_dead(stream_seq) {
+            self.record(Fact::DeadLetterStored { stream_seq });
+        }
+    }
+
+    /// Tells that the stream no longer has the message of a waiting dead letter.
+    pub fn dead_letter_gone(&mut self, stream_seq: u64) {
+        if self.state.is_dead(stream_seq) {
+            self.forget(stream_seq, &mut Vec::new());
+        }
+    }
+
+    /// Notes the outcome of an attempt to copy. True if it differs from the last.
+    pub fn set_dead_letter_error(&mut self, error: Option<String>) -> bool {
+        std::mem::replace(&mut self.dead_letters.error, error) != self.dead_letters.error
+    }
+
+    /// Follows the configuration. Without a target, waiting messages stay in the stream like exhausted ones.
+    pub(super) fn follow_dead_letter_stream(&mut self) {
+        self.dead_letters.is_configured = self.config.dead_letter_stream().is_some();
+        if let Some(dead) = self.state.dead_letters()
+            && !self.dead_letters.is_configured
+        {
+            for stream_seq in Vec::from_iter(dead.waiting().keys().copied()) {
+                self.record(Fact::Exhausted { stream_seq });
+            }
+        }
+    }
+
+    /// Makes a dead letter of a pending message that may not be delivered again. False if it may, or if the consumer has
+    /// no dead-letter stream.
+    pub(super) fn give_up(&mut self, now_ns: i64, stream_seq: u64, out: &mut Vec<Action>) -> bool {
+        if !self.dead_letters.is_configured {
+            return false;
+        }
+        let pending = self.state.pending().get(&stream_seq);
+        let deliveries = pending.map_or(0, |pending| pending.deliveries);
+        if !self.is_exhausted(deliveries) {
+            return false;
+        }
+        if self.add_dead_letter(now_ns, stream_seq, None) {
+            out.push(Action::Advisory(Advisory::MaxDeliveries {
+                stream_seq,
+                deliveries: u64::from(deliveries),
+            }));
+        } else {
+            self.record(Fact::Rescheduled {
+                stream_seq,
+                time_ns: now_ns,
+            });
+            let wait_ns = self.config.ack_wait_of_ns(deliveries);
+            self.redelivery.take(stream_seq);
+            self.redelivery
+                .schedule(stream_seq, now_ns.saturating_add(wait_ns));
+        }
+        true
+    }
+
+    /// Makes a dead letter of a pending message. False if the feature level does not allow it.
+    pub(super) fn add_dead_letter(
+        &mut self,
+        now_ns: i64,
+        stream_seq: u64,
+        reason: Option<&[u8]>,
+    ) -> bool {
+        if !self.dead_letters.is_allowed {
+            return false;
+        }
+        let keeps_reason = self.state.dead_letters_waiting() < MAX_DEAD_LETTERS_WAITING
+            && !self.is_short_of_memory;
+        let reason = reason.map(|reason| if keeps_reason { reason } else { &[] });
+        // Numbers follow the clock. A stream that was recovered from a replica which lagged would otherwise use some
+        // again, and the target would take new dead letters for repetitions.
+        let last = self
+            .state
+            .dead_letters()
+            .map_or(0, |dead| dead.last_number());
+        self.redelivery.take(stream_seq);
+        self.record(Fact::Died {
+            stream_seq,
+            number: u64::try_from(now_ns).unwrap_or(0).max(last + 1),
+            termination: reason.map(|reason| dead_letter::detail(reason).into()),
+        });
+        true
+    }
+}

@@ -1,0 +1,128 @@
+//! The messages that a consumer has given up on and that are not in its dead-letter stream yet.
+//!
+//! They stay pending, which keeps them in a work queue or interest stream, but are never delivered again. They are copied
+//! in the order of their numbers, so the target recognises a repetition by the last number that it stored.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::codec::{Damaged, Reader, Writer};
+use crate::consumer::progress::{sequence, termination, write_termination};
+
+/// Estimated memory of a waiting dead letter, without its termination reason.
+const LETTER_BYTES: u64 = 128;
+
+/// One waiting dead letter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetter {
+    pub number: u64,
+    /// The client's reason if it was terminated; `None` if it reached `max_deliver`.
+    pub termination: Option<Arc<str>>,
+}
+
+/// Exists from a consumer's first dead letter on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeadLetters {
+    /// The first number. Tells this consumer from others that had its name.
+    epoch: u64,
+    last_number: u64,
+    /// How many the target has confirmed.
+    pub copied: u64,
+    /// How many left the stream before that.
+    pub dropped: u64,
+    /// By stream sequence.
+    waiting: BTreeMap<u64, DeadLetter>,
+    /// Their stream sequences by number.
+    order: BTreeMap<u64, u64>,
+    reason_bytes: u64,
+}
+
+impl DeadLetters {
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    pub fn last_number(&self) -> u64 {
+        self.last_number
+    }
+
+    pub fn waiting(&self) -> &BTreeMap<u64, DeadLetter> {
+        &self.waiting
+    }
+
+    /// The waiting ones with their stream sequences, in the order in which they are copied.
+    pub fn in_order(&self) -> impl Iterator<Item = (u64, &DeadLetter)> {
+        let seqs = self.order.values();
+        seqs.filter_map(|seq| Some((*seq, self.waiting.get(seq)?)))
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.waiting.len() as u64 * LETTER_BYTES + self.reason_bytes
+    }
+
+    pub(super) fn push(&mut self, stream_seq: u64, mut letter: DeadLetter) {
+        if self.waiting.contains_key(&stream_seq) {
+            return;
+        }
+        letter.number = letter.number.max(self.last_number + 1);
+        self.last_number = letter.number;
+        if self.epoch == 0 {
+            self.epoch = letter.number;
+        }
+        self.reason_bytes += reason_bytes(&letter);
+        self.order.insert(letter.number, stream_seq);
+        self.waiting.insert(stream_seq, letter);
+    }
+
+    /// False if it was not waiting.
+    pub(super) fn remove(&mut self, stream_seq: u64) -> bool {
+        let Some(letter) = self.waiting.remove(&stream_seq) else {
+            return false;
+        };
+        self.order.remove(&letter.number);
+        self.reason_bytes -= reason_bytes(&letter);
+        true
+    }
+
+    /// Gives up those below a stream sequence.
+    pub(super) fn drop_below(&mut self, stream_seq: u64) {
+        while let Some((&oldest, _)) = self.waiting.range(..stream_seq).next() {
+            self.remove(oldest);
+            self.dropped += 1;
+        }
+    }
+
+    pub(super) fn encode(&self, out: &mut Writer) {
+        out.u64(self.waiting.len() as u64);
+        for (stream_seq, letter) in self.in_order() {
+            out.u64(stream_seq);
+            out.u64(letter.number);
+            write_termination(out, letter.termination.as_deref());
+        }
+        for value in [self.epoch, self.last_number, self.copied, self.dropped] {
+            out.u64(value);
+        }
+    }
+
+    /// `most` is the number of pending messages.
+    pub(super) fn decode(input: &mut Reader, most: usize) -> Result<DeadLetters, Damaged> {
+        let mut all = DeadLetters::default();
+        for _ in 0..input.count(most, "dead letter count")? {
+            let stream_seq = sequence(input)?;
+            let letter = DeadLetter {
+                number: sequence(input)?,
+                termination: termination(input)?,
+            };
+            all.push(stream_seq, letter);
+        }
+        all.epoch = sequence(input)?;
+        all.last_number = all.last_number.max(sequence(input)?);
+        all.copied = sequence(input)?;
+        all.dropped = sequence(input)?;
+        Ok(all)
+    }
+}
+
+fn reason_bytes(letter: &DeadLetter) -> u64 {
+    letter.termination.as_deref().map_or(0, str::len) as u64
+}

@@ -1,0 +1,222 @@
+//! Dead letters: the settings, and the message that a target stream stores. See `docs/dead-letters.md`.
+//!
+//! The origin's side is [`crate::consumer::DeadLetters`], the target's side `stream/dead_letters.rs`.
+
+use bytes::Bytes;
+use messages::StoredMessage;
+use wire::headers::Builder;
+
+use crate::command::Publish;
+use crate::config::StreamConfig;
+use crate::consumer::{AckPolicy, ConsumerConfig};
+use crate::error::ApiError;
+use crate::stream::MAX_HEADER_BYTES;
+use crate::timestamp::Timestamp;
+
+/// Consumer metadata: the stream that gets the consumer's dead letters.
+pub const TARGET_KEY: &str = "weir.dev/dead-letter-stream";
+/// Stream metadata: the streams whose dead letters it accepts, separated by commas, or [`ANY_STREAM`].
+pub const ORIGINS_KEY: &str = "weir.dev/dead-letters-from";
+pub const ANY_STREAM: &str = "*";
+
+/// Longest termination reason that is kept, bytes.
+pub const MAX_DETAIL_BYTES: usize = 1024;
+/// Longest name of a stream, bytes.
+const MAX_NAME_BYTES: usize = 255;
+
+/// Headers of the original that start like this are renamed: they would act on the target, or pass for ours.
+const RESERVED_PREFIXES: [&str; 2] = ["Nats-", "Weir-Dead-Letter-"];
+const ORIGINAL_PREFIX: &str = "Weir-Dead-Letter-Original-";
+
+impl ConsumerConfig {
+    /// The stream that gets its dead letters. An older release may have stored the key with any ack policy.
+    pub fn dead_letter_stream(&self) -> Option<&str> {
+        let target = self.metadata.get(TARGET_KEY)?;
+        (self.ack_policy == AckPolicy::Explicit).then_some(target)
+    }
+
+    pub(crate) fn check_dead_letter_stream(&self, origin: &str) -> Result<(), ApiError> {
+        let Some(target) = self.metadata.get(TARGET_KEY) else {
+            return Ok(());
+        };
+        let is_illegal = |c: char| c.is_whitespace() || c.is_control() || ".*>/\\".contains(c);
+        let problem =
+            if target.is_empty() || target.len() > MAX_NAME_BYTES || target.contains(is_illegal) {
+                "must be a stream name"
+            } else if target == origin {
+                "must not be the consumer's own stream"
+            } else if self.ack_policy != AckPolicy::Explicit {
+                "requires the ack policy explicit"
+            } else {
+                return Ok(());
+            };
+        Err(refusal(format!("metadata {TARGET_KEY} {problem}")))
+    }
+}
+
+impl StreamConfig {
+    /// The streams whose dead letters it accepts; may include [`ANY_STREAM`].
+    pub fn dead_letter_origins(&self) -> impl Iterator<Item = &str> {
+        let lists = self.metadata.get(ORIGINS_KEY).into_iter();
+        lists.flat_map(|list| list.split(',')).map(str::trim)
+    }
+
+    /// Why it takes no dead letters of the stream `origin`, if it does not.
+    pub fn check_dead_letters_from(&self, origin: &str) -> Result<(), ApiError> {
+        let mut origins = self.dead_letter_origins();
+        if !origins.any(|name| name == origin || name == ANY_STREAM) {
+            return Err(refusal(format!(
+                "the stream does not accept dead letters from {origin}; add that name to its metadata {ORIGINS_KEY}"
+            )));
+        }
+        match (&self.mirror, self.sealed) {
+            (Some(_), _) => Err(refusal("a mirror cannot store dead letters")),
+            (_, true) => Err(ApiError::STREAM_SEALED),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// An error about dead letters, for which the protocol has no code of its own.
+pub fn refusal(why: impl std::fmt::Display) -> ApiError {
+    ApiError {
+        code: 400,
+        ..ApiError::stream_general_error(why)
+    }
+}
+
+/// A client's termination reason as a header value: one line of UTF-8, at most [`MAX_DETAIL_BYTES`] long.
+pub fn detail(reason: &[u8]) -> String {
+    let head = &reason[..reason.len().min(MAX_DETAIL_BYTES)];
+    let mut text = String::from_utf8_lossy(head).replace(char::is_control, " ");
+    while text.len() > MAX_DETAIL_BYTES {
+        text.pop();
+    }
+    text.trim().to_owned()
+}
+
+/// Why and where a message failed.
+#[derive(Clone, Copy, Debug)]
+pub struct Failure<'a> {
+    pub stream: &'a str,
+    pub consumer: &'a str,
+    pub deliveries: u32,
+    /// The [`detail`] if a client terminated it; `None` if it reached `max_deliver`.
+    pub termination: Option<&'a str>,
+}
+
+impl Failure<'_> {
+    /// The dead letter for `original`.
+    pub fn message(&self, original: &StoredMessage) -> Publish {
+        let reason = self.termination.map_or("max_deliver", |_| "terminated");
+        let mut ours = Builder::new()
+            .add("Weir-Dead-Letter-Stream", self.stream)
+            .add("Weir-Dead-Letter-Consumer", self.consumer)
+            .add("Weir-Dead-Letter-Subject", &original.subject)
+            .add_number("Weir-Dead-Letter-Sequence", original.seq)
+            .add(
+                "Weir-Dead-Letter-Time",
+                Timestamp(original.time_ns).to_string(),
+            )
+            .add_number("Weir-Dead-Letter-Deliveries", u64::from(self.deliveries))
+            .add("Weir-Dead-Letter-Reason", reason);
+        if let Some(detail) = self.termination.filter(|detail| !detail.is_empty()) {
+            ours = ours.add("Weir-Dead-Letter-Detail", detail);
+        }
+        let mut headers = followed_by(ours.clone().build(), &original.headers);
+        let mut payload = original.payload.clone();
+        if headers.len() > MAX_HEADER_BYTES {
+            let length = original.headers.len() as u64;
+            headers = ours
+                .add_number("Weir-Dead-Letter-Header-Bytes", length)
+                .build();
+            payload = [&original.headers[..], &payload].concat().into();
+        }
+        Publish {
+            subject: Bytes::from(format!("dead.{}.{}", self.stream, self.consumer)),
+            headers: headers.into(),
+            payload,
+        }
+    }
+}
+
+/// Appends the headers of `original` to a block, disarmed. Some clients end a line at a lone CR or LF, so those become
+/// spaces.
+fn followed_by(mut block: Vec<u8>, original: &[u8]) -> Vec<u8> {
+    let one_line = |byte: &u8| if b"\r\n".contains(byte) { b' ' } else { *byte };
+    block.truncate(block.len() - "\r\n".len());
+    for (name, value) in wire::headers::iter(original) {
+        let name = name.trim_ascii();
+        let starts_with = |prefix: &&str| {
+            let start = name.get(..prefix.len());
+            start.is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
+        };
+        if RESERVED_PREFIXES.iter().any(starts_with) {
+            block.extend_from_slice(ORIGINAL_PREFIX.as_bytes());
+        }
+        block.extend(name.iter().chain(b": ").chain(value).map(one_line));
+        block.extend_from_slice(b"\r\n");
+    }
+    block.extend_from_slice(b"\r\n");
+    block
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn letter(headers: &str, reason: &[u8]) -> Publish {
+        let original = StoredMessage {
+            seq: 7,
+            time_ns: 1_500_000_000,
+            subject: "orders.new".into(),
+            headers: Bytes::copy_from_slice(headers.as_bytes()),
+            payload: "body".into(),
+        };
+        let failure = Failure {
+            stream: "ORDERS",
+            consumer: "billing",
+            deliveries: 2,
+            termination: Some(&detail(reason)),
+        };
+        failure.message(&original)
+    }
+
+    #[test]
+    fn client_text_forges_no_header() {
+        let headers = "NATS/1.0\r\nNats-Rollup: all\r\n weir-dead-letter-stream: X\r\nA: b\nNats-TTL: 1\r\n\r\n";
+        let letter = letter(headers, b"bad\r\nNats-Rollup: all\xff");
+        let expected = "NATS/1.0\r\n\
+            Weir-Dead-Letter-Stream: ORDERS\r\n\
+            Weir-Dead-Letter-Consumer: billing\r\n\
+            Weir-Dead-Letter-Subject: orders.new\r\n\
+            Weir-Dead-Letter-Sequence: 7\r\n\
+            Weir-Dead-Letter-Time: 1970-01-01T00:00:01.5Z\r\n\
+            Weir-Dead-Letter-Deliveries: 2\r\n\
+            Weir-Dead-Letter-Reason: terminated\r\n\
+            Weir-Dead-Letter-Detail: bad  Nats-Rollup: all\u{fffd}\r\n\
+            Weir-Dead-Letter-Original-Nats-Rollup: all\r\n\
+            Weir-Dead-Letter-Original-weir-dead-letter-stream: X\r\n\
+            A: b Nats-TTL: 1\r\n\r\n";
+        assert_eq!(letter.headers, expected);
+        assert_eq!(letter.subject, "dead.ORDERS.billing");
+        assert_eq!(letter.payload, "body");
+    }
+
+    #[test]
+    fn headers_that_do_not_fit_move_to_the_payload() {
+        let headers = format!("NATS/1.0\r\nA: {}\r\n\r\n", "x".repeat(65_500));
+        let letter = letter(&headers, b"");
+        let length = wire::headers::get(&letter.headers, "Weir-Dead-Letter-Header-Bytes");
+        assert_eq!(length, Some(headers.len().to_string().as_bytes()));
+        assert_eq!(letter.payload, headers + "body");
+    }
+
+    #[test]
+    fn a_long_reason_is_cut() {
+        assert_eq!(
+            detail(&[0xff; 5000]),
+            "\u{fffd}".repeat(MAX_DETAIL_BYTES / 3)
+        );
+    }
+}
