@@ -46,6 +46,17 @@ spec:
           spec:
             description: Desired state of the stream.
             properties:
+              acceptDeadLettersFrom:
+                description: |-
+                  Names on the server of the streams whose consumers may use this stream as `deadLetter.stream`, or `*` for all
+                  streams of the account. Default: none.
+                items:
+                  maxLength: 255
+                  minLength: 1
+                  pattern: ^(\*|[^\s.*>/\\,]+)$
+                  type: string
+                maxItems: 256
+                type: array
               accountRef:
                 description: The Account that owns the stream. Immutable. Set exactly one of `accountRef` and `connection`.
                 properties:

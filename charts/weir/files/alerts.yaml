@@ -105,6 +105,25 @@ groups:
           summary: MQTT requests of account {{ $labels.account }} were refused, or its messages dropped
           description: The account reached an MQTT limit. weir_mqtt_refused_total and weir_mqtt_dropped_messages_total show which.
           runbook_url: docs/troubleshooting.md#weirmqttlimitreached
+      - alert: WeirDeadLettersBlocked
+        expr: |
+          max by (namespace, cluster, account, stream, consumer) (
+            weir_consumer_dead_letters_pending and weir_consumer_dead_letters_blocked == 1
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} cannot copy its dead letters
+          description: The dead-letter stream is missing, full or unavailable. The Consumer's status.deadLetter.error has the cause.
+          runbook_url: docs/troubleshooting.md#weirdeadlettersblocked
+      - alert: WeirDeadLettersDropped
+        expr: |
+          max by (namespace, cluster, account, stream, consumer) (increase(weir_consumer_dead_letters_dropped_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Dead letters of consumer {{ $labels.consumer }} of stream {{ $labels.stream }} were lost
+          description: A limit, purge or deletion removed the messages before they were copied to the dead-letter stream.
+          runbook_url: docs/troubleshooting.md#weirdeadlettersdropped
   - name: weir-bridges
     rules:
       # The operator also knows of Bridges without a pod. During a rollout, one of two pods is on standby.

@@ -126,6 +126,23 @@ tests:
         exp_samples:
           - {labels: '{alertname="WeirOperatorAbsent"}', value: 1}
           - {labels: '{alertname="WeirReconciliationsFail", kind="Stream"}', value: 1}
+  - name: dead letters that wait for a blocked target, and those that were dropped
+    interval: 1m
+    input_series:
+      - {series: 'weir_consumer_dead_letters_blocked{pod="c-0", consumer="stuck"}', values: "1x10"}
+      - {series: 'weir_consumer_dead_letters_pending{pod="c-0", consumer="stuck"}', values: "3x10"}
+      - {series: 'weir_consumer_dead_letters_blocked{pod="c-0", consumer="idle"}', values: "1x10"}
+      - {series: 'weir_consumer_dead_letters_pending{pod="c-0", consumer="idle"}', values: "0x10"}
+      - {series: 'weir_consumer_dead_letters_blocked{pod="c-0", consumer="busy"}', values: "0x10"}
+      - {series: 'weir_consumer_dead_letters_pending{pod="c-0", consumer="busy"}', values: "9x10"}
+      - {series: 'weir_consumer_dead_letters_dropped_total{pod="c-0", consumer="lossy"}', values: "0 0 2x8"}
+      - {series: 'weir_consumer_dead_letters_dropped_total{pod="c-0", consumer="busy"}', values: "4x10"}
+    promql_expr_test:
+      - expr: 'count by (alertname, consumer) (ALERTS{alertstate="firing", alertname=~"WeirDeadLetters.+"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="WeirDeadLettersBlocked", consumer="stuck"}', value: 1}
+          - {labels: '{alertname="WeirDeadLettersDropped", consumer="lossy"}', value: 1}
   - name: a notification names the broker and links to the runbook
     interval: 15s
     input_series:

@@ -8,6 +8,7 @@ mod compatibility;
 mod consumers;
 mod copying;
 mod damage;
+mod dead_letters;
 mod domains;
 mod forming;
 mod full_disk;

@@ -60,6 +60,9 @@ use crate::{
     "ack.policy: flowControl is for push consumers that feed a mirror or source; set type: Push or another \
      ack.policy"
 ))]
+#[x_kube(validation = Rule::new("!has(self.deadLetter) || self.ack.policy == 'explicit'").message(
+    "deadLetter requires ack.policy: explicit"
+))]
 #[x_kube(validation = Rule::new("!has(self.priority) || self.type == 'Pull'").message(
     "priority requires type: Pull; set it or remove priority"
 ))]
@@ -133,6 +136,10 @@ pub struct ConsumerSpec {
     /// Acknowledgement and redelivery settings.
     #[serde(default)]
     pub ack: Ack,
+    /// Copy messages that reach `ack.maxDeliver`, or that a client terminates, to another stream. Not supported by
+    /// nats-server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dead_letter: Option<DeadLetter>,
     /// `instant` delivers stored messages as fast as possible, `original` at the rate they were published. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self.lowerAscii() == oldSelf.lowerAscii()").message(
@@ -292,6 +299,31 @@ pub struct Ack {
     pub backoff: Option<Vec<Duration>>,
 }
 
+/// Where failed messages go.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DeadLetter {
+    /// Name on the server of a stream in the same account. That stream must list this consumer's stream in
+    /// `acceptDeadLettersFrom`.
+    #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>/\\]+$"))]
+    pub stream: String,
+}
+
+/// What became of the consumer's dead letters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct DeadLetterStatus {
+    /// Number of dead letters waiting to be copied.
+    pub pending: u64,
+    /// Number of dead letters stored in the dead-letter stream.
+    pub copied: u64,
+    /// Number of dead letters whose original was removed by a limit, purge or deletion before it was copied.
+    pub dropped: u64,
+    /// Why the dead-letter stream cannot take dead letters now. The condition `DeadLetterReady` is then false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
 /// What an acknowledgement means.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -441,6 +473,9 @@ pub struct ConsumerStatus {
     /// Whether the consumer is paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
+    /// Dead letters, if `spec.deadLetter` is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead_letter: Option<DeadLetterStatus>,
     /// Server that is the consumer's leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,

@@ -20,6 +20,8 @@ pub const DRIFTED: &str = "Drifted";
 pub const CONFLICT: &str = "Conflict";
 /// An Account's JetStream limits allow the stream that MQTT sessions need. Absent unless its Cluster stores such sessions.
 pub const MQTT_AVAILABLE: &str = "MqttAvailable";
+/// A Consumer's dead-letter stream can take its dead letters. Absent unless it has one.
+pub const DEAD_LETTER_READY: &str = "DeadLetterReady";
 
 /// The part of the status that every kind has.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -230,6 +230,14 @@ pub struct StreamSpec {
     /// Defaults and upper limits for the stream's consumers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer_limits: Option<ConsumerLimits>,
+    /// Names on the server of the streams whose consumers may use this stream as `deadLetter.stream`, or `*` for all
+    /// streams of the account. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 256),
+        inner(length(min = 1, max = 255), regex(pattern = r"^(\*|[^\s.*>/\\,]+)$"))
+    )]
+    pub accept_dead_letters_from: Vec<String>,
     /// Custom metadata stored on the server. Keys starting with `_nats` or `weir.dev/` are reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 256))]

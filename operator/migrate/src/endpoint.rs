@@ -14,12 +14,12 @@ use crate::model::{Consumer, Stream, System};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Attempts at a request while there is no leader.
-const ATTEMPTS_MAX: u32 = 5;
-const RETRY_DELAY: Duration = Duration::from_millis(500);
+pub(crate) const ATTEMPTS_MAX: u32 = 5;
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Messages that may wait in one subscription: more than a batch of a reader, or the window of a backup.
 const SUBSCRIPTION_CAPACITY: usize = 8192;
 
-const TEMPORARILY_UNAVAILABLE: u64 = 10008;
+pub(crate) const TEMPORARILY_UNAVAILABLE: u64 = 10008;
 const CONSUMER_NOT_FOUND: u64 = 10014;
 const NO_MESSAGE_FOUND: u64 = 10037;
 pub const STREAM_NOT_FOUND: u64 = 10059;
@@ -49,9 +49,10 @@ pub struct Refusal {
 pub struct Stored {
     pub seq: u64,
     subject: String,
-    time: String,
-    hdrs: String,
-    data: String,
+    pub time: String,
+    /// Base64, like `data`.
+    pub hdrs: String,
+    pub data: String,
 }
 
 pub struct Endpoint {
@@ -183,6 +184,21 @@ impl Endpoint {
             .call::<Found>(&format!("STREAM.MSG.GET.{stream}"), &body)
             .await;
         Ok(unless(NO_MESSAGE_FOUND, found)?.map(|found| found.message))
+    }
+
+    /// A message that is gone already counts as deleted.
+    pub(crate) async fn delete_message(&self, stream: &str, seq: u64) -> Result<()> {
+        let body = json!({"seq": seq, "no_erase": true});
+        let Err(error) = self
+            .act(&format!("STREAM.MSG.DELETE.{stream}"), &body)
+            .await
+        else {
+            return Ok(());
+        };
+        match self.first_from(stream, seq).await {
+            Ok(next) if next.as_ref().is_none_or(|next| next.seq != seq) => Ok(()),
+            _ => Err(error),
+        }
     }
 
     pub(crate) async fn find_consumer(&self, stream: &str, name: &str) -> Result<Option<Consumer>> {

@@ -16,6 +16,7 @@ mod model;
 mod plan;
 pub mod progress;
 mod reader;
+pub mod redrive;
 mod verify;
 
 use anyhow::{Context as _, Result, ensure};

@@ -1,5 +1,6 @@
 //! Streams, buckets, object stores and consumers: applying plans to them.
 
+use api::consumer::DeadLetterStatus;
 use api::status::{Moving, ReplicaStatus};
 use api::stream::SourceStatus;
 use api::{ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, StreamStatus};
@@ -10,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::broker::{RequestError, call};
 use crate::config::{Config, compare};
 use crate::observe::{Freshness, Observer};
-use crate::owner::{Mark, OwnerId};
+use crate::owner::{DEAD_LETTER_STREAM_KEY, Mark, OwnerId};
 use crate::plan::{Contents, History, Observed, Plan, Why, plan, plan_deletion};
 use crate::report::{Action, Status};
 use crate::set::Lookup;
@@ -376,6 +377,7 @@ fn status(kind: Kind, info: Option<&Value>) -> Status {
             waiting: info["num_waiting"].as_u64(),
             ack_floor: info["ack_floor"]["stream_seq"].as_u64(),
             paused: Some(info["paused"].as_bool().unwrap_or_default()),
+            dead_letter: dead_letter(info),
             leader,
             ..ConsumerStatus::default()
         }),
@@ -415,6 +417,22 @@ fn status(kind: Kind, info: Option<&Value>) -> Status {
             ..StreamStatus::default()
         }),
     }
+}
+
+fn dead_letter(info: &Value) -> Option<DeadLetterStatus> {
+    let stream = info["config"]["metadata"][DEAD_LETTER_STREAM_KEY].as_str()?;
+    let found = &info["dead_letter"];
+    let count = |name: &str| found[name].as_u64().unwrap_or_default();
+    let error = match found.is_object() {
+        true => found["error"].as_str(),
+        false => Some("the server does not support dead letters and ignores the setting"),
+    };
+    Some(DeadLetterStatus {
+        pending: count("pending"),
+        copied: count("copied"),
+        dropped: count("dropped"),
+        error: error.map(|error| format!("cannot copy dead letters to {stream}: {error}")),
+    })
 }
 
 /// A server that stands alone names itself, in some answers and not in others: it leads nobody.

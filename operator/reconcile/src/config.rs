@@ -15,7 +15,10 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::owner::{APPLIED_KEY, Mark, OWNER_KEY, SERVER_PREFIX, WEIR_PREFIX};
+use crate::owner::{
+    APPLIED_KEY, DEAD_LETTER_STREAM_KEY, DEAD_LETTERS_FROM_KEY, Mark, OWNER_KEY, SERVER_PREFIX,
+    WEIR_PREFIX,
+};
 
 pub(crate) use consumer::CONSUMER_FIELDS;
 pub(crate) use stream::{BUCKET_FIELDS, OBJECT_STORE_FIELDS, STREAM_FIELDS};
@@ -128,6 +131,13 @@ impl Config {
     /// The hash of what was applied last.
     pub(crate) fn applied(&self) -> Option<&str> {
         self.label(APPLIED_KEY)
+    }
+
+    /// Adds to the metadata, which must be set.
+    pub(crate) fn set_label(&mut self, key: &str, value: &str) {
+        if let Some(Value::Object(labels)) = self.0.get_mut("metadata") {
+            labels.insert(key.to_owned(), value.into());
+        }
     }
 
     fn label(&self, key: &str) -> Option<&str> {
@@ -309,14 +319,27 @@ fn one_form_of_time(text: &str) -> String {
     time.map_or_else(|_| text.to_owned(), |time| time.to_string())
 }
 
+/// The streams whose dead letters a stream with this metadata accepts, sorted.
+pub(crate) fn dead_letter_origins(metadata: &Value) -> Vec<&str> {
+    let list = metadata[DEAD_LETTERS_FROM_KEY].as_str().unwrap_or_default();
+    let names = list.split(',').map(str::trim);
+    let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+    names.sort_unstable();
+    names
+}
+
 fn labels_of_people(value: &Value) -> Value {
     let empty = Map::new();
     let labels = value.as_object().unwrap_or(&empty);
     let is_theirs = |key: &str| !key.starts_with(SERVER_PREFIX) && !key.starts_with(WEIR_PREFIX);
-    let labels: Map<String, Value> = labels
+    let mut labels: Map<String, Value> = labels
         .iter()
-        .filter(|(key, _)| is_theirs(key))
+        .filter(|(key, _)| is_theirs(key) || *key == DEAD_LETTER_STREAM_KEY)
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect();
+    let origins = dead_letter_origins(value);
+    if !origins.is_empty() {
+        labels.insert(DEAD_LETTERS_FROM_KEY.to_owned(), origins.join(",").into());
+    }
     labels.into()
 }

@@ -13,7 +13,7 @@ use crate::owner::OwnerId;
 use crate::plan::History;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
-use crate::status::{Verdict, mqtt_condition, sync_status};
+use crate::status::{Verdict, dead_letter_condition, mqtt_condition, sync_status};
 use crate::validate::{Approval, Validated, ValidatedAccount, ValidatedAsset, validate};
 
 /// What judging a resource needs.
@@ -102,6 +102,13 @@ fn outcome(
         .mqtt
         .map(|mqtt| mqtt_condition(mqtt, generation, before, environment.now()));
     status.sync_mut().conditions.extend(mqtt);
+    if let Status::Consumer(consumer) = &mut status
+        && let Some(dead_letter) = &consumer.dead_letter
+    {
+        let error = dead_letter.error.clone();
+        let condition = dead_letter_condition(error, generation, before, environment.now());
+        consumer.sync.conditions.push(condition);
+    }
     let outcome = Outcome {
         id: resource.id(),
         status,

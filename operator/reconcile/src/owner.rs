@@ -8,6 +8,9 @@ use api::{Kind, ResourceId};
 pub const OWNER_KEY: &str = "weir.dev/owner";
 /// Metadata key of the hash of the configuration that was applied last.
 pub const APPLIED_KEY: &str = "weir.dev/applied";
+/// Metadata keys of `Consumer.spec.deadLetter.stream` and `Stream.spec.acceptDeadLettersFrom`, which brokers read.
+pub(crate) const DEAD_LETTER_STREAM_KEY: &str = "weir.dev/dead-letter-stream";
+pub(crate) const DEAD_LETTERS_FROM_KEY: &str = "weir.dev/dead-letters-from";
 /// Keys that servers write themselves.
 pub(crate) const SERVER_PREFIX: &str = "_nats.";
 /// Keys that this crate writes.

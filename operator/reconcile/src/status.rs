@@ -3,7 +3,9 @@
 #[cfg(test)]
 mod tests;
 
-use api::status::{CONFLICT, DRIFTED, MQTT_AVAILABLE, READY, RECONCILING, STALLED, SYNCED};
+use api::status::{
+    CONFLICT, DEAD_LETTER_READY, DRIFTED, MQTT_AVAILABLE, READY, RECONCILING, STALLED, SYNCED,
+};
 use api::{FieldDiff, SyncStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -164,6 +166,26 @@ pub(crate) fn mqtt_condition(
         status,
         reason,
         message,
+    };
+    say.condition(generation, before, now)
+}
+
+/// It does not affect `Ready`: the consumer keeps delivering, and its dead letters wait.
+pub(crate) fn dead_letter_condition(
+    error: Option<String>,
+    generation: Option<i64>,
+    before: Option<&SyncStatus>,
+    now: Timestamp,
+) -> Condition {
+    let (status, reason) = match error {
+        None => ("True", "TargetAvailable"),
+        Some(_) => ("False", "TargetUnavailable"),
+    };
+    let say = Say {
+        type_: DEAD_LETTER_READY,
+        status,
+        reason,
+        message: error.unwrap_or_else(|| "the dead-letter stream accepts dead letters".to_owned()),
     };
     say.condition(generation, before, now)
 }

@@ -21,6 +21,7 @@ mod migrate;
 mod notice;
 mod operations;
 mod output;
+mod redrive;
 mod status;
 mod system;
 mod table;
@@ -67,6 +68,8 @@ enum Command {
     Backup(Box<backup::Command>),
     /// Verify a backup, then restore its streams or keys.
     Restore(Box<backup::restore::Options>),
+    /// Send dead letters back to the streams they came from.
+    Redrive(Box<redrive::Options>),
     /// Print a shell completion script.
     Completions {
         /// The shell to complete for.
@@ -113,6 +116,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Migrate(options) => migrate::run(*options).await,
         Command::Backup(command) => backup::run(*command).await,
         Command::Restore(options) => backup::restore::run(*options).await,
+        Command::Redrive(options) => redrive::run(*options).await,
         Command::Completions { shell } => completions(shell),
     }
 }

@@ -150,6 +150,21 @@ pub fn mqtt_notes(set: &ResourceSet, report: &Report) -> Vec<String> {
     notes.collect()
 }
 
+/// Why Consumers cannot copy dead letters.
+pub fn dead_letter_notes(report: &Report) -> Vec<String> {
+    let notes = report.outcomes.iter().filter_map(|outcome| {
+        let Status::Consumer(status) = &outcome.status else {
+            return None;
+        };
+        Some(format!(
+            "{}: {}",
+            outcome.id,
+            status.dead_letter.as_ref()?.error.as_ref()?
+        ))
+    });
+    notes.collect()
+}
+
 /// Quotes a path for a command that is pasted into a shell.
 fn shell_word(text: &str) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);

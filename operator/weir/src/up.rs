@@ -227,7 +227,8 @@ impl Session {
                     print("Press Ctrl-C to stop; data is kept.\n")?;
                 }
             }
-            let notes = notice::mqtt_notes(&self.manifests.set, &report);
+            let mut notes = notice::mqtt_notes(&self.manifests.set, &report);
+            notes.extend(notice::dead_letter_notes(&report));
             eprint!("{}", notice::notes(&notes, &noted));
             noted = notes;
             if self.once

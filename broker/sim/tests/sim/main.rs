@@ -7,6 +7,7 @@ mod clocks;
 mod company;
 mod copying;
 mod damage;
+mod dead_letters;
 mod jepsen;
 mod mqtt;
 mod readers;

@@ -3,7 +3,8 @@
 use api::{Duration, Quantity};
 use serde_json::{Map, Value, json};
 
-use crate::owner::{SERVER_PREFIX, WEIR_PREFIX};
+use crate::config::dead_letter_origins;
+use crate::owner::{DEAD_LETTER_STREAM_KEY, SERVER_PREFIX, WEIR_PREFIX};
 
 /// The window of servers that are told none.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
@@ -145,6 +146,10 @@ pub(super) fn stream(config: &Value) -> Map<String, Value> {
     words.set("sources", sources.map(source).collect::<Vec<Value>>());
     words.republish();
     words.set("consumerLimits", consumer_limits(config));
+    words.set(
+        "acceptDeadLettersFrom",
+        dead_letter_origins(&config["metadata"]),
+    );
     words.labels();
     words.block
 }
@@ -209,6 +214,9 @@ pub(super) fn consumer(config: &Value) -> Map<String, Value> {
     }
     words.set("deliver", deliver(config));
     words.set("ack", ack(config));
+    if let Some(stream) = config["metadata"][DEAD_LETTER_STREAM_KEY].as_str() {
+        words.set("deadLetter", json!({ "stream": stream }));
+    }
     words.choice("replay_policy", "replayPolicy", "instant");
     words.flag("headers_only", "headersOnly");
     let sample = config["sample_freq"].as_str().unwrap_or_default();

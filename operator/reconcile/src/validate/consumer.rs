@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::{Address, Approval, Invalid, ValidatedAsset, bytes, invalid, limit, nanos};
 use crate::config::{CONSUMER_FIELDS, Config};
 use crate::dereference::References;
+use crate::owner::DEAD_LETTER_STREAM_KEY;
 
 const DEFAULT_ACK_WAIT: Duration = Duration::from_secs(30);
 const DEFAULT_MAX_WAITING: u32 = 512;
@@ -67,6 +68,9 @@ fn config(consumer: &Consumer) -> Result<Config, Invalid> {
         spec.pause_until.as_ref().map(|time| time.0.to_string()),
     );
     config.set("metadata", json!(spec.metadata));
+    if let Some(dead_letter) = &spec.dead_letter {
+        config.set_label(DEAD_LETTER_STREAM_KEY, &dead_letter.stream);
+    }
     if let Some(threshold) = spec.inactive_threshold {
         config.set("inactive_threshold", threshold.as_nanos());
     }

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::config::{Config, STREAM_FIELDS};
 use crate::dereference::{AckCeilings, References};
+use crate::owner::DEAD_LETTERS_FROM_KEY;
 
 pub(super) fn validate(stream: &Stream, to: References) -> Result<ValidatedAsset, Invalid> {
     if stream.stream_name() == MQTT_STREAM {
@@ -66,6 +67,12 @@ fn config(stream: &Stream) -> Result<Config, Invalid> {
     config.set("deny_delete", spec.deny_delete);
     config.set("deny_purge", spec.deny_purge);
     config.set("metadata", json!(spec.metadata));
+    if !spec.accept_dead_letters_from.is_empty() {
+        config.set_label(
+            DEAD_LETTERS_FROM_KEY,
+            &spec.accept_dead_letters_from.join(","),
+        );
+    }
     set_limits(&mut config, stream)?;
     set_permissions(&mut config, stream)?;
     set_rewrites(&mut config, stream);
