@@ -8,8 +8,9 @@ use consensus::{ChangeError, Group, NodeId, Start};
 use jetstream::api::advisory::ActionKind;
 use jetstream::api::{SUCCESS, refuse, respond};
 use jetstream::command::Action;
-use jetstream::config::Retention;
+use jetstream::config::{Retention, StreamConfig};
 
+use super::catching_up::CatchingUp;
 use super::{Engine, alone, company, copied, supervisor};
 use crate::api::Api;
 use crate::api::{self, answer};
@@ -26,6 +27,9 @@ use crate::router::Job;
 
 /// How long the meta leader may take to hear that a move is over; it is told again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a change that removes messages waits for the meta state to be current, before it is left for the next attempt.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+const CATCH_UP_POLL: Duration = Duration::from_millis(10);
 
 /// Follows one change of the meta state.
 pub async fn follow(engine: &Engine, change: Change) {
@@ -244,7 +248,12 @@ async fn conform_config(api: &Arc<Api>, replica: &LocalStream) {
         return;
     }
     let config = replica.assignment.read().config.clone();
-    if replica.config() != config {
+    let current = replica.config();
+    if current != config {
+        // A lagging meta state still has limits that were raised since. Going back to them would remove messages.
+        if keeps_less(&config, &current) && !is_current(api, replica, &config).await {
+            return;
+        }
         if config.retention != Retention::Limits {
             copied::keep_for_copies(api, replica).await;
         }
@@ -252,6 +261,41 @@ async fn conform_config(api: &Arc<Api>, replica: &LocalStream) {
             .request(Action::UpdateConfig(Box::new(config)))
             .await;
     }
+}
+
+/// Whether a change from `old` to `new` may remove messages.
+fn keeps_less(new: &StreamConfig, old: &StreamConfig) -> bool {
+    let limits = |it: &StreamConfig| {
+        [
+            it.max_msgs,
+            it.max_bytes,
+            it.max_age_ns,
+            it.max_msgs_per_subject,
+        ]
+    };
+    let is_lower = |(new, old): (i64, i64)| new > 0 && (old <= 0 || new < old);
+    new.retention != old.retention
+        || new.discard != old.discard
+        || limits(new).into_iter().zip(limits(old)).any(is_lower)
+}
+
+/// Whether the cluster wants this configuration now, as confirmed by the meta leader.
+async fn is_current(api: &Arc<Api>, replica: &LocalStream, config: &StreamConfig) -> bool {
+    if !api.env().is_clustered() {
+        return true;
+    }
+    let mut catching_up = CatchingUp::default();
+    let caught_up = async {
+        while !catching_up.is_done(api).await {
+            tokio::time::sleep(CATCH_UP_POLL).await;
+        }
+    };
+    let (account, name) = replica.key();
+    tokio::time::timeout(CATCH_UP_MAX, caught_up).await.is_ok()
+        && (api.meta()).read(|meta| {
+            meta.stream(&account, &name)
+                .is_some_and(|it| it.config == *config)
+        })
 }
 
 /// True once the members are those assigned.

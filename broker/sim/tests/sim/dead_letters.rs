@@ -155,7 +155,7 @@ fn a_lost_confirmation_repeats_nothing_after_the_duplicate_window() {
 fn a_failed_message_is_copied_exactly_once_whatever_breaks() {
     let variable = |name| std::env::var(name).ok().and_then(|it| it.parse().ok());
     let first: u64 = variable("SIM_FIRST").unwrap_or(1);
-    for seed in first..first + variable("SIM_SEEDS").unwrap_or(50).div_ceil(5) {
+    for seed in first..first + variable("SIM_SEEDS").unwrap_or(50).div_ceil(2) {
         eprintln!("seed {seed}");
         play_plan(&Plan::new(seed), async |cluster| run(cluster, seed).await);
     }
