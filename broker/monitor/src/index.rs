@@ -34,6 +34,7 @@ pub(crate) fn page(version: &str) -> String {
     for (title, path) in ENTRIES {
         page.push_str(&format!("<a href=\"./{path}\">{title}</a>\n"));
     }
+    page.push_str("<p>For streams, consumers and messages, run <code>weir console</code>.</p>\n");
     page.push_str("</body>\n</html>\n");
     page
 }

@@ -5,6 +5,7 @@ mod at_rest;
 mod backups;
 mod chart;
 mod compatibility;
+mod console;
 mod consumers;
 mod copying;
 mod damage;

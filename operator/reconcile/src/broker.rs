@@ -11,6 +11,8 @@ use identity::nkey::{KeyPair, Kind};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
+use crate::keys::Secret;
+
 pub use nats::{Servers, Tls};
 
 /// How long one request may take.
@@ -23,6 +25,11 @@ pub enum Caller {
     Account(Box<KeyPair>),
     /// A user that somebody else has made.
     Creds(Arc<Creds>),
+    /// A username and a password.
+    Password(String, Secret),
+    Token(Secret),
+    /// A user that the servers know by its public key.
+    NKey(Box<KeyPair>),
     /// Nobody, where servers ask nobody who they are.
     Anonymous,
 }
@@ -36,10 +43,25 @@ impl Caller {
         Creds::parse(text).map(|creds| Caller::Creds(Arc::new(creds)))
     }
 
-    /// What tells callers apart: a public key.
+    /// The user of an NKey file: a seed on a line of its own.
+    ///
+    /// # Errors
+    /// If there is none. The text is not quoted.
+    pub fn from_seed(text: &str) -> Result<Caller, &'static str> {
+        let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+        let key = lines.find(|line| line.starts_with("SU"));
+        let key = key.and_then(|seed| KeyPair::from_seed(seed).ok());
+        let caller = key.map(|key| Caller::NKey(Box::new(key)));
+        caller.ok_or("no valid user seed, which starts with SU")
+    }
+
+    /// What tells callers apart: a public key, or a hash.
     pub fn id(&self) -> String {
+        let hash = |text: String| data_encoding::HEXLOWER.encode(&Sha256::digest(text));
         match self {
-            Caller::Account(account) => account.public_key(),
+            Caller::Account(key) | Caller::NKey(key) => key.public_key(),
+            Caller::Password(name, password) => hash(format!("{name:?}{:?}", password.expose())),
+            Caller::Token(token) => hash(format!("{:?}", token.expose())),
             Caller::Creds(creds) => creds.key.public_key(),
             Caller::Anonymous => String::new(),
         }

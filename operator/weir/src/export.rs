@@ -1,26 +1,21 @@
 //! `weir export`: what any NATS servers have, as resources that adopt it.
 
-use std::path::{Path, PathBuf};
-
-use anyhow::{Context, anyhow};
 use api::{AccountRef, Connection, SecretKeyRef};
 use clap::Args;
-use reconcile::{Caller, Environment, Export, Exported, Servers, Target, Tls, export};
+use reconcile::{Environment, Export, Exported, Target, export};
+
+use crate::login::Login;
 
 /// The entry of credentials Secrets that the operator writes.
 const CREDS_KEY: &str = "user.creds";
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
-    /// Comma-separated server URLs of one NATS cluster.
+    /// Comma-separated server URLs of one NATS cluster. They may contain USER:PASSWORD@ or TOKEN@.
     #[arg(long, short, value_delimiter = ',', required = true)]
     server: Vec<String>,
-    /// Credentials file of a user with access to the JetStream API.
-    #[arg(long, value_name = "FILE")]
-    creds: Option<PathBuf>,
-    /// CA bundle (PEM) for verifying the servers' certificates.
-    #[arg(long, value_name = "FILE")]
-    tlsca: Option<PathBuf>,
+    #[command(flatten)]
+    login: Login,
     /// JetStream domain.
     #[arg(long)]
     domain: Option<String>,
@@ -37,22 +32,10 @@ pub struct Options {
 
 pub async fn run(options: &Options) -> anyhow::Result<()> {
     let environment = Environment::system();
-    let caller = match &options.creds {
-        Some(path) => Caller::from_creds(&read(path)?)
-            .with_context(|| format!("invalid credentials file {}", path.display()))?,
-        None => Caller::Anonymous,
-    };
-    let mut servers = Servers::new(options.server.clone(), environment.clone());
-    if let Some(path) = &options.tlsca {
-        let tls = Tls {
-            authorities: read(path)?,
-            ..Tls::default()
-        };
-        let named = |reason| anyhow!("invalid CA bundle {}: {reason}", path.display());
-        servers = servers.with_tls(&tls).map_err(named)?;
-    }
+    let (urls, caller) = options.login.resolve(&options.server)?;
+    let servers = options.login.servers(urls.clone())?;
     let wanted = Export {
-        target: target(options),
+        target: target(options, urls),
         namespace: options.namespace.clone(),
         domain: options.domain.clone(),
     };
@@ -67,7 +50,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn target(options: &Options) -> Target {
+fn target(options: &Options, servers: Vec<String>) -> Target {
     if let Some(name) = &options.account {
         return Target::Account(AccountRef {
             name: name.clone(),
@@ -75,7 +58,7 @@ fn target(options: &Options) -> Target {
         });
     }
     Target::Connection(Connection {
-        servers: options.server.clone(),
+        servers,
         creds_secret_ref: options.creds_secret.as_ref().map(|name| SecretKeyRef {
             name: name.clone(),
             key: CREDS_KEY.to_owned(),
@@ -97,10 +80,6 @@ fn document(exported: &Exported) -> anyhow::Result<String> {
     }
     text += &serde_yaml::to_string(&exported.document)?;
     Ok(text)
-}
-
-fn read(path: &Path) -> anyhow::Result<String> {
-    std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 #[cfg(test)]

@@ -11,11 +11,13 @@ mod backup;
 mod bridges;
 mod brokers;
 mod cluster;
+mod console;
 mod diff;
 mod export;
 mod files;
 mod kubernetes;
 mod lifetime;
+mod login;
 mod manifests;
 mod migrate;
 mod notice;
@@ -57,6 +59,8 @@ enum Command {
     Restart(operations::Restart),
     /// Spread a Cluster's brokers over free nodes, and stream replicas evenly over its brokers.
     Rebalance(operations::Target),
+    /// Serve a read-only web console for a Cluster or any NATS servers.
+    Console(Box<console::Options>),
     /// Print system account credentials for a Cluster, for use with `nats server` commands.
     Creds(system::Options),
     /// Export existing streams, consumers and buckets as Weir manifests.
@@ -111,6 +115,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Diff(place) => diff::run(&place).await,
         Command::Restart(options) => operations::restart(&options).await,
         Command::Rebalance(target) => operations::rebalance(&target).await,
+        Command::Console(options) => console::run(&options).await,
         Command::Creds(options) => system::run(&options).await,
         Command::Export(options) => export::run(&options).await,
         Command::Migrate(options) => migrate::run(*options).await,

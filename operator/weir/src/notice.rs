@@ -27,6 +27,7 @@ const TOO_FEW_SERVERS: &str = "(10005)";
 /// Where to connect, with which credentials, and what to try.
 pub fn welcome(
     layout: &Layout<'_>,
+    console: Option<&str>,
     keys: &Directory,
     system: &Path,
     (set, report): (&ResourceSet, &Report),
@@ -39,6 +40,9 @@ pub fn welcome(
         if layout.replicas == 1 { "" } else { "s" },
         layout.monitor_url(),
     );
+    if let Some(url) = console {
+        text.push_str(&format!("  console      {url}\n"));
+    }
     let mqtt = layout.mqtt_urls();
     if !mqtt.is_empty() {
         text.push_str(&format!("  mqtt         {}\n", mqtt.join(",")));

@@ -38,20 +38,21 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         Some(namespace) => Api::namespaced(client, namespace),
         None => Api::default_namespaced(client),
     };
-    let name = format!("{}-keys", options.cluster);
-    let secret = secrets.get(&name).await;
-    let secret = secret.with_context(|| {
-        format!(
-            "cannot read Secret {name} with the keys of Cluster {}",
-            options.cluster
-        )
-    })?;
-    let seed = secret.data.and_then(|mut data| data.remove(SYSTEM_KEY));
-    let seed = seed.with_context(|| format!("Secret {name} has no key {SYSTEM_KEY}"))?;
-    let account = KeyPair::from_seed(String::from_utf8(seed.0)?.trim())?;
+    let account = key(&secrets, &options.cluster).await?;
     let lifetime = Duration::from_secs(u64::from(options.expire_after) * 3600);
     let creds = system_creds(&account, Some(lifetime), &Environment::system())?;
     crate::output::print(creds.to_text())
+}
+
+/// The key of a Cluster's system account.
+pub async fn key(secrets: &Api<Secret>, cluster: &str) -> anyhow::Result<KeyPair> {
+    let name = format!("{cluster}-keys");
+    let secret = secrets.get(&name).await;
+    let secret = secret
+        .with_context(|| format!("cannot read Secret {name} with the keys of Cluster {cluster}"))?;
+    let seed = secret.data.and_then(|mut data| data.remove(SYSTEM_KEY));
+    let seed = seed.with_context(|| format!("Secret {name} has no key {SYSTEM_KEY}"))?;
+    Ok(KeyPair::from_seed(String::from_utf8(seed.0)?.trim())?)
 }
 
 /// Writes credentials that do not end to a file for its owner alone.

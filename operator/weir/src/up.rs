@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::bridges::{Bridges, Desired};
 use crate::brokers::{self, Brokers, Layout};
 use crate::cluster::LocalCluster;
+use crate::console::local::Local;
 use crate::files::Files;
 use crate::manifests::Manifests;
 use crate::output::print;
@@ -58,6 +59,12 @@ pub struct Options {
     /// MQTT port of the first broker; the others use the next ports. 0 disables MQTT. Default: the client port + 50.
     #[arg(long, value_name = "PORT")]
     mqtt_port: Option<u16>,
+    /// Loopback port of the web console. Default: any free port.
+    #[arg(long, value_name = "PORT")]
+    console_port: Option<u16>,
+    /// Do not serve the web console.
+    #[arg(long, conflicts_with = "console_port")]
+    no_console: bool,
     /// Reconcile once, stop the brokers and exit; the exit status is non-zero if a resource fails.
     #[arg(long)]
     once: bool,
@@ -115,11 +122,15 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     let bootstrap = roots.bootstrap(environment.now().as_second())?;
     let system = data.join("keys/system.creds");
     system::keep(&system, &roots, &environment)?;
+    let servers = || Servers::new(layout.client_urls(), environment.clone());
+    let console = match options.once || options.no_console {
+        true => None,
+        false => Some(Local::start(options.console_port, servers(), &roots).await?),
+    };
     let mut brokers = Brokers::start(&layout, &bootstrap)?;
-    let servers = Servers::new(layout.client_urls(), environment.clone());
     let mut session = Session {
         reconciler: Reconciler::new(
-            Arc::new(servers),
+            Arc::new(servers()),
             Arc::new(keys.clone()),
             environment,
             roots,
@@ -131,6 +142,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         cluster,
         is_default,
         system,
+        console,
         once: options.once,
         timeout: Duration::from_secs(options.timeout),
     };
@@ -188,6 +200,7 @@ struct Session {
     is_default: bool,
     /// Where credentials for the servers themselves are.
     system: PathBuf,
+    console: Option<Local>,
     once: bool,
     timeout: Duration,
 }
@@ -211,6 +224,9 @@ impl Session {
             for outcome in report.outcomes.iter().filter(|outcome| outcome.is_gone) {
                 self.manifests.set.remove(&outcome.id);
             }
+            if let Some(console) = &self.console {
+                console.show(&self.manifests.set, keys).await;
+            }
             // Brokers that form a cluster refuse a few things at first.
             let may_pass =
                 report.needs_retry() || began.elapsed() < JOINING && notice::lacks_servers(&report);
@@ -219,9 +235,16 @@ impl Session {
             if do_answer && is_worth_telling && !welcomed {
                 welcomed = true;
                 let set = &self.manifests.set;
+                let console = self.console.as_ref().map(Local::url);
                 print(
-                    notice::welcome(layout, keys, &self.system, (set, &report), self.is_default)
-                        + "\n",
+                    notice::welcome(
+                        layout,
+                        console,
+                        keys,
+                        &self.system,
+                        (set, &report),
+                        self.is_default,
+                    ) + "\n",
                 )?;
                 if !self.once {
                     print("Press Ctrl-C to stop; data is kept.\n")?;

@@ -348,6 +348,7 @@ impl TlsSecret {
     /// same one. `None` if it is of an authority that everybody knows.
     pub fn to_connect(&self, verifies: bool) -> Option<Tls> {
         (!self.authority.is_empty()).then(|| Tls {
+            server_name: None,
             authorities: self.authority.clone(),
             shown: format!("{}\n{}", self.certificate, self.former),
             identity: verifies.then(|| (self.certificate.clone(), self.key.clone())),

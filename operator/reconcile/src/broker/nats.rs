@@ -55,6 +55,8 @@ pub struct Tls {
     pub shown: String,
     /// The client's certificate and key, for servers that ask for one.
     pub identity: Option<(String, crate::Secret)>,
+    /// The name to verify instead of the host in the URL, as behind a port forward.
+    pub server_name: Option<String>,
 }
 
 impl Servers {
@@ -89,10 +91,20 @@ impl Servers {
         }
     }
 
-    async fn connect(&self, caller: &Caller) -> Result<Client, RequestError> {
+    pub fn urls(&self) -> &[String] {
+        &self.urls
+    }
+
+    /// The login and the TLS settings for a connection of its own.
+    pub fn options(&self, caller: &Caller) -> ConnectOptions {
         let options = match caller {
             Caller::Account(account) => self.signing(account),
             Caller::Creds(creds) => with_creds(creds),
+            Caller::Password(name, password) => {
+                ConnectOptions::with_user_and_password(name.clone(), password.expose().to_owned())
+            }
+            Caller::Token(token) => ConnectOptions::with_token(token.expose().to_owned()),
+            Caller::NKey(key) => ConnectOptions::with_nkey(key.seed()),
             Caller::Anonymous => ConnectOptions::new(),
         };
         let options = match &self.tls {
@@ -100,13 +112,17 @@ impl Servers {
             None => options,
         };
         options
-            .name("weir reconcile")
             .connection_timeout(CONNECT_TIMEOUT)
             .ping_interval(PING_EVERY)
             .reconnect_delay_callback(|attempts| {
                 let delay = Duration::from_millis(100).saturating_mul(attempts.min(50) as u32);
                 delay.min(RECONNECT_DELAY_MAX)
             })
+    }
+
+    async fn connect(&self, caller: &Caller) -> Result<Client, RequestError> {
+        self.options(caller)
+            .name("weir reconcile")
             .connect(self.urls.as_slice())
             .await
             .map_err(|error| RequestError::NotReachable(error.to_string()))
@@ -212,7 +228,12 @@ fn client_config(tls: &Tls) -> Result<ClientConfig, String> {
         return Err("ca.crt contains no certificate".to_owned());
     }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = KnownServers::new(roots, certificates(&tls.shown)?, &provider)?;
+    let verifier = KnownServers::new(
+        roots,
+        certificates(&tls.shown)?,
+        tls.server_name.clone(),
+        &provider,
+    )?;
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?

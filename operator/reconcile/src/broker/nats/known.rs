@@ -17,12 +17,15 @@ use async_nats::rustls::{
 pub(super) struct KnownServers {
     verifier: Arc<WebPkiServerVerifier>,
     known: Vec<CertificateDer<'static>>,
+    /// Replaces the name that was connected to.
+    name: Option<ServerName<'static>>,
 }
 
 impl KnownServers {
     pub(super) fn new(
         authorities: RootCertStore,
         known: Vec<CertificateDer<'static>>,
+        name: Option<String>,
         provider: &Arc<CryptoProvider>,
     ) -> Result<KnownServers, String> {
         let authorities = Arc::new(authorities);
@@ -31,6 +34,10 @@ impl KnownServers {
         Ok(KnownServers {
             verifier: verifier.map_err(|error| error.to_string())?,
             known,
+            name: name
+                .map(ServerName::try_from)
+                .transpose()
+                .map_err(|error| error.to_string())?,
         })
     }
 }
@@ -47,7 +54,7 @@ impl ServerCertVerifier for KnownServers {
         let verified = self.verifier.verify_server_cert(
             end_entity,
             intermediates,
-            server_name,
+            self.name.as_ref().unwrap_or(server_name),
             ocsp_response,
             now,
         );
@@ -111,7 +118,8 @@ mod tests {
         let mut roots = RootCertStore::empty();
         roots.add(root.der().clone()).expect("an authority");
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let known = KnownServers::new(roots, vec![ended.clone()], &provider).expect("a verifier");
+        let known = KnownServers::new(roots.clone(), vec![ended.clone()], None, &provider)
+            .expect("a verifier");
         let accepts = |certificate: &CertificateDer<'_>, name: &'static str| {
             let name = ServerName::try_from(name).expect("a name");
             let verified = known.verify_server_cert(certificate, &[], &name, &[], UnixTime::now());
@@ -119,5 +127,19 @@ mod tests {
         };
         assert!(accepts(&valid, "shop") && accepts(&ended, "shop"));
         assert!(!accepts(&unknown, "shop") && !accepts(&valid, "other"));
+
+        let forwarded = ServerName::try_from("127.0.0.1").expect("an address");
+        for (name, is_valid) in [("shop", true), ("other", false)] {
+            let named =
+                KnownServers::new(roots.clone(), Vec::new(), Some(name.to_owned()), &provider);
+            let verified = named.expect("a verifier").verify_server_cert(
+                &valid,
+                &[],
+                &forwarded,
+                &[],
+                UnixTime::now(),
+            );
+            assert_eq!(verified.is_ok(), is_valid);
+        }
     }
 }

@@ -1,0 +1,151 @@
+// Processes, ports and the browser for the console's tests.
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdir, mkdtemp, rm } from "node:fs/promises";
+import net from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import puppeteer from "puppeteer-core";
+
+/** @import {Page} from "puppeteer-core" */
+
+export const DEADLINE_MS = 120_000;
+const POLL_MS = 100;
+
+/**
+ * Repeats an attempt until it neither throws nor returns something falsy.
+ * @template Result
+ * @param {string} what
+ * @param {() => Promise<Result> | Result} attempt
+ * @returns {Promise<NonNullable<Result>>}
+ */
+export async function until(what, attempt) {
+  let cause;
+  for (const deadline = Date.now() + DEADLINE_MS; Date.now() < deadline; await sleep(POLL_MS)) {
+    try {
+      const result = await attempt();
+      if (result) return result;
+    } catch (error) {
+      cause = error;
+    }
+  }
+  throw new Error(`timed out: ${what}`, { cause });
+}
+
+/** @param {number} port */
+async function isFree(port) {
+  const server = net.createServer().listen(port, "127.0.0.1");
+  return once(server, "listening").then(() => once(server.close(), "close").then(() => true), () => false);
+}
+
+/** A client port such that those which `weir up` derives for three brokers are free too. Below the ephemeral range. */
+export const freePort = () =>
+  until("a free port", async () => {
+    const port = 10_000 + Math.floor(Math.random() * 3900);
+    const all = [0, 2000, 4000].flatMap((offset) => [0, 1, 2].map((index) => isFree(port + offset + index)));
+    return (await Promise.all(all)).every(Boolean) ? port : null;
+  });
+
+export class Rig {
+  /** @type {(() => Promise<unknown>)[]} */
+  #cleanups = [];
+  /** @type {string[]} Errors in scripts, policy violations and requests to other hosts. */
+  problems = [];
+  dir = "";
+
+  static async create() {
+    const rig = new Rig();
+    rig.dir = await mkdtemp(join(tmpdir(), "weir-console-"));
+    rig.defer(() => rm(rig.dir, { recursive: true, force: true, maxRetries: 5 }));
+    return rig;
+  }
+
+  /** @param {() => Promise<unknown>} cleanup */
+  defer(cleanup) {
+    this.#cleanups.unshift(cleanup);
+  }
+
+  async close() {
+    for (const cleanup of this.#cleanups) await cleanup();
+  }
+
+  /**
+   * @param {string} program
+   * @param {string[]} args
+   */
+  start(program, args) {
+    const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] });
+    const exited = once(child, "exit");
+    let log = "";
+    for (const output of [child.stdout, child.stderr]) output.on("data", (text) => (log += text));
+    const stop = () => (child.kill("SIGTERM"), exited);
+    this.defer(stop);
+    const printed = () => log.match(/http:\S+#token=\w+(?=\n)/)?.[0];
+    const address = async () => {
+      await until("the console's address", () => printed() || child.exitCode !== null);
+      if (!printed()) throw new Error(log);
+      return printed();
+    };
+    return { stop, address };
+  }
+
+  /** @returns {Promise<Page>} */
+  async page() {
+    const browser = await puppeteer.launch({
+      executablePath: process.env.CHROMIUM,
+      timeout: DEADLINE_MS,
+      // The sandbox does not work for root.
+      args: ["--disable-gpu", "--disable-quic", "--disable-component-update", ...(process.getuid() === 0 ? ["--no-sandbox"] : [])],
+      defaultViewport: { width: 1360, height: 940 },
+    });
+    this.defer(() => browser.close());
+    const page = await browser.newPage();
+    page.setDefaultTimeout(DEADLINE_MS);
+    page.on("pageerror", (error) => this.problems.push(String(error)));
+    page.on("dialog", (dialog) => (this.problems.push("a dialog opened"), dialog.dismiss()));
+    page.on("console", (line) => /Content Security|Trusted/.test(line.text()) && this.problems.push(line.text()));
+    page.on("request", (request) => request.url().startsWith("http://127.0.0.1:") || this.problems.push(request.url()));
+    return page;
+  }
+}
+
+/**
+ * Waits until the view's visible text has all of these.
+ * @param {Page} page
+ * @param {...(string | RegExp)} texts
+ */
+export const shows = (page, ...texts) =>
+  until(`the page shows ${texts.join(" and ")}`, async () => {
+    const shown = await page.$eval("main", (main) => main.innerText);
+    if (texts.every((text) => (typeof text === "string" ? shown.includes(text) : text.test(shown)))) return shown;
+    throw new Error(shown.slice(0, 3000));
+  });
+
+/**
+ * @param {Page} page
+ * @param {string} selector
+ * @param {string} text
+ */
+export const click = (page, selector, text) =>
+  until(`a click on ${text}`, async () => {
+    for (const element of await page.$$(selector)) {
+      if (await element.evaluate((found, text) => found.textContent.includes(text) && !found.disabled, text)) {
+        await element.click();
+        return true;
+      }
+    }
+    return false;
+  });
+
+/**
+ * Saves the page in the directory SCREENSHOTS, if that is set.
+ * @param {Page} page
+ * @param {string} name
+ */
+export async function screenshot(page, name) {
+  if (!process.env.SCREENSHOTS) return;
+  await mkdir(process.env.SCREENSHOTS, { recursive: true });
+  await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`), fullPage: true });
+}

@@ -1,0 +1,31 @@
+//! The files of `web/`, embedded in the program.
+
+use axum::Router;
+use axum::http::header::CONTENT_TYPE;
+use axum::routing::get;
+
+macro_rules! files {
+    ($($type:literal: $($name:literal),+;)+) => {
+        &[$($((concat!("/", $name), $type, include_str!(concat!("../web/", $name))),)+)+]
+    };
+}
+
+/// Path, content type and content.
+const FILES: &[(&str, &str, &str)] = files! {
+    "text/html; charset=utf-8": "index.html";
+    "text/css; charset=utf-8": "style.css";
+    "image/svg+xml": "icon.svg";
+    "text/javascript; charset=utf-8":
+        "api.js", "app.js", "dom.js", "format.js", "history.js", "payload.js", "plot.js", "table.js",
+        "views/buckets.js", "views/consumers.js", "views/dead-letters.js", "views/messages.js", "views/overview.js",
+        "views/replicas.js", "views/servers.js", "views/streams.js";
+};
+
+pub fn router() -> Router {
+    FILES
+        .iter()
+        .fold(Router::new(), |router, &(path, type_, content)| {
+            let path = path.trim_end_matches("index.html");
+            router.route(path, get(([(CONTENT_TYPE, type_)], content)))
+        })
+}

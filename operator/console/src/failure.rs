@@ -1,0 +1,32 @@
+//! Why a view has no data.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::json;
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Failure {
+    /// The credentials do not allow it.
+    #[error("{0}")]
+    Denied(String),
+    #[error("{0}")]
+    Invalid(String),
+    #[error("{0}")]
+    Unavailable(String),
+    /// An error of the JetStream API.
+    #[error("{description} ({code})")]
+    Refused { code: u64, description: String },
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        let status = match self {
+            Failure::Denied(_) => StatusCode::FORBIDDEN,
+            Failure::Invalid(_) => StatusCode::BAD_REQUEST,
+            Failure::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Failure::Refused { .. } => StatusCode::BAD_GATEWAY,
+        };
+        (status, Json(json!({"error": self.to_string()}))).into_response()
+    }
+}

@@ -1,0 +1,197 @@
+//! Listings of an account's streams and consumers, cut down to what the pages show.
+
+use futures::StreamExt as _;
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+use crate::query::{Name, Query};
+use crate::session::Session;
+
+/// Streams, or consumers, in one listing.
+const ROWS_MAX: usize = 20_000;
+/// Streams whose consumers are listed at once. Leaves room for other views' requests.
+const LISTINGS_IN_FLIGHT: usize = 8;
+/// Subjects of a stream in a listing; its own page has all.
+const SUBJECTS_MAX: usize = 8;
+/// Offline streams or consumers that a warning names.
+const NAMED_MAX: usize = 10;
+/// Under load, a healthy follower is always a few entries behind. It counts as current up to this lag and this silence.
+const LAG_IN_FLIGHT_MAX: u64 = 100;
+const SILENCE_MAX_NS: u64 = 2_000_000_000;
+const STREAM_NOT_FOUND: u64 = 10059;
+const DEAD_LETTERS_FROM: &str = "weir.dev/dead-letters-from";
+
+#[derive(Default)]
+struct Listing {
+    rows: Vec<Value>,
+    /// Names of those that no server reported on.
+    missing: Vec<String>,
+    warnings: Vec<String>,
+}
+
+impl Listing {
+    fn finish(mut self, what: &str) -> Value {
+        if self.rows.len() >= ROWS_MAX {
+            self.rows.truncate(ROWS_MAX);
+            let warning = format!("Only the first {ROWS_MAX} {what} are listed.");
+            self.warnings.push(warning);
+        }
+        if !self.missing.is_empty() {
+            self.missing.sort();
+            self.missing.dedup();
+            let count = self.missing.len();
+            let names = self.missing[..count.min(NAMED_MAX)].join(", ");
+            let warning = format!("Offline or without a leader ({count} of the {what}): {names}");
+            self.warnings.push(warning);
+        }
+        let mut listing = json!({"warnings": self.warnings});
+        listing["rows"] = Value::Array(self.rows);
+        listing
+    }
+}
+
+pub async fn streams(session: &Session) -> Result<Value, Failure> {
+    let listing = list(session, Query::Streams, "streams", stream).await?;
+    Ok(listing.finish("streams"))
+}
+
+/// One stream, with its whole configuration and its consumers.
+pub async fn detail(session: &Session, name: &Name) -> Result<Value, Failure> {
+    let info = session.ask(Query::Stream(name)).await?;
+    let consumers = consumers_of(session, name).await;
+    let consumers = consumers.unwrap_or_else(|failure| Listing {
+        warnings: vec![format!("Consumers are not shown. {failure}")],
+        ..Listing::default()
+    });
+    Ok(json!({
+        "stream": stream(&info),
+        // As text, since JavaScript would round large numbers.
+        "config": format!("{:#}", info["config"]),
+        "consumers": consumers.finish("consumers"),
+    }))
+}
+
+pub async fn consumers(session: &Session) -> Result<Value, Failure> {
+    let streams = session.streams.get(streams(session)).await?;
+    let rows = streams["rows"].as_array().into_iter().flatten();
+    let names: Vec<Name> = rows
+        .filter(|row| row["consumers"] != 0)
+        .filter_map(|row| Name::new(row["name"].as_str()?).ok())
+        .collect();
+    let asked = names.len();
+    let mut listings = futures::stream::iter(names)
+        .map(|name| async move { consumers_of(session, &name).await })
+        .buffer_unordered(LISTINGS_IN_FLIGHT);
+    let mut all = Listing::default();
+    let mut failures = Vec::new();
+    while all.rows.len() < ROWS_MAX
+        && let Some(listing) = listings.next().await
+    {
+        match listing {
+            Ok(listing) => {
+                all.rows.extend(listing.rows);
+                all.missing.extend(listing.missing);
+            }
+            // Deleted since it was listed.
+            Err(Failure::Refused {
+                code: STREAM_NOT_FOUND,
+                ..
+            }) => {}
+            Err(failure) => failures.push(failure),
+        }
+    }
+    match (failures.first(), failures.len()) {
+        (None, _) => {}
+        (Some(failure), count) if count == asked => return Err(failure.clone()),
+        (Some(failure), count) => all.warnings.push(format!(
+            "The consumers of {count} of {asked} streams are not shown. {failure}"
+        )),
+    }
+    Ok(all.finish("consumers"))
+}
+
+async fn consumers_of(session: &Session, stream: &Name) -> Result<Listing, Failure> {
+    let page = |offset| Query::Consumers(stream, offset);
+    list(session, page, "consumers", consumer).await
+}
+
+async fn list<'a>(
+    session: &Session,
+    page: impl Fn(usize) -> Query<'a>,
+    field: &str,
+    row: fn(&Value) -> Value,
+) -> Result<Listing, Failure> {
+    let mut listing = Listing::default();
+    let mut offset = 0;
+    loop {
+        let answer = session.ask(page(offset)).await?;
+        let items = |field: &str| answer[field].as_array().map_or(&[][..], Vec::as_slice);
+        listing.rows.extend(items(field).iter().map(row));
+        let missing = items("missing").iter().filter_map(Value::as_str);
+        listing.missing.extend(missing.map(str::to_owned));
+        let count = items(field).len() + items("missing").len();
+        let limit = answer["limit"].as_u64().unwrap_or(u64::MAX) as usize;
+        offset += count.min(limit);
+        // The `total` of a clustered nats-server is that of the page when some of it is missing.
+        if count == 0 || count < limit || offset >= ROWS_MAX {
+            return Ok(listing);
+        }
+    }
+}
+
+fn stream(info: &Value) -> Value {
+    let (config, state) = (&info["config"], &info["state"]);
+    let subjects = config["subjects"].as_array().into_iter().flatten();
+    json!({
+        "name": config["name"],
+        "subjects": subjects.take(SUBJECTS_MAX).collect::<Vec<_>>(),
+        "mirrorOf": info["mirror"]["name"],
+        "retention": config["retention"],
+        "storage": config["storage"],
+        "history": config["max_msgs_per_subject"],
+        "deadLettersFrom": config["metadata"][DEAD_LETTERS_FROM],
+        "messages": state["messages"],
+        "bytes": state["bytes"],
+        "lastSequence": state["last_seq"],
+        "lastTime": state["last_ts"],
+        "subjectCount": state["num_subjects"].as_u64().unwrap_or_default(),
+        "consumers": state["consumer_count"],
+        "group": group(&info["cluster"]),
+    })
+}
+
+fn consumer(info: &Value) -> Value {
+    json!({
+        "name": info["name"],
+        "stream": info["stream_name"],
+        "pending": info["num_pending"],
+        "unacknowledged": info["num_ack_pending"],
+        "redelivered": info["num_redelivered"],
+        "delivered": info["delivered"]["consumer_seq"],
+        "lastActive": info["delivered"]["last_active"],
+        "isPaused": info["paused"] == true,
+        "deadLetter": info["dead_letter"],
+        "group": group(&info["cluster"]),
+    })
+}
+
+/// Null on a standalone server.
+fn group(cluster: &Value) -> Value {
+    if cluster["name"].is_null() && cluster["replicas"].is_null() {
+        return Value::Null;
+    }
+    let followers = cluster["replicas"].as_array().into_iter().flatten();
+    let followers = followers.map(|replica| {
+        let lag = replica["lag"].as_u64().unwrap_or_default();
+        let is_heard = replica["active"]
+            .as_u64()
+            .is_some_and(|ns| (1..SILENCE_MAX_NS).contains(&ns));
+        json!({
+            "name": replica["name"],
+            "isCurrent": replica["current"] == true || is_heard && lag <= LAG_IN_FLIGHT_MAX,
+            "isOffline": replica["offline"] == true,
+            "lag": lag,
+        })
+    });
+    json!({"leader": cluster["leader"], "followers": followers.collect::<Vec<_>>()})
+}

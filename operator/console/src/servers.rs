@@ -1,0 +1,135 @@
+//! Servers and the links between them, from the system account.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+use crate::query::Query;
+use crate::session::Session;
+
+/// Links listed in all; a hub can have far more leafnodes than a person reads.
+const LINKS_MAX: usize = 10_000;
+
+pub async fn survey(session: &Session) -> Result<Value, Failure> {
+    let active = |first: &Value| first["statsz"]["active_servers"].as_u64().unwrap_or(1) as usize;
+    let answers = session.ask_all(Query::Servers, active).await?;
+    let all = |query| session.ask_all(query, |_| answers.len());
+    let (routes, leafnodes, gateways) = tokio::join!(
+        all(Query::Routes),
+        all(Query::Leafnodes),
+        all(Query::Gateways)
+    );
+    let mut links = Vec::new();
+    let mut warnings = Vec::new();
+    for (answers, read) in [
+        (routes, routes_of as fn(&Value) -> Vec<Value>),
+        (gateways, gateways_of),
+        (leafnodes, leafnodes_of),
+    ] {
+        match answers {
+            Ok(answers) => links.extend(answers.iter().flat_map(read)),
+            Err(failure) => warnings.push(format!("Some links are not shown. {failure}")),
+        }
+    }
+    if links.len() > LINKS_MAX {
+        warnings.push(format!("Showing {LINKS_MAX} of {} links.", links.len()));
+        links.truncate(LINKS_MAX);
+    }
+    let servers: Vec<Value> = answers.iter().map(server).collect();
+    Ok(
+        json!({"servers": servers, "silent": silent(&answers), "links": links, "warnings": warnings}),
+    )
+}
+
+fn server(answer: &Value) -> Value {
+    let (server, stats) = (&answer["server"], &answer["statsz"]);
+    let jetstream = &stats["jetstream"];
+    json!({
+        "id": server["id"],
+        "name": server["name"],
+        "cluster": server["cluster"],
+        "version": server["ver"],
+        "started": stats["start"],
+        "cpu": stats["cpu"],
+        "memory": stats["mem"],
+        "connections": stats["connections"],
+        "slowConsumers": stats["slow_consumers"],
+        "received": stats["received"],
+        "sent": stats["sent"],
+        "stored": jetstream["stats"]["storage"],
+        "storeLimit": jetstream["config"]["max_storage"],
+        "isMetaLeader": jetstream["meta"]["leader"] == server["name"],
+    })
+}
+
+/// Members of a JetStream cluster that did not answer. Only its meta leader lists them.
+fn silent(answers: &[Value]) -> Vec<&Value> {
+    let members = answers
+        .iter()
+        .flat_map(|answer| items(&answer["statsz"]["jetstream"]["meta"]["replicas"]));
+    let names = members.map(|member| &member["name"]);
+    names
+        .filter(|name| {
+            !answers
+                .iter()
+                .any(|answer| answer["server"]["name"] == **name)
+        })
+        .collect()
+}
+
+/// One link for each peer, however many connections the route pool has.
+fn routes_of(answer: &Value) -> Vec<Value> {
+    let mut peers: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
+    for route in items(&answer["data"]["routes"]) {
+        let peer = route["remote_name"].as_str().unwrap_or_default();
+        peers.entry(peer).or_default().push(route);
+    }
+    let links = peers.into_iter();
+    links
+        .map(|(peer, pool)| link(answer, "route", peer, &pool))
+        .collect()
+}
+
+fn gateways_of(answer: &Value) -> Vec<Value> {
+    let data = &answer["data"];
+    let outbound = data["outbound_gateways"].as_object().into_iter().flatten();
+    let links = outbound.map(|(name, gateway)| {
+        let both = std::iter::once(gateway).chain(items(&data["inbound_gateways"][name]));
+        let connections: Vec<&Value> = both.map(|gateway| &gateway["connection"]).collect();
+        link(answer, "gateway", name, &connections)
+    });
+    let down = items(&data["remotes"]).filter(|remote| remote["connected"] == false);
+    let down =
+        down.filter_map(|remote| Some(link(answer, "gateway", remote["name"].as_str()?, &[])));
+    links.chain(down).collect()
+}
+
+fn leafnodes_of(answer: &Value) -> Vec<Value> {
+    let links = items(&answer["data"]["leafs"]).map(|leaf| {
+        let peer = leaf["name"].as_str().unwrap_or_default();
+        link(answer, "leafnode", peer, &[leaf])
+    });
+    links.collect()
+}
+
+fn link(answer: &Value, kind: &str, peer: &str, connections: &[&Value]) -> Value {
+    let sum = |field: &str| {
+        let values = connections.iter().filter_map(|found| found[field].as_u64());
+        values.fold(0, u64::saturating_add)
+    };
+    json!({
+        "kind": kind,
+        "from": answer["server"]["name"],
+        "to": peer,
+        "connections": connections.len(),
+        "rtt": connections.first().map(|first| &first["rtt"]),
+        "received": sum("in_msgs"),
+        "sent": sum("out_msgs"),
+        "pending": sum("pending_size").max(sum("pending_bytes")),
+    })
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}

@@ -1,0 +1,55 @@
+// Numbers, times and untrusted text, for people.
+
+const whole = new Intl.NumberFormat("en");
+const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+/** @type {[number, string][]} */
+const TIME_UNITS = [[86400, "d"], [3600, "h"], [60, "min"]];
+/** Control characters, and those that reorder the text around them. */
+const INVISIBLE = /[^\P{Cc}\n\t]|\p{Bidi_Control}/gu;
+
+/** @param {number} value */
+export const count = (value) => whole.format(value);
+
+/** @param {number} value */
+export const compact = (value) => short.format(value < 10 ? Math.round(value * 10) / 10 : value);
+
+/** @param {number | undefined} value */
+export const rate = (value) => (value === undefined ? "–" : `${compact(value)}/s`);
+
+/** @param {number} value */
+export function bytes(value) {
+  const power = Math.min(Math.floor(Math.log2(Math.max(value, 1)) / 10), BYTE_UNITS.length - 1);
+  const scaled = value / 1024 ** power;
+  return `${scaled.toFixed(power > 0 && scaled < 100 ? 1 : 0)} ${BYTE_UNITS[power]}`;
+}
+
+/** @param {string} time */
+export function age(time) {
+  const seconds = Math.max(0, (Date.now() - Date.parse(time)) / 1000);
+  const [size, unit] = TIME_UNITS.find(([size]) => seconds >= size) ?? [1, "s"];
+  return `${Math.floor(seconds / size)} ${unit}`;
+}
+
+/** @param {?string} time Servers send the year 1 for "never". */
+export const ago = (time) => (time && Date.parse(time) > 0 ? `${age(time)} ago` : "never");
+
+/**
+ * In the local time zone, as year-month-day.
+ * @param {string} time
+ */
+export const dateTime = (time) => new Date(time).toLocaleString("sv");
+
+/**
+ * Replaces characters that would hide or disguise text by their escapes.
+ * @param {string} text
+ */
+export const visible = (text) =>
+  text.replaceAll("\r\n", "\n").replace(INVISIBLE, (found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
+/**
+ * @template Row
+ * @param {Row[]} rows
+ * @param {(row: Row) => number} value
+ */
+export const sum = (rows, value) => rows.reduce((total, row) => total + value(row), 0);

@@ -1,0 +1,94 @@
+// Consumers, the largest backlog first.
+
+import { get } from "../api.js";
+import { badge, bar, h, href, inline, label, section } from "../dom.js";
+import { ago, compact, count, rate, sum } from "../format.js";
+import { historyOf, record } from "../history.js";
+import { plot } from "../plot.js";
+import { table } from "../table.js";
+import { REPLICA_COLUMNS } from "./replicas.js";
+
+/**
+ * @import {Consumer} from "../api.js"
+ * @import {Place, View} from "../dom.js"
+ * @import {Rates} from "../history.js"
+ * @import {Column} from "../table.js"
+ */
+
+/** @param {Consumer} row */
+export const backlog = (row) => row.pending + row.unacknowledged;
+
+/**
+ * Names contain no dots.
+ * @param {Consumer} row
+ */
+const key = (row) => `${row.stream}.${row.name}`;
+
+/**
+ * @param {Rates} rates
+ * @param {number} at
+ * @param {Consumer[]} rows
+ */
+export const sampleDeliveries = (rates, at, rows) => rates.sample(at, rows.map((row) => [key(row), row.delivered]));
+
+/** @param {string} account */
+export async function loadConsumers(account) {
+  const found = await get("consumers", { account });
+  const history = historyOf(account);
+  sampleDeliveries(history.delivered, found.at, found.rows);
+  record(history.backlog, { at: found.at, value: sum(found.rows, backlog) });
+  return found;
+}
+
+/**
+ * @param {string} account
+ * @param {Rates} rates
+ * @param {Omit<Parameters<typeof table>[0], "columns" | "empty">} options
+ * @param {string[]} [without] Titles of columns to leave out.
+ */
+export function consumerTable(account, rates, options, without = []) {
+  let largest = 1;
+  /** @type {Column<Consumer>[]} */
+  const all = [
+    {
+      title: "Consumer",
+      text: (row) => row.name,
+      cell: (row) => inline(h("strong", {}, label(row.name)), row.isPaused && badge("warn", "paused")),
+    },
+    { title: "Stream", text: (row) => row.stream, cell: (row) => label(row.stream, href("streams", account, row.stream)) },
+    { title: "Backlog", number: backlog, cell: (row) => inline(count(backlog(row)), bar("warn", backlog(row) / largest)) },
+    { title: "Unacked", number: (row) => row.unacknowledged, cell: (row) => count(row.unacknowledged) },
+    { title: "Redelivered", number: (row) => row.redelivered, cell: (row) => count(row.redelivered) },
+    { title: "Deliveries", number: (row) => rates.latest(key(row)) ?? 0, cell: (row) => rate(rates.latest(key(row))) },
+    { title: "Last delivery", cell: (row) => ago(row.lastActive) },
+    ...REPLICA_COLUMNS,
+  ];
+  const columns = all.filter((column) => !without.includes(column.title));
+  const { element, update } = table({ ...options, columns, empty: "No consumers.", sortBy: "Backlog" });
+  return {
+    element,
+    /** @param {Consumer[]} rows */
+    update(rows) {
+      largest = rows.reduce((most, row) => Math.max(most, backlog(row)), 1);
+      update(rows);
+    },
+  };
+}
+
+/**
+ * @param {Place} place
+ * @returns {View}
+ */
+export function consumers({ account }) {
+  const history = historyOf(account);
+  const [deliveries, waiting] = [plot("Messages per second", compact), plot("Backlog", compact)];
+  const list = consumerTable(account, history.delivered, { title: "Consumers" });
+  const part = section([h("div", { class: "columns" }, deliveries.element, waiting.element), list.element], async () => {
+    const found = await loadConsumers(account);
+    deliveries.update({ Delivered: history.delivered.total });
+    waiting.update({ Messages: history.backlog });
+    list.update(found.rows);
+    return found.warnings;
+  });
+  return { title: "Consumers", lead: "A backlog is the messages not yet delivered or not yet acknowledged.", parts: [part] };
+}

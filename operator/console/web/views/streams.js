@@ -1,0 +1,122 @@
+// All streams, and one stream.
+
+import { get } from "../api.js";
+import { badge, h, href, inline, label, patch, section, tile } from "../dom.js";
+import { ago, bytes, compact, count, rate, sum } from "../format.js";
+import { Rates, historyOf } from "../history.js";
+import { plot, sparkline } from "../plot.js";
+import { table } from "../table.js";
+import { backlog, consumerTable, sampleDeliveries } from "./consumers.js";
+import { messageBrowser } from "./messages.js";
+import { REPLICA_COLUMNS, followerState } from "./replicas.js";
+
+/**
+ * @import {Group, Stream} from "../api.js"
+ * @import {Place, View} from "../dom.js"
+ * @import {Column} from "../table.js"
+ */
+
+/** @param {string} account */
+export async function loadStreams(account) {
+  const found = await get("streams", { account });
+  historyOf(account).stored.sample(found.at, found.rows.map((row) => [row.name, row.lastSequence]));
+  return found;
+}
+
+/** @param {Stream} row */
+const origin = (row) => (row.mirrorOf ? `mirror of ${row.mirrorOf}` : row.subjects.join(", "));
+
+/**
+ * @param {string} account
+ * @returns {Column<Stream>[]}
+ */
+export function streamColumns(account) {
+  const { stored } = historyOf(account);
+  return [
+    {
+      title: "Stream",
+      text: (row) => row.name,
+      cell: (row) =>
+        inline(
+          label(row.name, href("streams", account, row.name)),
+          row.retention !== "limits" && badge("plain", row.retention),
+          row.storage === "memory" && badge("plain", "memory"),
+        ),
+    },
+    { title: "Subjects", text: origin, cell: (row) => h("span", { class: "mono muted" }, label(origin(row))) },
+    { title: "Messages", number: (row) => row.messages, cell: (row) => count(row.messages) },
+    { title: "Size", number: (row) => row.bytes, cell: (row) => bytes(row.bytes) },
+    {
+      title: "Rate",
+      number: (row) => stored.latest(row.name) ?? 0,
+      cell: (row) => inline(sparkline(stored.points(row.name)), rate(stored.latest(row.name))),
+    },
+    { title: "Consumers", number: (row) => row.consumers, cell: (row) => count(row.consumers) },
+    ...REPLICA_COLUMNS,
+  ];
+}
+
+/**
+ * @param {Place} place
+ * @returns {View}
+ */
+export function streams({ account }) {
+  const list = table({ title: "Streams", columns: streamColumns(account), empty: "This account has no streams." });
+  const part = section([list.element], async () => {
+    const found = await loadStreams(account);
+    list.update(found.rows);
+    return found.warnings;
+  });
+  return { title: "Streams", lead: "Sort by Replicas to find those that lack a leader or a current replica.", parts: [part] };
+}
+
+/** @param {?Group} group */
+function replicaRows(group) {
+  /** @type {(name: string, state: HTMLElement, lag: string) => HTMLElement} */
+  const row = (name, state, lag) => h("tr", {}, h("td", {}, label(name)), h("td", {}, state), h("td", { class: "number" }, lag));
+  if (!group) return [row("–", badge("plain", "standalone"), "")];
+  return [
+    row(group.leader ?? "–", group.leader ? badge("info", "leader") : badge("bad", "no leader"), ""),
+    ...group.followers.map((follower) => row(follower.name, followerState(follower), `lag ${count(follower.lag)}`)),
+  ];
+}
+
+/**
+ * @param {Place} place
+ * @returns {View}
+ */
+export function stream({ account, name }) {
+  const [stored, delivered] = [new Rates(), new Rates()];
+  const tiles = h("div", { class: "tiles" });
+  const rates = plot("Messages per second", compact);
+  const replicas = h("tbody");
+  const consumers = consumerTable(account, delivered, { title: "Consumers" }, ["Stream"]);
+  const config = h("div");
+  const group = h("section", { class: "card" }, h("header", {}, h("h2", {}, "Replicas")), h("table", {}, replicas));
+  const content = [
+    tiles,
+    h("div", { class: "columns" }, rates.element, group),
+    consumers.element,
+    h("details", { class: "card" }, h("summary", {}, "Configuration"), config),
+  ];
+  const part = section(content, async () => {
+    const found = await get("stream", { account, stream: name });
+    const { stream: row, consumers: { rows, warnings } } = found;
+    const at = Date.now();
+    stored.sample(at, [[name, row.lastSequence]]);
+    sampleDeliveries(delivered, at, rows);
+    patch(tiles, [
+      tile("Messages", count(row.messages), `latest: ${ago(row.lastTime)}`),
+      tile("Size", bytes(row.bytes), `${row.storage} storage, ${row.retention} retention`),
+      tile("Subjects", count(row.subjectCount), label(origin(row))),
+      tile("Consumers", count(row.consumers), warnings.length === 0 && `backlog of ${count(sum(rows, backlog))}`),
+    ]);
+    rates.update({ Stored: stored.total, Delivered: delivered.total });
+    patch(replicas, replicaRows(row.group));
+    consumers.update(rows);
+    consumers.element.hidden = rows.length === 0;
+    patch(config, [h("pre", {}, found.config)]);
+    return warnings;
+  });
+  return { title: name, parts: [part, { element: messageBrowser(account, name, "Messages") }] };
+}

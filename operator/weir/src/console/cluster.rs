@@ -1,0 +1,186 @@
+//! The console for a Cluster. It logs in with what the caller's RBAC lets it read, and nothing else.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, anyhow, bail};
+use api::user::AuthMethod;
+use api::{Cluster, User};
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::ListParams;
+use kube::{Api, Client, ResourceExt as _};
+use reconcile::{Caller, Environment, Servers, Tls};
+
+use super::forward::Forward;
+use super::{Access, Options, account_title, name_of};
+use crate::system;
+
+/// Users of one Account whose Secrets are tried.
+const CANDIDATES_MAX: usize = 8;
+
+pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {
+    let client = Client::try_default()
+        .await
+        .context("cannot load a kubeconfig; set KUBECONFIG, or pass --server")?;
+    let namespace = options.namespace.as_deref();
+    let namespace = namespace.unwrap_or(client.default_namespace());
+    let cluster = find(&client, namespace, options.cluster.as_deref()).await?;
+    let name = cluster.name_any();
+    let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
+    let system = system::key(&secrets, &name).await;
+    let system = system.map(|key| Caller::Account(Box::new(key)));
+
+    let mut authorities = None;
+    let mut accounts = Vec::new();
+    if options.login.has_credentials() {
+        let (_, caller) = options.login.resolve(&[])?;
+        accounts.push((name_of(&caller), caller));
+    } else {
+        for (title, users) in candidates(&client, namespace, &name, options).await? {
+            match first_login(&client, &users).await {
+                Ok((user, caller, ca)) => {
+                    authorities = authorities.or(ca);
+                    accounts.push((format!("{title} ({user})"), caller));
+                }
+                Err(error) if options.as_user.is_some() => return Err(error),
+                Err(error) => eprintln!("note: Account {title} is left out: {error:#}"),
+            }
+        }
+    }
+
+    let is_encrypted = cluster.spec.listeners.client.tls.is_some();
+    let tls = is_encrypted.then(|| Tls {
+        authorities: authorities.unwrap_or_default(),
+        server_name: Some(format!("{name}.{namespace}.svc")),
+        ..Tls::default()
+    });
+    let tls = options.login.tls(tls)?;
+    if tls.as_ref().is_some_and(|tls| tls.authorities.is_empty()) {
+        bail!(
+            "Cluster {name} uses TLS, and no readable User's Secret has its ca.crt; pass --tlsca"
+        );
+    }
+    let forward = Forward::start(namespace, &name, 0).await?;
+    let url = format!("nats://127.0.0.1:{}", forward.port);
+    let mut servers = Servers::new(vec![url], Environment::system());
+    if let Some(tls) = &tls {
+        let invalid = |reason| anyhow!("invalid certificates: {reason}");
+        servers = servers.with_tls(tls).map_err(invalid)?;
+    }
+    let access = Access {
+        servers,
+        system: system
+            .map_err(|error| format!("Only the system account can see servers: {error}.")),
+        accounts,
+    };
+    Ok((access, forward))
+}
+
+async fn find(client: &Client, namespace: &str, name: Option<&str>) -> anyhow::Result<Cluster> {
+    let clusters: Api<Cluster> = Api::namespaced(client.clone(), namespace);
+    if let Some(name) = name {
+        let cluster = clusters.get(name).await;
+        return cluster.with_context(|| format!("cannot read Cluster {namespace}/{name}"));
+    }
+    let all = clusters.list(&ListParams::default()).await;
+    let mut all = all
+        .with_context(|| format!("cannot list the Clusters in {namespace}"))?
+        .items;
+    match all.len() {
+        0 => bail!("namespace {namespace} has no Cluster; use -n for another, or pass --server"),
+        1 => Ok(all.remove(0)),
+        _ => {
+            let names: Vec<String> = all.iter().map(Cluster::name_any).collect();
+            bail!("name one of the Clusters: {}", names.join(", "))
+        }
+    }
+}
+
+/// The Cluster's Users that have a credentials file, by Account, the least restricted first.
+async fn candidates(
+    client: &Client,
+    namespace: &str,
+    cluster: &str,
+    options: &Options,
+) -> anyhow::Result<BTreeMap<String, Vec<User>>> {
+    let in_namespace = |namespace| Api::<User>::namespaced(client.clone(), namespace);
+    let everything = ListParams::default();
+    let mut users = match options.as_user.as_deref() {
+        Some(given) => {
+            let (namespace, name) = given.split_once('/').unwrap_or((namespace, given));
+            let user = in_namespace(namespace).get(name).await;
+            vec![user.with_context(|| format!("cannot read User {namespace}/{name}"))?]
+        }
+        None => match Api::<User>::all(client.clone()).list(&everything).await {
+            Ok(all) => all.items,
+            Err(_) => {
+                let own = in_namespace(namespace).list(&everything).await;
+                own.context("cannot list Users; pass --as or --creds")?
+                    .items
+            }
+        },
+    };
+    let id = format!("{namespace}/{cluster}");
+    users.retain(|user| {
+        let its_cluster = user
+            .status
+            .as_ref()
+            .and_then(|status| status.cluster.as_ref());
+        its_cluster == Some(&id)
+            && matches!(
+                user.spec.auth_method,
+                AuthMethod::Jwt | AuthMethod::Password
+            )
+    });
+    if let (Some(given), []) = (&options.as_user, users.as_slice()) {
+        bail!("User {given} has no credentials file for Cluster {id}");
+    }
+    users.sort_by_key(|user| (user.spec.permissions.is_some(), user.spec.limits.is_some()));
+    let mut accounts: BTreeMap<String, Vec<User>> = BTreeMap::new();
+    for user in users {
+        let account = reconcile::account_id(
+            &user.namespace().unwrap_or_default(),
+            &user.spec.account_ref,
+        );
+        let title = account_title(&account.namespace, &account.name, namespace);
+        accounts.entry(title).or_default().push(user);
+    }
+    Ok(accounts)
+}
+
+/// The name, credentials and CA bundle of the first User whose Secret can be read.
+async fn first_login(
+    client: &Client,
+    users: &[User],
+) -> anyhow::Result<(String, Caller, Option<String>)> {
+    let mut outcome = Err(anyhow!("it has no User"));
+    for user in users.iter().take(CANDIDATES_MAX) {
+        outcome = login_of(client, user).await;
+        if outcome.is_ok() {
+            break;
+        }
+    }
+    outcome
+}
+
+async fn login_of(
+    client: &Client,
+    user: &User,
+) -> anyhow::Result<(String, Caller, Option<String>)> {
+    let namespace = user.namespace().unwrap_or_default();
+    let name = user
+        .spec
+        .secret_template
+        .as_ref()
+        .and_then(|template| template.name.clone());
+    let name = name.unwrap_or_else(|| user.name_any());
+    let secret = Api::<Secret>::namespaced(client.clone(), &namespace)
+        .get(&name)
+        .await;
+    let secret = secret.with_context(|| format!("cannot read Secret {namespace}/{name}"))?;
+    let mut data = secret.data.unwrap_or_default();
+    let mut text = |key| String::from_utf8(data.remove(key)?.0).ok();
+    let caller = Caller::from_creds(&text("user.creds").unwrap_or_default());
+    let caller =
+        caller.with_context(|| format!("Secret {namespace}/{name} has no valid user.creds"))?;
+    Ok((user.name_any(), caller, text("ca.crt")))
+}
