@@ -1296,6 +1296,89 @@ spec:
                 - Debug
                 - Trace
                 type: string
+              logins:
+                description: |-
+                  Passwords, tokens, NKeys and the anonymous login of applications that cannot be given new credentials, each mapped to a
+                  User. They are set here because all tenants share one set of usernames. Default: none.
+                items:
+                  description: What an application presents, and the User that it then is.
+                  properties:
+                    anonymous:
+                      description: Accept every client that presents no credentials.
+                      type: boolean
+                    nkey:
+                      description: Public key (`U…`) of an application that has an NKey but no JWT.
+                      maxLength: 56
+                      minLength: 56
+                      pattern: ^U[A-Z2-7]{55}$
+                      type: string
+                    passwordSecretRef:
+                      description: Secret key with the application's password, or its bcrypt hash.
+                      properties:
+                        key:
+                          description: Key in the Secret's data.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        name:
+                          description: Name of a Secret in the same namespace.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - key
+                      - name
+                      type: object
+                    tokenSecretRef:
+                      description: Secret key with the application's token, or its bcrypt hash.
+                      properties:
+                        key:
+                          description: Key in the Secret's data.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        name:
+                          description: Name of a Secret in the same namespace.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - key
+                      - name
+                      type: object
+                    userRef:
+                      description: 'The User whose account, permissions and limits the application gets. It needs `authMethod: Password`.'
+                      properties:
+                        name:
+                          description: Name of the User.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          type: string
+                        namespace:
+                          description: 'Namespace of the User. Default: the Cluster''s.'
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    username:
+                      description: The application's username.
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                  required:
+                  - userRef
+                  type: object
+                  x-kubernetes-validations:
+                  - message: 'set exactly one of username, tokenSecretRef, nkey and anonymous: true'
+                    rule: '(has(self.username) ? 1 : 0) + (has(self.tokenSecretRef) ? 1 : 0) + (has(self.nkey) ? 1 : 0) + (has(self.anonymous) && self.anonymous ? 1 : 0) == 1'
+                  - message: username and passwordSecretRef must be set together
+                    rule: has(self.username) == has(self.passwordSecretRef)
+                maxItems: 128
+                type: array
               namespaceQuotas:
                 description: 'Quotas for the Accounts of each namespace. Default: Accounts choose their own limits.'
                 items:

@@ -9,6 +9,7 @@
 //! client claims to be, and `admission` applies the same checks to all of them.
 
 mod admission;
+mod aliases;
 pub mod callout;
 mod claims;
 mod configured;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 use wire::{CloseReason, ConnectOptions};
 
 use self::admission::Context;
+pub use self::aliases::{Alias, Presented};
 use self::callout::{Callout, Verdict};
 pub use self::configured::{is_bcrypt, same_password};
 pub use self::leafnodes::LeafRules;
@@ -216,6 +218,8 @@ pub struct Rules {
     pub pinned_accounts: Vec<String>,
     /// The token of clients that present none. Operator mode.
     pub default_sentinel: Option<String>,
+    /// Logins for clients without a JWT. Operator mode.
+    pub aliases: Vec<Alias>,
     /// Public keys of proxies.
     pub trusted_proxies: Vec<String>,
     /// Clients with the shared secret must come through a proxy.
@@ -240,9 +244,17 @@ impl Rules {
             Secret::Nkey => None,
         });
         let listeners = self.websocket.iter().chain(&self.mqtt);
+        let of_aliases = self
+            .aliases
+            .iter()
+            .filter_map(|alias| match &alias.presented {
+                Presented::Secret(secret) => Some(secret),
+                Presented::Nkey(_) | Presented::Nothing => None,
+            });
         let shared = self
             .shared
             .iter()
+            .chain(of_aliases)
             .chain(listeners.flat_map(|rules| &rules.shared));
         passwords.chain(shared.map(|shared| match shared {
             SharedSecret::Token(secret) => secret,

@@ -27,8 +27,8 @@ pub use accounts::{
     Latency, MapDestination, Mapping, MessageTrace, ResponseType, Sampling,
 };
 pub use authorization::{
-    AuthCallout, Authorization, ConnectionType, Credentials, ListenerAuthorization, Permissions,
-    ResponsePermission, SubjectPermission, User,
+    AuthCallout, Authorization, ConnectionType, Credentials, ListenerAuthorization, Login,
+    LoginProof, Permissions, ResponsePermission, SubjectPermission, User,
 };
 pub use cluster::{Cluster, ClusterAuthorization, Compression, RoutePool};
 pub use gateway::{Gateway, GatewayRemote};
@@ -97,6 +97,7 @@ pub struct Options {
     pub authorization: Authorization,
     pub no_auth_user: Option<String>,
     pub default_sentinel: Option<String>,
+    pub logins: Vec<Login>,
     pub system_account: Option<String>,
     pub no_system_account: bool,
     pub operators: Vec<OperatorSource>,
@@ -161,6 +162,7 @@ impl Default for Options {
             authorization: Authorization::default(),
             no_auth_user: None,
             default_sentinel: None,
+            logins: Vec::new(),
             system_account: None,
             no_system_account: false,
             operators: Vec::new(),

@@ -14,6 +14,7 @@ mod gateway;
 mod jetstream;
 mod leaf_remotes;
 mod leafnodes;
+mod logins;
 mod mappings;
 mod mqtt;
 mod nkey;

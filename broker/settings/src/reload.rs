@@ -122,6 +122,7 @@ impl Options {
             authorization: _,
             no_auth_user: _,
             default_sentinel: _,
+            logins: _,
             system_account: _,
             no_system_account,
             operators,

@@ -21,6 +21,7 @@ mod kills;
 mod leaving;
 mod limits;
 mod link_config;
+mod logins;
 mod messages;
 mod migrate;
 mod moving;

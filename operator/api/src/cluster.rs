@@ -2,6 +2,7 @@
 
 mod expose;
 mod links;
+mod logins;
 mod mqtt;
 mod pods;
 mod quota;
@@ -21,6 +22,7 @@ pub use links::{
     Gateway, GatewayRemote, GatewayTls, KeysFrom, LeafnodeListener, LeafnodeRemote,
     LinkCompression, LinkStatus, LinkType,
 };
+pub use logins::{LOGINS_RESOLVED, Login, UserRef};
 pub use mqtt::{MQTT_STREAM, MQTT_STREAM_PREFIX, MqttLimits, MqttListener};
 pub use pods::{
     Amount, NetworkPolicy, PodDisruptionBudget, PodTemplate, Pool, PullPolicy, Resources,
@@ -241,6 +243,11 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
     pub allowed_namespaces: Vec<String>,
+    /// Passwords, tokens, NKeys and the anonymous login of applications that cannot be given new credentials, each mapped to a
+    /// User. They are set here because all tenants share one set of usernames. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 128))]
+    pub logins: Vec<Login>,
     /// Quotas for the Accounts of each namespace. Default: Accounts choose their own limits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]

@@ -59,6 +59,12 @@ pub struct SecretKeyRef {
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, KubeSchema,
 )]
+#[x_kube(validation = Rule::new(
+    "(has(self.credsSecretRef) ? 1 : 0) + (has(self.usernameSecretRef) ? 1 : 0) + (has(self.tokenSecretRef) ? 1 : 0) + (has(self.nkeySecretRef) ? 1 : 0) <= 1"
+).message("set at most one of credsSecretRef, usernameSecretRef, tokenSecretRef and nkeySecretRef"))]
+#[x_kube(validation = Rule::new("has(self.usernameSecretRef) == has(self.passwordSecretRef)").message(
+    "usernameSecretRef and passwordSecretRef must be set together"
+))]
 #[serde(rename_all = "camelCase")]
 pub struct Connection {
     /// Server URLs of one NATS cluster, such as `nats://nats.example:4222` or `tls://nats:4222`.
@@ -74,6 +80,18 @@ pub struct Connection {
     /// credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub creds_secret_ref: Option<SecretKeyRef>,
+    /// Secret key that holds a username.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub username_secret_ref: Option<SecretKeyRef>,
+    /// Secret key that holds the password of `usernameSecretRef`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_secret_ref: Option<SecretKeyRef>,
+    /// Secret key that holds a token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_secret_ref: Option<SecretKeyRef>,
+    /// Secret key that holds an NKey seed (`SU…`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nkey_secret_ref: Option<SecretKeyRef>,
     /// TLS settings of the connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<ConnectionTls>,

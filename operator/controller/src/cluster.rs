@@ -27,6 +27,7 @@ mod fleet;
 mod guard;
 mod issue;
 mod links;
+mod logins;
 mod maintenance;
 pub(crate) mod names;
 mod observe;
@@ -82,7 +83,7 @@ use validate::ValidCluster;
 
 /// While something changes, brokers are asked this often: they do not tell by themselves.
 const WORKING: Duration = Duration::from_secs(2);
-/// While a link is down this often. That can last for days.
+/// While a link is down or a login waits for its User, this often. That can last for days.
 const LINKING: Duration = Duration::from_secs(5);
 /// Otherwise this often, for what nobody tells: labels of nodes, certificates, the brokers' health.
 const SETTLED: Duration = Duration::from_secs(30);
@@ -415,6 +416,7 @@ impl Pass<'_> {
         let is_linked = status.links.iter().all(|link| link.reason.is_none());
         let wait = match is_idle || is_settled {
             true if !is_linked && !valid.spec.hibernated => LINKING,
+            true if !valid.logins.problems.is_empty() => LINKING,
             true => SETTLED,
             false => WORKING,
         };

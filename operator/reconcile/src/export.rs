@@ -26,7 +26,7 @@ const PAGES_MAX: u32 = 10_000;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Target {
     Account(AccountRef),
-    Connection(Connection),
+    Connection(Box<Connection>),
 }
 
 /// What exported resources have in common.

@@ -77,6 +77,11 @@ impl Secret {
     pub fn expose(&self) -> &str {
         &self.0
     }
+
+    /// Without the line ending that `echo` and editors add.
+    pub fn line(&self) -> &str {
+        self.0.trim_end_matches(['\r', '\n'])
+    }
 }
 
 impl fmt::Debug for Secret {

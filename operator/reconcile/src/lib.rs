@@ -29,6 +29,7 @@ mod export;
 mod identities;
 mod judge;
 mod keys;
+pub mod logins;
 mod observe;
 mod owner;
 pub mod pages;

@@ -10,6 +10,7 @@ use anyhow::{Context, bail, ensure};
 use reconcile::Bootstrap;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
+use tokio::sync::Notify;
 
 use crate::cluster::Settings;
 
@@ -166,6 +167,7 @@ impl Layout<'_> {
             bootstrap.system_account,
             bootstrap.system_account_token,
         );
+        text.push_str(&format!("include \"../{}\"\n", crate::logins::FILE));
         text.push_str(&self.settings.server);
         if let Some(first) = self.mqtt_port {
             let options = self
@@ -227,8 +229,8 @@ impl Brokers {
     }
 
     /// Starts brokers again that end without being told to. Resolves when one cannot be kept running,
-    /// with what its log says last.
-    pub async fn keep_running(&mut self) -> anyhow::Error {
+    /// with what its log says last. `reload` makes them read their configuration again.
+    pub async fn keep_running(&mut self, reload: &Notify) -> anyhow::Error {
         loop {
             for broker in &mut self.processes {
                 if let Ok(Some(status)) = broker.child.try_wait()
@@ -237,7 +239,16 @@ impl Brokers {
                     return error;
                 }
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            if tokio::time::timeout(LOOK_EVERY, reload.notified())
+                .await
+                .is_ok()
+            {
+                let ids = self.processes.iter().filter_map(|broker| broker.child.id());
+                for pid in ids.filter_map(|id| Pid::from_raw(i32::try_from(id).ok()?)) {
+                    // One that has just exited reads it when it is restarted.
+                    let _ = kill_process(pid, Signal::HUP);
+                }
+            }
         }
     }
 
@@ -289,7 +300,7 @@ impl Broker {
 }
 
 /// Replaces a file with one that only its owner can read.
-fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
+pub fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
     if path.exists() {
         std::fs::remove_file(path)?;
     }

@@ -2,7 +2,7 @@
 
 use api::{AccountRef, Connection, SecretKeyRef};
 use clap::Args;
-use reconcile::{Environment, Export, Exported, Target, export};
+use reconcile::{Caller, Environment, Export, Exported, Target, export};
 
 use crate::login::Login;
 
@@ -22,7 +22,7 @@ pub struct Options {
     /// Account to set as `accountRef`. Default: resources get a `connection` to these servers.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
-    /// Secret to set as `connection.credsSecretRef`.
+    /// Secret that `connection` takes the login from, with the keys user.creds, username and password, token, or user.nk.
     #[arg(long, value_name = "NAME", conflicts_with = "account")]
     creds_secret: Option<String>,
     /// Namespace to set in the manifests.
@@ -35,13 +35,19 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     let (urls, caller) = options.login.resolve(&options.server)?;
     let servers = options.login.servers(urls.clone())?;
     let wanted = Export {
-        target: target(options, urls),
+        target: target(options, urls, &caller),
         namespace: options.namespace.clone(),
         domain: options.domain.clone(),
     };
     let found = export(&servers, &caller, &wanted, environment.now()).await?;
     for exported in &found {
         crate::output::print(document(exported)?)?;
+    }
+    if options.account.is_none()
+        && options.creds_secret.is_none()
+        && !matches!(caller, Caller::Anonymous)
+    {
+        eprintln!("note: the resources connect without a login; name a Secret with --creds-secret");
     }
     eprintln!(
         "exported {} resources; once applied, they adopt existing objects whose configuration matches",
@@ -50,21 +56,31 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn target(options: &Options, servers: Vec<String>) -> Target {
+fn target(options: &Options, servers: Vec<String>, caller: &Caller) -> Target {
     if let Some(name) = &options.account {
         return Target::Account(AccountRef {
             name: name.clone(),
             namespace: None,
         });
     }
-    Target::Connection(Connection {
+    let entry = |key: &str| {
+        let (name, key) = (options.creds_secret.clone()?, key.to_owned());
+        Some(SecretKeyRef { name, key })
+    };
+    let mut connection = Connection {
         servers,
-        creds_secret_ref: options.creds_secret.as_ref().map(|name| SecretKeyRef {
-            name: name.clone(),
-            key: CREDS_KEY.to_owned(),
-        }),
-        tls: None,
-    })
+        ..Connection::default()
+    };
+    match caller {
+        Caller::Password(..) => {
+            connection.username_secret_ref = entry("username");
+            connection.password_secret_ref = entry("password");
+        }
+        Caller::Token(_) => connection.token_secret_ref = entry("token"),
+        Caller::NKey(_) => connection.nkey_secret_ref = entry("user.nk"),
+        _ => connection.creds_secret_ref = entry(CREDS_KEY),
+    }
+    Target::Connection(Box::new(connection))
 }
 
 /// One document of a file, with a remark about what it can not say.

@@ -18,6 +18,7 @@ mod files;
 mod kubernetes;
 mod lifetime;
 mod login;
+mod logins;
 mod manifests;
 mod migrate;
 mod notice;

@@ -25,6 +25,8 @@ pub struct Manifests {
     pub bridges: BTreeMap<Name, Bridge>,
     pub bridge_policy: BridgePolicy,
     pub secrets: BTreeMap<Name, Entries>,
+    /// The Cluster's. Unlike its other fields, they change without a restart.
+    pub logins: crate::logins::Wanted,
     /// What is skipped or ignored, each with its place.
     pub notes: Vec<String>,
 }
@@ -127,6 +129,13 @@ impl Loader {
                 continue;
             }
             self.manifests.bridge_policy = value.spec.bridges.take().unwrap_or_default();
+            self.manifests.logins = crate::logins::Wanted {
+                namespace: value
+                    .metadata
+                    .namespace
+                    .unwrap_or_else(|| "default".to_owned()),
+                logins: std::mem::take(&mut value.spec.logins),
+            };
             let (local, remarks) = cluster::localize(name, value.spec);
             notes.extend(remarks.iter().map(|remark| format!("{place}: {remark}")));
             self.manifests.cluster = Some(local);

@@ -10,6 +10,7 @@ use reconcile::{
     Directory, Entry, Environment, Outcome, OwnerId, Reconciler, Report, ResourceSet, Roots,
     Servers,
 };
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use crate::bridges::{Bridges, Desired};
@@ -17,6 +18,7 @@ use crate::brokers::{self, Brokers, Layout};
 use crate::cluster::LocalCluster;
 use crate::console::local::Local;
 use crate::files::Files;
+use crate::logins::{self, LoginsFile};
 use crate::manifests::Manifests;
 use crate::output::print;
 use crate::watch::{Change, Watch};
@@ -127,6 +129,9 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         true => None,
         false => Some(Local::start(options.console_port, servers(), &roots).await?),
     };
+    let mut logins = LoginsFile::new(data.join(logins::FILE));
+    logins.update(&manifests.logins, &keys).await?;
+    let reload = Notify::new();
     let mut brokers = Brokers::start(&layout, &bootstrap)?;
     let mut session = Session {
         reconciler: Reconciler::new(
@@ -143,12 +148,13 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         is_default,
         system,
         console,
+        logins,
         once: options.once,
         timeout: Duration::from_secs(options.timeout),
     };
     let outcome = tokio::select! {
-        outcome = session.work(&layout, &keys) => outcome,
-        error = brokers.keep_running() => Err(error),
+        outcome = session.work(&layout, &keys, &reload) => outcome,
+        error = brokers.keep_running(&reload) => Err(error),
         told = lifetime::told_to_stop() => told.map_err(Into::into),
     };
     session.bridges.stop().await;
@@ -201,13 +207,19 @@ struct Session {
     /// Where credentials for the servers themselves are.
     system: PathBuf,
     console: Option<Local>,
+    logins: LoginsFile,
     once: bool,
     timeout: Duration,
 }
 
 impl Session {
     /// Reconciles until it is interrupted, or with `--once` until all is done or time is up.
-    async fn work(&mut self, layout: &Layout<'_>, keys: &Directory) -> anyhow::Result<()> {
+    async fn work(
+        &mut self,
+        layout: &Layout<'_>,
+        keys: &Directory,
+        reload: &Notify,
+    ) -> anyhow::Result<()> {
         self.reconciler.adopt(&keys.users()?).await?;
         let began = Instant::now();
         let mut welcomed = false;
@@ -223,6 +235,9 @@ impl Session {
             print(notice::changes(&report))?;
             for outcome in report.outcomes.iter().filter(|outcome| outcome.is_gone) {
                 self.manifests.set.remove(&outcome.id);
+            }
+            if self.logins.update(&self.manifests.logins, keys).await? {
+                reload.notify_one();
             }
             if let Some(console) = &self.console {
                 console.show(&self.manifests.set, keys).await;
@@ -252,6 +267,9 @@ impl Session {
             }
             let mut notes = notice::mqtt_notes(&self.manifests.set, &report);
             notes.extend(notice::dead_letter_notes(&report));
+            if is_worth_telling {
+                notes.extend_from_slice(self.logins.problems());
+            }
             eprint!("{}", notice::notes(&notes, &noted));
             noted = notes;
             if self.once

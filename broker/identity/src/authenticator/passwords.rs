@@ -7,21 +7,31 @@ use wire::ConnectOptions;
 
 use super::admission::Context;
 use super::claims::Origin;
-use super::{AuthError, Authenticator};
+use super::{AuthError, Authenticator, aliases};
 use crate::jwt::UserClaims;
 use crate::nkey::{KeyPair, Kind};
 
 impl Authenticator {
-    /// The user whose password the client presents. `None` if its credentials are of another form.
+    /// The user whose password, or alias, the client presents. `None` if its credentials are of another form.
     pub(super) fn password_user(
         &self,
         context: Context<'_>,
     ) -> Result<Option<UserClaims>, AuthError> {
         let options = context.attempt.options;
-        let Some(key) = user_key(options) else {
+        // An MQTT password is also offered as a JWT.
+        if !options.jwt.is_empty() && options.jwt != options.pass {
             return Ok(None);
+        }
+        let (account, key) = match user_key(options) {
+            Some(key) => (&options.user, key),
+            // MQTT clients send any username along with a bearer JWT.
+            None if UserClaims::decode(&options.jwt).is_ok() => return Ok(None),
+            None => match aliases::find(&self.rules.aliases, context.attempt)? {
+                Some(alias) => (&alias.account, alias.user.clone()),
+                None => return Ok(None),
+            },
         };
-        let account = self.trusted_account(&options.user, Origin::Password, context)?;
+        let account = self.trusted_account(account, Origin::Password, context)?;
         let listed = account.body.password_users.get(&key);
         let listed = listed.ok_or(AuthError::UnknownUser)?;
         let mut user = UserClaims::new(&key);
@@ -35,9 +45,7 @@ impl Authenticator {
 }
 
 fn user_key(options: &ConnectOptions) -> Option<String> {
-    // An MQTT password is also offered as a JWT.
-    let has_jwt = !options.jwt.is_empty() && options.jwt != options.pass;
-    if has_jwt || !Kind::Account.is_public_key(&options.user) {
+    if !Kind::Account.is_public_key(&options.user) {
         return None;
     }
     let key = KeyPair::from_seed(&options.pass).ok()?.public_key();

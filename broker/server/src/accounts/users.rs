@@ -2,12 +2,13 @@
 
 use identity::authenticator::callout::Callout;
 use identity::authenticator::{
-    ConnectionKind, GLOBAL_ACCOUNT, ListenerRules, Rules, Secret, SharedSecret, User, is_bcrypt,
+    Alias, ConnectionKind, GLOBAL_ACCOUNT, ListenerRules, Presented, Rules, Secret, SharedSecret,
+    User, is_bcrypt,
 };
 use identity::jwt::OperatorClaims;
 use identity::{PermissionRules, Permissions, ResponseRules, SubjectRules};
 use settings::Options;
-use settings::options::{self, Credentials};
+use settings::options::{self, Credentials, LoginProof};
 
 use super::system_account;
 use crate::{leafnodes, mqtt, websocket};
@@ -69,6 +70,7 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
         trusted_keys: options.trusted_keys.clone(),
         pinned_accounts,
         default_sentinel: options.default_sentinel.clone(),
+        aliases: options.logins.iter().map(alias).collect(),
         trusted_proxies: options.trusted_proxies.clone(),
         proxy_required: authorization.proxy_required,
         callout: authorization.auth_callout.as_ref().map(callout),
@@ -76,6 +78,23 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
         websocket: websocket::rules(options),
         mqtt: mqtt::rules(options),
         leafnodes: leafnodes::rules(options),
+    }
+}
+
+fn alias(login: &options::Login) -> Alias {
+    let presented = match login.proof.clone() {
+        LoginProof::Password { user, password } => Presented::Secret(SharedSecret::User {
+            name: user,
+            password,
+        }),
+        LoginProof::Token(token) => Presented::Secret(SharedSecret::Token(token)),
+        LoginProof::Nkey(key) => Presented::Nkey(key),
+        LoginProof::Anonymous => Presented::Nothing,
+    };
+    Alias {
+        presented,
+        account: login.account.clone(),
+        user: login.user.clone(),
     }
 }
 

@@ -86,6 +86,24 @@ impl Default for ResponsePermission {
     }
 }
 
+/// A login without a JWT that stands for a user in an account's JWT.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Login {
+    pub proof: LoginProof,
+    /// The account's public key.
+    pub account: String,
+    /// The user's public key.
+    pub user: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LoginProof {
+    Password { user: String, password: String },
+    Token(String),
+    Nkey(String),
+    Anonymous,
+}
+
 /// A service that decides who may connect.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AuthCallout {

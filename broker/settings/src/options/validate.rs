@@ -126,6 +126,9 @@ impl Options {
     /// With operators, accounts and users come from their JWTs and from nowhere else.
     fn operators_rule_alone(&self) -> Result<(), String> {
         if self.operators.is_empty() {
+            if !self.logins.is_empty() {
+                return Err("logins require an operator; without one, configure users".into());
+            }
             return match self.default_sentinel {
                 Some(_) => Err("default sentinel requires operators and accounts".into()),
                 None => Ok(()),

@@ -156,6 +156,40 @@ spec:
                     - key
                     - name
                     type: object
+                  nkeySecretRef:
+                    description: Secret key that holds an NKey seed (`SU…`).
+                    properties:
+                      key:
+                        description: Key in the Secret's data.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of a Secret in the same namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  passwordSecretRef:
+                    description: Secret key that holds the password of `usernameSecretRef`.
+                    properties:
+                      key:
+                        description: Key in the Secret's data.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of a Secret in the same namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
                   servers:
                     description: Server URLs of one NATS cluster, such as `nats://nats.example:4222` or `tls://nats:4222`.
                     items:
@@ -179,9 +213,48 @@ spec:
                     required:
                     - secretName
                     type: object
+                  tokenSecretRef:
+                    description: Secret key that holds a token.
+                    properties:
+                      key:
+                        description: Key in the Secret's data.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of a Secret in the same namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  usernameSecretRef:
+                    description: Secret key that holds a username.
+                    properties:
+                      key:
+                        description: Key in the Secret's data.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of a Secret in the same namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
                 required:
                 - servers
                 type: object
+                x-kubernetes-validations:
+                - message: set at most one of credsSecretRef, usernameSecretRef, tokenSecretRef and nkeySecretRef
+                  rule: '(has(self.credsSecretRef) ? 1 : 0) + (has(self.usernameSecretRef) ? 1 : 0) + (has(self.tokenSecretRef) ? 1 : 0) + (has(self.nkeySecretRef) ? 1 : 0) <= 1'
+                - message: usernameSecretRef and passwordSecretRef must be set together
+                  rule: has(self.usernameSecretRef) == has(self.passwordSecretRef)
               consumerLimits:
                 description: Defaults and upper limits for the stream's consumers.
                 properties:

@@ -69,8 +69,8 @@ spec:
                   How clients authenticate. `JWT`: a credentials file with the JWT and its seed (`user.creds`). `NKey`: the Secret
                   holds only the JWT (`user.jwt`), and the client keeps its own seed. `Bearer`: the JWT alone (`user.jwt`), for
                   clients that cannot sign, such as browsers; anyone who obtains it can use it. `Password`: a generated
-                  `username` and `password` of under 64 characters each, for MQTT devices, along with `user.creds`. Passwords of your
-                  own and ServiceAccount tokens require an auth callout (the Account's `authorization`).
+                  `username` and `password` of under 64 characters each, for MQTT devices, along with `user.creds`. The Cluster's
+                  `logins` can map an existing password, a token or anonymous clients to such a User.
                 enum:
                 - JWT
                 - NKey

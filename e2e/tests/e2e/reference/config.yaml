@@ -85,6 +85,7 @@
     resolver_pinned_accounts: [strings, all, Public keys of the only accounts whose users may connect.]
     resolver_tls: ["{TLS}", "", TLS for requests to a URL resolver.]
     default_sentinel: [string, "", User JWT for clients that present none. Operator mode only.]
+    logins: ["list of {Login}", "", "Logins without a JWT that stand for users in account JWTs. Operator mode only."]
     tls: ["{TLS}", "", TLS for client connections.]
     allow_non_tls: [boolean, "`false`", "Accept plaintext clients although `tls` is set."]
     ocsp: ["boolean or {OCSP stapling}", "`true`", "OCSP stapling. `true` is mode `auto`, `false` is mode `never`."]
@@ -227,6 +228,17 @@
     users: ["list of {Leafnode user}", "", "Users, in place of `user` and `nkey`. Not allowed in operator mode."]
     proxy_required: [boolean, "`false`", These users must connect through a trusted proxy.]
     timeout: [seconds, "`2`, or the TLS timeout plus 1", Time to authenticate.]
+
+- title: Login
+  block: true
+  options:
+    user: [string, "", "Username that the client presents. Set exactly one of `user`, `token`, `nkey` and `anonymous`."]
+    password: [string, "", "Password of `user`, plain or as a bcrypt hash."]
+    token: [string, "", "Token that the client presents, plain or as a bcrypt hash."]
+    nkey: [string, "", Public key with which the client signs the nonce.]
+    anonymous: [boolean, "`false`", Accept clients that present nothing.]
+    account: [string, "", Public key of the account.]
+    as: [string, "", "Public key of a user in the `password_users` of the account's JWT."]
 
 - title: Leafnode user
   block: true

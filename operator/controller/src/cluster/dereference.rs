@@ -40,6 +40,7 @@ pub struct Found {
     pub archive_keys: Option<ArchiveKeys>,
     pub links: References,
     pub pod_defaults: PodDefaults,
+    pub logins: reconcile::logins::Logins,
     pub stateful_sets: BTreeMap<String, StatefulSet>,
     /// Servers that there were when the status was written last.
     pub members: Vec<String>,
@@ -114,6 +115,12 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
         storage_keys: storage_keys(cluster, client, &namespace).await?,
         archive_keys: archive_keys(cluster, client, &namespace).await?,
         links: link_references(cluster, client, &namespace).await?,
+        logins: super::logins::read(cluster, client)
+            .await
+            .map_err(|source| Error::Read {
+                what: "the Users and Secrets of logins".to_owned(),
+                source,
+            })?,
         issuance: issuance(client, &namespace, &labelled).await?,
         stateful_sets,
         members: members(cluster),
@@ -144,6 +151,7 @@ pub fn secrets(cluster: &Cluster) -> Vec<String> {
         .chain(encryption.map(|encryption| encryption.secret_name.clone()))
         .chain(archive.and_then(|archive| archive.secret_name.clone()))
         .chain(links::secrets(&cluster.spec))
+        .chain(super::logins::secrets(cluster))
         .chain(
             cluster
                 .spec

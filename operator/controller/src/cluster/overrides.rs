@@ -63,6 +63,9 @@ impl Overrides {
 type Decided = (&'static str, &'static str, fn(&Options) -> String);
 
 const DECIDED: &[Decided] = &[
+    ("logins", "use spec.logins", |options| {
+        format!("{:?}", options.logins)
+    }),
     (
         "server_name",
         "brokers are named after their pods; remove it",

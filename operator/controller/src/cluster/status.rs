@@ -102,6 +102,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
     if !valid.spec.hibernated {
         recovery.correct(&mut claims);
     }
+    claims.extend(super::logins::condition(valid));
     ClusterStatus {
         observed_generation: cluster.metadata.generation,
         conditions: conditions::merge(&before.conditions, claims, cluster.metadata.generation, now),
@@ -293,6 +294,7 @@ fn news<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<(EventType, &'a
                 EventType::Warning
             }
             api::cluster::UPGRADING | api::cluster::RESIZING if holds => EventType::Normal,
+            api::cluster::LOGINS_RESOLVED if !holds => EventType::Warning,
             api::cluster::ROUTES_AUTHENTICATED => EventType::Normal,
             api::cluster::LINKS_CONNECTED if holds => EventType::Normal,
             api::cluster::LINKS_CONNECTED if !state::is_transient_reason(&condition.reason) => {

@@ -41,6 +41,7 @@ pub struct ValidCluster {
     pub archive_keys: Option<ArchiveKeys>,
     pub remotes: Vec<Remote>,
     pub gateway_login: Option<Login>,
+    pub logins: reconcile::logins::Logins,
     /// When servers may be restarted; always if there are none.
     pub windows: Vec<Window>,
     /// StatefulSets of pools that are gone, without servers.
@@ -206,6 +207,7 @@ pub fn validate(
         archive_keys: archive_keys(spec, found)?,
         remotes: links::remotes(cluster, found),
         gateway_login: links::gateway_login(spec, found)?,
+        logins: found.logins.clone(),
         windows: windows(spec)?,
         spec: spec.clone(),
         endpoints: status

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{Connection, Resource};
+use api::{Connection, Resource, SecretKeyRef};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
@@ -50,7 +50,7 @@ pub struct ClusterSite {
 /// Servers that a resource names itself.
 pub struct ExternalSite {
     pub external: External,
-    made_of: (Option<String>, Option<Tls>),
+    made_of: (String, Option<Tls>),
     looked: Mutex<Instant>,
 }
 
@@ -121,21 +121,18 @@ impl Sites {
         {
             return Ok(Arc::clone(known));
         }
-        let creds = match &connection.creds_secret_ref {
-            Some(points) => Some(self.entry(&namespace, &points.name, &points.key).await?),
-            None => None,
-        };
+        let caller = self.caller(&namespace, connection).await?;
         let tls = match &connection.tls {
             Some(tls) => Some(self.tls(&namespace, &tls.secret_name).await?),
             None => None,
         };
         if let Some(known) = known
-            && known.made_of == (creds.clone(), tls.clone())
+            && known.made_of == (fingerprint(&caller), tls.clone())
         {
             *known.looked.lock() = Instant::now();
             return Ok(known);
         }
-        let site = Arc::new(self.connect(connection, owner, creds, tls)?);
+        let site = Arc::new(self.connect(connection, owner, caller, tls)?);
         let mut externals = self.externals.lock();
         if externals.len() >= MAX_EXTERNALS {
             let oldest = externals.iter().min_by_key(|(_, site)| *site.looked.lock());
@@ -232,15 +229,10 @@ impl Sites {
         &self,
         connection: &Connection,
         owner: &OwnerId,
-        creds: Option<String>,
+        caller: Caller,
         tls: Option<Tls>,
     ) -> Result<ExternalSite, Obstacle> {
-        let caller = match &creds {
-            Some(text) => {
-                Caller::from_creds(text).map_err(|error| not_yet("CredentialsNotUsable", &error))?
-            }
-            None => Caller::Anonymous,
-        };
+        let login = fingerprint(&caller);
         let mut servers = Servers::new(connection.servers.clone(), self.environment.clone());
         if let Some(tls) = &tls {
             servers = servers
@@ -255,9 +247,36 @@ impl Sites {
                 owner.clone(),
                 LISTS_AGE,
             ),
-            made_of: (creds, tls),
+            made_of: (login, tls),
             looked: Mutex::new(Instant::now()),
         })
+    }
+
+    async fn caller(&self, namespace: &str, connection: &Connection) -> Result<Caller, Obstacle> {
+        let read = async |points: &SecretKeyRef| {
+            let text = self.entry(namespace, &points.name, &points.key).await?;
+            Ok::<_, Obstacle>(reconcile::Secret::new(text))
+        };
+        let line = |text: reconcile::Secret| reconcile::Secret::new(text.line());
+        if let Some(points) = &connection.creds_secret_ref {
+            let caller = Caller::from_creds(read(points).await?.expose());
+            return caller.map_err(|error| not_yet("CredentialsNotUsable", &error));
+        }
+        if let Some(points) = &connection.nkey_secret_ref {
+            let caller = Caller::from_seed(read(points).await?.expose());
+            return caller.map_err(|error| not_yet("CredentialsNotUsable", &error));
+        }
+        if let Some(points) = &connection.token_secret_ref {
+            return Ok(Caller::Token(line(read(points).await?)));
+        }
+        let (Some(username), Some(password)) = (
+            &connection.username_secret_ref,
+            &connection.password_secret_ref,
+        ) else {
+            return Ok(Caller::Anonymous);
+        };
+        let username = read(username).await?.line().to_owned();
+        Ok(Caller::Password(username, line(read(password).await?)))
     }
 
     /// Those that the brokers show to clients: what people named may not be in order.
@@ -304,6 +323,14 @@ impl Sites {
         let found = found.map_err(|error| not_yet("SecretNotReadable", &chain(&error)))?;
         let message = format!("Secret {name} does not exist; create it or correct the reference");
         found.ok_or_else(|| not_yet("SecretNotFound", &message))
+    }
+}
+
+/// Changes with the credentials, also when a key gets a new JWT.
+fn fingerprint(caller: &Caller) -> String {
+    match caller {
+        Caller::Creds(creds) => caller.id() + &creds.jwt,
+        _ => caller.id(),
     }
 }
 

@@ -171,6 +171,9 @@ fn write(
         LogLevel::Trace => writeln!(out, "debug: true\ntrace: true")?,
     }
     write_trust(out, cluster)?;
+    if let Some(logins) = &cluster.logins.statement {
+        out.push_str(logins.expose());
+    }
     write_limits(out, cluster)?;
     if let Some(tls) = &spec.listeners.client.tls {
         let certificates = client_certificates(tls, names::CLIENT_TLS_PATH);

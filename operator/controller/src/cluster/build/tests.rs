@@ -74,6 +74,7 @@ pub fn found() -> Found {
         issuance: issuance(json!([{"type": "Ready", "status": "True"}])),
         links: Default::default(),
         pod_defaults: Default::default(),
+        logins: Default::default(),
         stateful_sets: BTreeMap::new(),
         members: Vec::new(),
         pods: BTreeMap::new(),

@@ -44,6 +44,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         windows: Vec::new(),
         remotes: Vec::new(),
         gateway_login: None,
+        logins: Default::default(),
         leftover: Vec::new(),
         spec: Default::default(),
         endpoints: Default::default(),

@@ -1,0 +1,107 @@
+//! Reads what a Cluster's `logins` point to. An entry that cannot be used is left out and reported, so that no tenant can hold
+//! up the Cluster.
+
+use std::collections::BTreeMap;
+
+use api::cluster::{Cluster, LOGINS_RESOLVED, Login};
+use api::{ResourceId, SecretKeyRef, User};
+use k8s_openapi::api::core::v1::Secret;
+use kube::core::DeserializeGuard;
+use kube::{Api, Client, ResourceExt};
+use reconcile::logins::{Logins, Stored};
+
+use super::conditions::Claim;
+use super::validate::ValidCluster;
+
+const CREDS_KEY: &str = "user.creds";
+/// Problems that the condition spells out.
+const NAMED_MAX: usize = 8;
+
+/// # Errors
+/// If the API server fails. Leaving entries out then would disconnect their clients.
+pub async fn read(cluster: &Cluster, client: &Client) -> kube::Result<Logins> {
+    let (namespace, logins) = (
+        cluster.namespace().unwrap_or_default(),
+        &cluster.spec.logins,
+    );
+    let id = format!("{namespace}/{}", cluster.name_any());
+    let (mut secrets, mut users) = (BTreeMap::new(), BTreeMap::new());
+    for login in logins {
+        if let Some(points) = login.secret() {
+            secrets.insert(points, entry(client, &namespace, points).await?);
+        }
+        let user = login.user(&namespace);
+        let found = creds(client, &user, &id).await?;
+        users.insert(user, found);
+    }
+    let secret = |points: &SecretKeyRef| secrets[points].clone();
+    Ok(Logins::resolve(logins, &namespace, secret, |user| {
+        users[user].clone()
+    }))
+}
+
+/// The names of the Secrets beside the Cluster that hold passwords and tokens.
+pub fn secrets(cluster: &Cluster) -> impl Iterator<Item = String> {
+    let named = cluster.spec.logins.iter().filter_map(Login::secret);
+    named.map(|points| points.name.clone())
+}
+
+async fn creds(client: &Client, id: &ResourceId, cluster: &str) -> kube::Result<Stored> {
+    let api: Api<DeserializeGuard<User>> = Api::namespaced(client.clone(), &id.namespace);
+    let user = visible(api.get_opt(&id.name).await)?.and_then(|user| user.0.ok());
+    // One answer for all of these, since the User may be in a namespace that the Cluster's owner cannot see.
+    let is_here = |user: &User| {
+        user.status
+            .as_ref()
+            .and_then(|status| status.cluster.as_deref())
+            == Some(cluster)
+    };
+    let Some(user) = user.filter(is_here) else {
+        return Ok(Err(format!(
+            "{id} does not exist or has no credentials for this Cluster yet"
+        )));
+    };
+    let name = user.spec.secret_template.and_then(|template| template.name);
+    let points = SecretKeyRef {
+        name: name.unwrap_or_else(|| id.name.clone()),
+        key: CREDS_KEY.to_owned(),
+    };
+    let found = entry(client, &id.namespace, &points).await?;
+    Ok(found.map_err(|_| format!("{id} has no password yet; it needs authMethod: Password")))
+}
+
+async fn entry(client: &Client, namespace: &str, points: &SecretKeyRef) -> kube::Result<Stored> {
+    let SecretKeyRef { name, key } = points;
+    let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
+    let bytes = visible(api.get_opt(name).await)?.and_then(|secret| secret.data?.remove(key));
+    let text = bytes.and_then(|bytes| String::from_utf8(bytes.0).ok());
+    let missing = || format!("Secret {name} does not exist or has no UTF-8 entry {key}");
+    Ok(text.map(reconcile::Secret::new).ok_or_else(missing))
+}
+
+/// What is in a namespace that the operator does not watch counts as missing.
+fn visible<K>(found: kube::Result<Option<K>>) -> kube::Result<Option<K>> {
+    match found {
+        Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
+        found => found,
+    }
+}
+
+pub fn condition(cluster: &ValidCluster) -> Option<Claim> {
+    let problems = &cluster.logins.problems;
+    let named = problems[..problems.len().min(NAMED_MAX)].join("; ");
+    let (reason, message) = match problems.len() {
+        _ if cluster.spec.logins.is_empty() => return None,
+        0 => (
+            "Resolved",
+            "all logins are in the brokers' configuration".to_owned(),
+        ),
+        count => ("LoginNotUsable", format!("{count} left out: {named}")),
+    };
+    Some(Claim::new(
+        LOGINS_RESOLVED,
+        problems.is_empty(),
+        reason,
+        &message,
+    ))
+}
