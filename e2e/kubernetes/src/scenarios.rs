@@ -3,6 +3,7 @@
 mod backups;
 mod bridges;
 mod chart;
+mod converted;
 mod credentials;
 mod full_volume;
 mod gitops;
@@ -124,6 +125,9 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("quorum lost", |world| {
         Box::pin(quorum_loss::recovered(world))
+    }),
+    shown("converted logins and the console", |world| {
+        Box::pin(converted::moved_in(world))
     }),
     shown("backups and a lost namespace", |world| {
         Box::pin(backups::namespace_lost(world))

@@ -7,6 +7,7 @@ mod chart;
 mod compatibility;
 mod console;
 mod consumers;
+mod convert;
 mod copying;
 mod damage;
 mod dead_letters;

@@ -94,6 +94,45 @@ pub fn parse_manifest(bytes: &[u8]) -> Result<Manifest, Vec<Problem>> {
     reader.finish()
 }
 
+/// The documents of a YAML or JSON file of any kind, unvalidated, with the items of lists in place of the lists; and notes.
+///
+/// # Errors
+/// The first place that cannot be read.
+pub fn parse_objects(bytes: &[u8]) -> Result<(Vec<Located<Value>>, Vec<Problem>), Problem> {
+    let (mut objects, mut notes) = (Vec::new(), Vec::new());
+    let text = text::decode(bytes, &mut notes)?;
+    let mut parser = yaml::Parser::default();
+    for document in text::documents(&text) {
+        let roots = parser.parse(&document)?;
+        let mut pending: Vec<(&Node, ItemType<'_>)> =
+            roots.iter().rev().map(|root| (&**root, None)).collect();
+        while let Some((node, item_type)) = pending.pop() {
+            let position = node.position;
+            if let Some(kind) = node.text("kind").and_then(|kind| kind.strip_suffix("List"))
+                && let Some(items) = node.get("items").and_then(Node::items)
+            {
+                let item_type = node
+                    .text("apiVersion")
+                    .zip(Some(kind).filter(|kind| !kind.is_empty()));
+                pending.extend(items.iter().rev().map(|item| (&**item, item_type)));
+            } else if objects.len() == OBJECTS_MAX {
+                let message = format!("the file has more than {OBJECTS_MAX} objects; split it");
+                return Err(Problem::at(position, message));
+            } else if !node.is_null() {
+                let mut value = node.to_json(&Value::Null, &mut notes);
+                if let Some((version, kind)) =
+                    item_type.filter(|_| node.is_mapping() && node.get("kind").is_none())
+                {
+                    (value["apiVersion"], value["kind"]) = (version.into(), kind.into());
+                }
+                objects.push(Located { value, position });
+            }
+        }
+    }
+    notes.extend(parser.notes);
+    Ok((objects, notes))
+}
+
 /// The [`Manifest::resources`] of a text.
 ///
 /// # Errors

@@ -43,6 +43,7 @@ pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
 pub use consumer::{Consumer, ConsumerSpec, ConsumerStatus};
 pub use documents::{
     Located, Manifest, Position, Problem, parse_document, parse_documents, parse_manifest,
+    parse_objects,
 };
 pub use duration::{Duration, DurationError};
 pub use kv_bucket::{KVBucket, KVBucketSpec, KVBucketStatus};

@@ -12,6 +12,7 @@ mod bridges;
 mod brokers;
 mod cluster;
 mod console;
+mod convert;
 mod diff;
 mod export;
 mod files;
@@ -66,6 +67,8 @@ enum Command {
     Creds(system::Options),
     /// Export existing streams, consumers and buckets as Weir manifests.
     Export(export::Options),
+    /// Translate NACK manifests and NATS chart values into Weir manifests, and list what does not carry over.
+    Convert(convert::Options),
     /// Move streams, buckets and consumers from a running nats-server: plan, copy, verify, and cut over on request.
     Migrate(Box<migrate::Options>),
     /// Back up streams, consumer positions and keys to S3 or a directory, and manage the backups.
@@ -119,6 +122,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Console(options) => console::run(&options).await,
         Command::Creds(options) => system::run(&options).await,
         Command::Export(options) => export::run(&options).await,
+        Command::Convert(options) => convert::run(options),
         Command::Migrate(options) => migrate::run(*options).await,
         Command::Backup(command) => backup::run(*command).await,
         Command::Restore(options) => backup::restore::run(*options).await,

@@ -9,8 +9,8 @@ const NACK_GROUP: &str = "jetstream.nats.io";
 const KUSTOMIZE_GROUP: &str = "kustomize.config.k8s.io";
 
 const FOREIGN: &str = "not a Weir kind";
-const NACK: &str = "Weir does not read NACK resources; `weir export` writes Weir manifests for the streams, consumers \
-                    and buckets on your servers";
+const NACK: &str = "Weir does not read NACK resources; `weir convert` translates them, and `weir export` reads them \
+                    from your servers";
 const BACKUPS: &str = "only Kubernetes runs it; use `weir backup` and `weir restore` here";
 const KUSTOMIZE: &str = "to apply it, run `kubectl kustomize DIR | weir up -`";
 

@@ -1,0 +1,300 @@
+//! `weir convert`.
+
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use e2e::{free_up_port, weir};
+use serde_json::{Value, json};
+
+const VALUES: &str = include_str!("convert/values.yaml");
+const NACK: &str = include_str!("convert/nack.yaml");
+/// Part of every password in the input.
+const PASSWORD: &str = "hunter2";
+
+struct Converted {
+    is_done: bool,
+    text: String,
+    notes: String,
+    documents: Vec<Value>,
+}
+
+impl Converted {
+    fn find(&self, kind: &str, name: &str) -> Option<&Value> {
+        let mut documents = self.documents.iter();
+        documents.find(|found| found["kind"] == kind && found["metadata"]["name"] == name)
+    }
+
+    fn spec(&self, kind: &str, name: &str) -> &Value {
+        let found = self.find(kind, name);
+        &found.unwrap_or_else(|| panic!("no {kind} {name}: {}{}", self.notes, self.text))["spec"]
+    }
+
+    /// The fields that are reported as not converted.
+    fn lost(&self) -> Vec<&str> {
+        let lines = self
+            .notes
+            .lines()
+            .filter(|line| line.starts_with("not converted: "));
+        let fields = lines.filter_map(|line| line.rsplit(": ").find(|part| is_path(part)));
+        let mut fields: Vec<&str> = fields.collect();
+        fields.sort_unstable();
+        fields
+    }
+}
+
+fn is_path(text: &str) -> bool {
+    ["spec.", "config.", "container.", "promExporter"]
+        .iter()
+        .any(|start| text.starts_with(start))
+}
+
+/// Also checks that only Secrets have passwords.
+fn convert(input: impl AsRef<[u8]>, flags: &[&str]) -> Converted {
+    let mut command = Command::new(weir());
+    command.args(["convert", "-"]).args(flags);
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.spawn().expect("weir can be started");
+    let written = child
+        .stdin
+        .take()
+        .expect("a pipe")
+        .write_all(input.as_ref());
+    written.expect("weir reads its input");
+    let output = child.wait_with_output().expect("weir exits");
+    let [text, notes] =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("UTF-8"));
+    assert!(!notes.contains(PASSWORD), "{notes}");
+    for document in text.split("---\n") {
+        assert!(
+            !document.contains(PASSWORD) || document.contains("stringData"),
+            "{document}"
+        );
+    }
+    let documents = text
+        .split("---\n")
+        .skip(1)
+        .map(|text| serde_yaml::from_str(text).expect("YAML"));
+    Converted {
+        is_done: output.status.success(),
+        documents: documents.collect(),
+        text,
+        notes,
+    }
+}
+
+#[test]
+fn nack_resources_keep_their_meaning_and_the_rest_is_listed() {
+    let converted = convert(NACK, &[]);
+    let account = json!({"name": "shop"});
+    let orders = json!({
+        "accountRef": account, "name": "ORDERS", "subjects": ["orders.>"], "storage": "file", "replicas": 3, "retention": "limits",
+        "discard": {"policy": "old"}, "limits": {"maxAge": "168h", "maxBytes": "1Gi"}, "subjectDeleteMarkerTTL": "1m",
+        "allow": {"direct": true, "messageTTL": true, "rollup": true}, "republish": {"source": "orders.>", "destination": "seen.orders.>"},
+    });
+    let audit = json!({
+        "accountRef": account, "name": "AUDIT", "storage": "memory", "limits": {"maxBytes": "1000000"}, "managementPolicy": "CreateOnly",
+        "sources": [{"name": "ORDERS", "startSequence": 1, "subjectTransforms": [{"source": "orders.>", "destination": "audit.>"}]}],
+    });
+    let shipping = json!({
+        "accountRef": account, "streamName": "ORDERS", "name": "SHIPPING", "filterSubjects": ["orders.placed"], "sampleFrequency": 50,
+        "deliver": {"policy": "byStartSequence", "startSequence": 5}, "ack": {"policy": "explicit", "maxDeliver": 5},
+        "pull": {"maxBatch": 100}, "priority": {"policy": "pinnedClient", "groups": ["packers"], "pinnedTTL": "30s"},
+    });
+    let feed = json!({
+        "accountRef": account, "streamName": "ORDERS", "name": "feed", "type": "Push", "ack": {"policy": "none"},
+        "push": {"subject": "feed.orders", "flowControl": true, "heartbeat": "5s"},
+    });
+    let settings = json!({"accountRef": {"name": "default"}, "bucket": "settings", "history": 5, "limitMarkerTTL": "1m", "compression": "s2"});
+    for (kind, name, expected) in [
+        ("Stream", "orders", orders),
+        ("Stream", "audit", audit),
+        ("Consumer", "shipping", shipping),
+        ("Consumer", "feed", feed),
+        ("KVBucket", "settings", settings),
+        (
+            "ObjectStore",
+            "invoices",
+            json!({"accountRef": account, "bucket": "invoices", "ttl": "720h"}),
+        ),
+    ] {
+        assert_eq!(*converted.spec(kind, name), expected);
+    }
+    let metadata = &converted.find("Stream", "orders").expect("it is there")["metadata"];
+    assert_eq!(
+        *metadata,
+        json!({"name": "orders", "labels": {"team": "shop"}})
+    );
+    let lost = [
+        "spec.ackWait",
+        "spec.creds",
+        "spec.futureField",
+        "spec.maxDeliver",
+        "spec.servers",
+        "spec.servers, user",
+    ];
+    assert_eq!(converted.lost(), lost);
+
+    let windows = format!("\u{feff}{}", NACK.replace('\n', "\r\n"));
+    let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for saved in [windows.into_bytes(), utf16] {
+        assert_eq!(convert(saved, &[]).text, converted.text);
+    }
+}
+
+#[test]
+fn kept_servers_get_their_logins_from_secrets() {
+    let converted = convert(NACK, &["--keep-servers"]);
+    let connection = |secret: &str, username: &str, password: &str| {
+        json!({
+            "servers": ["nats://nats.old.svc:4222"],
+            "usernameSecretRef": {"name": secret, "key": username},
+            "passwordSecretRef": {"name": secret, "key": password},
+        })
+    };
+    assert_eq!(
+        converted.spec("Stream", "orders")["connection"],
+        connection("nack", "name", "pass")
+    );
+    let made = "settings-nats-login";
+    assert_eq!(
+        converted.spec("KVBucket", "settings")["connection"],
+        connection(made, "username", "password")
+    );
+    let secret = converted.find("Secret", made).expect("a Secret");
+    assert_eq!(
+        secret["stringData"],
+        json!({"username": "app", "password": "hunter2/url"})
+    );
+}
+
+#[test]
+fn chart_values_become_a_cluster_with_the_same_logins() {
+    let converted = convert(VALUES, &[]);
+    let login = |name: &str, secret: &str, key: &str| json!({"username": name, "passwordSecretRef": {"name": secret, "key": key}, "userRef": {"name": format!("shop-{name}")}});
+    let cluster = json!({
+        "replicas": 3, "storage": {"size": "20Gi", "className": "fast"}, "jetstream": {"memoryStore": "256Mi"},
+        "listeners": {"client": {"noAdvertise": true}, "websocket": {"tls": {"secretName": "websocket-tls"}}, "leafnode": {}},
+        "limits": {"maxPayload": "2Mi", "writeDeadline": "5s"}, "configOverrides": {"ping_max": 3},
+        "resources": {"requests": {"cpu": "0.5", "memory": "1Gi"}}, "nodeSelector": {"ssd": "on"}, "podTemplate": {"onePerNode": true},
+        "logins": [
+            login("web", "main-logins", "web"), login("worker", "worker", "password"), login("batch", "main-logins", "batch"),
+            {"anonymous": true, "userRef": {"name": "shop-guest"}},
+        ],
+    });
+    assert_eq!(*converted.spec("Cluster", "main"), cluster);
+    assert!(
+        converted.text.contains(r#""on""#) || converted.text.contains("'on'"),
+        "kubectl reads a bare on as true"
+    );
+    let secret = converted.find("Secret", "main-logins").expect("a Secret");
+    assert_eq!(
+        secret["stringData"],
+        json!({"web": "hunter2-web", "batch": "hunter2-batch"})
+    );
+    let permissions =
+        json!({"publish": {"allow": ["orders.>"]}, "subscribe": {"allow": ["_INBOX.>"]}});
+    assert_eq!(
+        converted.spec("User", "shop-web")["permissions"],
+        permissions
+    );
+    assert_eq!(
+        converted.find("User", "shop-odd"),
+        None,
+        "it would have had no restrictions"
+    );
+    assert_eq!(
+        converted.spec("Account", "shop")["jetstreamLimits"],
+        json!({"fileStore": "5Gi", "memoryStore": "768Mi"})
+    );
+    assert_eq!(
+        converted.spec("Account", "data-lab")["imports"][0]["localSubject"],
+        "shop.orders.>"
+    );
+    let lost = [
+        "config.cluster.routeURLs",
+        "config.jetstream.merge.max_outstanding_catchup",
+        "config.leafnodes.merge.remotes",
+        "config.merge.accounts.SHOP.users[3]",
+        "config.merge.accounts.SYS",
+        "container.env.GOMEMLIMIT",
+        "promExporter",
+    ];
+    assert_eq!(converted.lost(), lost);
+}
+
+#[test]
+fn only_servers_that_were_open_get_an_anonymous_login() {
+    let logins = |config: &str| {
+        convert(format!("nats: {{config: {config}}}"), &[]).spec("Cluster", "main")["logins"]
+            .clone()
+    };
+    assert_eq!(logins("{jetstream: {enabled: true}}")[0]["anonymous"], true);
+    let token = logins("{merge: {authorization: {token: hunter2}}}");
+    let expected = json!({"tokenSecretRef": {"name": "main-logins", "key": "token"}, "userRef": {"name": "default-token"}});
+    assert_eq!(token, json!([expected]));
+    for hidden in [
+        "{merge: {$include: auth.conf}}",
+        "{merge: {authorization: << $AUTH >>}}",
+        "{resolver: {enabled: true}}",
+        "{patch: [{op: add, path: /authorization, value: {token: hunter2}}]}",
+    ] {
+        assert_eq!(logins(hidden), Value::Null, "{hidden}");
+    }
+}
+
+#[test]
+fn bad_input_is_named_and_nothing_is_written() {
+    let invalid = NACK.replace("168h", "1 week");
+    let homeless = NACK.replace("  account: shop\n  bucket", "  bucket");
+    let twice = format!("{NACK}---\n{}", NACK.replace("720h", "1h"));
+    let cases: [(&str, &[&str], &str); 8] = [
+        (&invalid, &[], "spec.limits.maxAge"),
+        (&homeless, &["--keep-servers"], "--server"),
+        (&twice, &[], "defined differently"),
+        ("config: {nats: {tls: {enabled: true}}}", &[], "secretName"),
+        ("nats: {jetstream: {enabled: true}}", &[], "before 1.0"),
+        ("- a\n- b", &[], "neither a resource"),
+        ("a: [", &[], "<stdin>:"),
+        ("", &[], "nothing to convert"),
+    ];
+    for (input, flags, expected) in cases {
+        let converted = convert(input, flags);
+        assert!(
+            !converted.is_done && converted.text.is_empty(),
+            "{expected}"
+        );
+        assert!(converted.notes.contains(expected), "{}", converted.notes);
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/full test-slow"]
+fn the_output_is_reconciled() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let file = dir.path().join("weir.yaml");
+    std::fs::write(&file, convert(format!("{VALUES}---\n{NACK}"), &[]).text)
+        .expect("room for a file");
+    let mut command = Command::new(weir());
+    command.args([
+        "up",
+        "--once",
+        "--timeout=300",
+        "--port",
+        &free_up_port().to_string(),
+        "--data",
+    ]);
+    let output = command
+        .arg(dir.path().join("data"))
+        .arg(file)
+        .output()
+        .expect("weir can be started");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success(), "{said}");
+    assert!(
+        said.contains("created    Consumer/default/shipping"),
+        "{said}"
+    );
+}
