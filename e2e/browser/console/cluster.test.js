@@ -5,9 +5,9 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { jetstream, jetstreamManager } from "@nats-io/jetstream";
+import { jetstream } from "@nats-io/jetstream";
 import { Kvm } from "@nats-io/kv";
-import { connect, credsAuthenticator, headers } from "@nats-io/transport-node";
+import { connect, credsAuthenticator } from "@nats-io/transport-node";
 import { Rig, click, freePort, screenshot, shows, until } from "./rig.js";
 
 /** @type {(kind: string, name: string, spec: object) => string} */
@@ -24,9 +24,10 @@ const MANIFESTS = [
   stream("orders"),
   stream("payments"),
   stream("emails", { retention: "workqueue" }),
+  stream("failed", { acceptDeadLettersFrom: ["PAYMENTS"] }),
   consumer("shipping", "orders"),
   consumer("analytics", "orders"),
-  consumer("ledger", "payments"),
+  consumer("ledger", "payments", { deadLetter: { stream: "FAILED" } }),
   consumer("mailer", "emails"),
   resource("KVBucket", "settings", { accountRef, bucket: "settings", history: 5, replicas: 3 }),
 ];
@@ -38,7 +39,7 @@ let isBusy = true;
 async function traffic() {
   for (const [of, name] of [["ORDERS", "shipping"], ["PAYMENTS", "ledger"]]) {
     const reader = await jetstream(client).consumers.get(of, name);
-    await reader.consume({ callback: (message) => message.ack() });
+    await reader.consume({ callback: (message) => (message.subject === "payments.expired" ? message.term("card expired") : message.ack()) });
   }
   for (let tick = 0, order = 1000; isBusy; tick++, await sleep(100)) {
     for (let index = 0; index < 8 + 4 * Math.sin(tick / 25) + 2 * Math.sin(tick / 9); index++, order++) {
@@ -76,15 +77,11 @@ test("the token leaves the address bar, and a reload still works", async () => {
 });
 
 test("dead letters show their origin and reason", async () => {
-  const fields = { Stream: "PAYMENTS", Consumer: "ledger", Subject: "payments.card", Sequence: "17", Deliveries: "1", Reason: "terminated", Detail: "card expired" };
-  const head = headers();
-  for (const [name, value] of Object.entries(fields)) head.set(`Weir-Dead-Letter-${name}`, value);
-  const config = { name: "FAILED", subjects: ["failed.>"], num_replicas: 3, metadata: { "weir.dev/dead-letters-from": "PAYMENTS" } };
-  await until("its stream", async () => (await jetstreamManager(client)).streams.add(config));
-  await until("a dead letter", () => jetstream(client).publish("failed.payments", '{"order":1017}', { headers: head, msgID: "once" }));
+  await until("a payment", () => jetstream(client).publish("payments.expired", '{"order":1017}', { msgID: "once" }));
+  await shows(page, /Dead letters\s+1\s/);
   await click(page, "nav a", "Dead letters");
   await click(page, "summary", "terminated");
-  await shows(page, "payments.card", "of PAYMENTS. Consumer: ledger. Deliveries: 1. card expired");
+  await shows(page, "payments.expired", /of PAYMENTS. Consumer: ledger. Deliveries: \d+. card expired/, /ledger\s+PAYMENTS\s+FAILED\s+0\s+ok/);
   await screenshot(page, "dead-letters");
 });
 

@@ -45,6 +45,7 @@ fn write_manifests(file: &Path, logins: &[Value], web_subjects: &str) {
         user("shop", "web", web_subjects),
         user("shop", "guest", "public.>"),
         user("lab", "web", "lab.>"),
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "old", "namespace": "infra"}, "stringData": {"token": "s3cret"}}).to_string(),
     ];
     let next = file.with_extension("next");
     std::fs::write(&next, documents.join("\n---\n")).expect("room for a file");
@@ -97,11 +98,7 @@ async fn existing_logins_become_the_users_that_the_cluster_names() {
         dir.path().join("data/keys/given/infra/old"),
     );
     std::fs::create_dir_all(&given).expect("room for a directory");
-    for (key, text) in [
-        ("password", PASSWORD),
-        ("token", "s3cret"),
-        ("other", "other"),
-    ] {
+    for (key, text) in [("password", PASSWORD), ("other", "other")] {
         std::fs::write(given.join(key), format!("{text}\n")).expect("room for a file");
     }
     let key = KeyPair::new_user();

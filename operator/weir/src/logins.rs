@@ -7,9 +7,10 @@ use anyhow::Context as _;
 use api::cluster::Login;
 use api::{ResourceId, SecretKeyRef};
 use reconcile::logins::{Logins, Stored};
-use reconcile::{Directory, Entry, KeyStore as _};
+use reconcile::{Directory, Entry, KeyStore as _, Secret};
 
 use crate::brokers::write_private;
+use crate::manifests::{Manifests, Name};
 
 /// In the data directory.
 pub const FILE: &str = "logins.conf";
@@ -40,17 +41,16 @@ impl LoginsFile {
     }
 
     /// Returns whether the file has changed.
-    pub async fn update(&mut self, wanted: &Wanted, keys: &Directory) -> anyhow::Result<bool> {
+    pub async fn update(
+        &mut self,
+        manifests: &Manifests,
+        keys: &Directory,
+    ) -> anyhow::Result<bool> {
+        let wanted = &manifests.logins;
         let (mut secrets, mut users) = (BTreeMap::new(), BTreeMap::new());
         for login in &wanted.logins {
             if let Some(points) = login.secret() {
-                let entry = Entry::Given {
-                    namespace: wanted.namespace.clone(),
-                    name: points.name.clone(),
-                    key: points.key.clone(),
-                };
-                let missing = format!("put the secret in the file {}", keys.place(&entry));
-                secrets.insert(points, load(keys, &entry, missing).await);
+                secrets.insert(points, secret(manifests, points, keys).await);
             }
             let user = login.user(&wanted.namespace);
             let entry = Entry::UserCreds {
@@ -60,9 +60,9 @@ impl LoginsFile {
             let missing = format!("{user} does not exist or has no password");
             users.insert(user, load(keys, &entry, missing).await);
         }
-        let secret = |points: &SecretKeyRef| secrets[points].clone();
+        let stored = |points: &SecretKeyRef| secrets[points].clone();
         let creds = |user: &ResourceId| users[user].clone();
-        let logins = Logins::resolve(&wanted.logins, &wanted.namespace, secret, creds);
+        let logins = Logins::resolve(&wanted.logins, &wanted.namespace, stored, creds);
         let has_changed = self
             .written
             .as_ref()
@@ -78,6 +78,30 @@ impl LoginsFile {
         self.written = Some(logins);
         Ok(has_changed)
     }
+}
+
+/// From a Secret in the manifests, or else from a file.
+async fn secret(manifests: &Manifests, points: &SecretKeyRef, keys: &Directory) -> Stored {
+    let SecretKeyRef { name, key } = points.clone();
+    let namespace = manifests.logins.namespace.clone();
+    let id = Name { namespace, name };
+    let bytes = manifests
+        .secrets
+        .get(&id)
+        .and_then(|entries| entries.get(&key));
+    if let Some(bytes) = bytes {
+        let text = std::str::from_utf8(bytes).map(Secret::new);
+        return text.map_err(|_| format!("key {key} of Secret {id} is not UTF-8"));
+    }
+    let lack = format!("add Secret {id} with the key {key}");
+    let Name { namespace, name } = id;
+    let entry = Entry::Given {
+        namespace,
+        name,
+        key,
+    };
+    let missing = format!("{lack}, or write the file {}", keys.place(&entry));
+    load(keys, &entry, missing).await
 }
 
 async fn load(keys: &Directory, entry: &Entry, missing: String) -> Stored {

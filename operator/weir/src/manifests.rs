@@ -176,8 +176,12 @@ impl Loader {
                 let named = bridge.spec.pipeline.secrets();
                 of.namespace == name.namespace && named.contains(name.name.as_str())
             });
-            if !is_used {
-                let note = format!("{place}: skipped Secret {name}: no Bridge uses it");
+            let wanted = &self.manifests.logins;
+            let mut of_logins = wanted.logins.iter().filter_map(|login| login.secret());
+            let is_login = wanted.namespace == name.namespace
+                && of_logins.any(|points| points.name == name.name);
+            if !is_used && !is_login {
+                let note = format!("{place}: skipped Secret {name}: no Bridge or login uses it");
                 self.manifests.notes.push(note);
                 continue;
             }

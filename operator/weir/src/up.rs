@@ -130,7 +130,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         false => Some(Local::start(options.console_port, servers(), &roots).await?),
     };
     let mut logins = LoginsFile::new(data.join(logins::FILE));
-    logins.update(&manifests.logins, &keys).await?;
+    logins.update(&manifests, &keys).await?;
     let reload = Notify::new();
     let mut brokers = Brokers::start(&layout, &bootstrap)?;
     let mut session = Session {
@@ -236,7 +236,7 @@ impl Session {
             for outcome in report.outcomes.iter().filter(|outcome| outcome.is_gone) {
                 self.manifests.set.remove(&outcome.id);
             }
-            if self.logins.update(&self.manifests.logins, keys).await? {
+            if self.logins.update(&self.manifests, keys).await? {
                 reload.notify_one();
             }
             if let Some(console) = &self.console {
