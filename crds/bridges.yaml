@@ -456,7 +456,7 @@ spec:
                     - topic
                     type: object
                   nats:
-                    description: Core NATS subjects. At most once.
+                    description: Core NATS subjects, which confirm nothing.
                     properties:
                       allowedSubjects:
                         description: |-
@@ -887,7 +887,7 @@ spec:
                     - topics
                     type: object
                   nats:
-                    description: A core NATS subscription. At most once.
+                    description: A core NATS subscription, which misses what is published while the bridge is down.
                     properties:
                       subjects:
                         description: Subjects to subscribe to, with wildcards.

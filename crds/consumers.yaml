@@ -251,6 +251,22 @@ spec:
                   rule: '(has(self.credsSecretRef) ? 1 : 0) + (has(self.usernameSecretRef) ? 1 : 0) + (has(self.tokenSecretRef) ? 1 : 0) + (has(self.nkeySecretRef) ? 1 : 0) <= 1'
                 - message: usernameSecretRef and passwordSecretRef must be set together
                   rule: has(self.usernameSecretRef) == has(self.passwordSecretRef)
+              deadLetter:
+                description: |-
+                  Copy messages that reach `ack.maxDeliver`, or that a client terminates, to another stream. Not supported by
+                  nats-server.
+                properties:
+                  stream:
+                    description: |-
+                      Name on the server of a stream in the same account. That stream must list this consumer's stream in
+                      `acceptDeadLettersFrom`.
+                    maxLength: 255
+                    minLength: 1
+                    pattern: ^[^\s.*>/\\]+$
+                    type: string
+                required:
+                - stream
+                type: object
               deletionPolicy:
                 default: Retain
                 description: |-
@@ -518,6 +534,8 @@ spec:
               rule: 'self.type == ''Push'' ? has(self.push) && !has(self.pull) : !has(self.push)'
             - message: 'ack.policy: flowControl is for push consumers that feed a mirror or source; set type: Push or another ack.policy'
               rule: self.ack.policy.lowerAscii() != 'flowcontrol' || self.type == 'Push'
+            - message: 'deadLetter requires ack.policy: explicit'
+              rule: '!has(self.deadLetter) || self.ack.policy == ''explicit'''
             - message: 'priority requires type: Pull; set it or remove priority'
               rule: '!has(self.priority) || self.type == ''Pull'''
             - message: deliver is immutable; create a new Consumer with another name
@@ -579,6 +597,28 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              deadLetter:
+                description: Dead letters, if `spec.deadLetter` is set.
+                properties:
+                  copied:
+                    default: 0
+                    description: Number of dead letters stored in the dead-letter stream.
+                    minimum: 0.0
+                    type: integer
+                  dropped:
+                    default: 0
+                    description: Number of dead letters whose original was removed by a limit, purge or deletion before it was copied.
+                    minimum: 0.0
+                    type: integer
+                  error:
+                    description: Why the dead-letter stream cannot take dead letters now. The condition `DeadLetterReady` is then false.
+                    type: string
+                  pending:
+                    default: 0
+                    description: Number of dead letters waiting to be copied.
+                    minimum: 0.0
+                    type: integer
+                type: object
               diff:
                 description: 'Fields that differ between the server and the spec: drift not yet corrected, or changes that are blocked.'
                 items:
