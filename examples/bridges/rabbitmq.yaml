@@ -47,7 +47,7 @@ spec:
 apiVersion: weir.dev/v1alpha1
 kind: Stream
 metadata:
-  name: invoices
+  name: imported-invoices
 spec:
   accountRef:
     name: shop
