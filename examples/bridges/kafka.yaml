@@ -58,7 +58,7 @@ spec:
 apiVersion: weir.dev/v1alpha1
 kind: Stream
 metadata:
-  name: payments
+  name: imported-payments
 spec:
   accountRef:
     name: shop
