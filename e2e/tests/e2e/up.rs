@@ -277,7 +277,12 @@ fn every_example_works_or_says_what_it_needs() {
             _ => (true, "created"),
         };
         let dir = tempfile::tempdir().expect("temporary directories can be made");
-        let (succeeded, said) = once(bare_command(dir.path(), port).arg("-f").arg(&file), "");
+        let mut command = bare_command(dir.path(), port);
+        if name == "bridges" {
+            // They use its Account and Stream.
+            command.args(["-f", EXAMPLE]);
+        }
+        let (succeeded, said) = once(command.arg("-f").arg(&file), "");
         let is_expected = succeeded == works && said.contains(part);
         assert!(is_expected, "{name}: {said}{}", broker_logs(dir.path()));
         assert_eq!(said.contains("weir is up"), works, "{name}: {said}");
