@@ -5,7 +5,7 @@ mod source;
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, bail};
 use bridge_spec::{BridgeId, Destination, KafkaCluster, SaslMechanism};
 use rdkafka::client::Client;
 use rdkafka::consumer::ConsumerContext;
@@ -13,13 +13,17 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::metadata::Metadata;
 use rdkafka::producer::{DeliveryResult, ProducerContext};
 use rdkafka::{ClientConfig, ClientContext};
+use tokio::sync::Semaphore;
 
 pub use self::sink::KafkaSink;
 pub use self::source::KafkaSource;
 use crate::destinations::AllowedDestinations;
-use crate::endpoint::PEER_TIMEOUT;
+use crate::endpoint::{CONFIRM_TIMEOUT, PEER_TIMEOUT};
 use crate::secrets::Secrets;
 use crate::tls::ClientPem;
+
+/// Each keeps a client with its threads and buffers.
+static ABANDONED_CALLS: Semaphore = Semaphore::const_new(8);
 
 /// How to reach a Kafka cluster. There is no way to pass other properties: some load libraries or run commands.
 #[derive(Clone)]
@@ -177,8 +181,23 @@ impl<T: Clients> Blocking<T> {
         work: impl FnOnce(&T) -> Result<R> + Send + 'static,
     ) -> Result<R> {
         let clients = self.clients.clone().context("the client is closed")?;
-        tokio::task::spawn_blocking(move || work(&clients).map_err(|error| clients.explain(error)))
-            .await?
+        let mut call = tokio::task::spawn_blocking(move || {
+            work(&clients).map_err(|error| clients.explain(error))
+        });
+        if let Ok(result) = tokio::time::timeout(CONFIRM_TIMEOUT, &mut call).await {
+            return result?;
+        }
+        // librdkafka can wait for ever, whatever the timeout, if a broker dies while offsets are sent to a transaction.
+        // The next producer fences the one that is left behind.
+        let Ok(permit) = ABANDONED_CALLS.try_acquire() else {
+            tracing::error!("too many calls to Kafka hang; exiting to free their clients");
+            std::process::exit(1);
+        };
+        tokio::spawn(async move {
+            let _permit = permit;
+            call.await.is_ok()
+        });
+        bail!("Kafka did not answer in {} s", CONFIRM_TIMEOUT.as_secs())
     }
 }
 

@@ -28,7 +28,10 @@ impl SubjectRule {
     }
 
     fn subject(&self, message: &Message) -> Result<String, String> {
-        let subject = self.template.render_subject(message)?;
+        let mut subject = self.template.render_subject(message)?;
+        if let Some(key) = subject.strip_prefix("$KV.") {
+            subject = format!("$KV.{}", bucket_key(key));
+        }
         if subject.len() > MAX_SUBJECT {
             return Err(format!("the subject is longer than {MAX_SUBJECT} bytes"));
         }
@@ -187,6 +190,18 @@ impl Mapping {
     }
 }
 
+/// KV clients allow few characters in a key. `=` takes the place of `%`, and escapes the others too.
+fn bucket_key(percent_encoded: &str) -> String {
+    let encode = |byte: u8| match byte {
+        b'%' => "=".to_owned(),
+        _ if byte.is_ascii_alphanumeric() || b"-_/.".contains(&byte) => {
+            char::from(byte).to_string()
+        }
+        _ => format!("={byte:02X}"),
+    };
+    percent_encoded.bytes().map(encode).collect()
+}
+
 fn is_listed(name: &[u8], patterns: &[String]) -> bool {
     patterns
         .iter()
@@ -254,6 +269,19 @@ mod tests {
                 header("Weir-Subject", "orders.new"),
                 header("Kind", "new")
             ]
+        );
+    }
+
+    #[test]
+    fn any_key_is_a_valid_key_in_a_bucket() {
+        let spec = json!({"source": {}, "sink": {"nats": {"subject": "$KV.prices.{key}"}}});
+        let message = Message {
+            key: Some("user:1 a.b=é".into()),
+            ..Message::default()
+        };
+        assert_eq!(
+            mapped(spec, message).outgoing.target,
+            "$KV.prices.user=3A1=20a=2Eb=3D=C3=A9"
         );
     }
 

@@ -45,6 +45,8 @@ struct Session {
     sink: Option<Box<dyn Sink>>,
     /// What the sink held when it failed.
     delivered: Positions,
+    /// The sink went back, so the source must be opened again.
+    rewind: bool,
     batch: Vec<Message>,
     acknowledged: usize,
     next_probe: Instant,
@@ -106,6 +108,7 @@ impl<'a> Pipeline<'a> {
             source,
             sink: Some(sink),
             delivered: Positions::default(),
+            rewind: false,
             batch: Vec::new(),
             acknowledged: 0,
             next_probe: Instant::now(),
@@ -145,7 +148,7 @@ impl<'a> Pipeline<'a> {
                     self.status.set_phase(Phase::Running)
                 }
                 Ok(()) => {}
-                Err(fault @ Fault(Reason::SourceUnavailable, _)) => return Err(fault),
+                Err(fault) if session.rewind => return Err(fault),
                 Err(fault) => {
                     retry_at = Instant::now() + self.report(&fault);
                     if let Some(sink) = session.sink.take() {
@@ -169,9 +172,11 @@ impl<'a> Pipeline<'a> {
                     .positions()
                     .is_some_and(|held| !held.covers_all(&session.delivered))
                 {
-                    let error =
-                        anyhow!("the sink lost messages that it had confirmed; reading them again");
-                    return Err(Fault(Reason::SourceUnavailable, error));
+                    let error = anyhow!(
+                        "the sink has lost messages that it confirmed; if it still has an earlier position, those after it are sent again"
+                    );
+                    session.rewind = true;
+                    return Err(sink_fault(error));
                 }
                 // Limits at the sink may have been raised.
                 if let Some(first) = rest.first_mut()

@@ -334,6 +334,11 @@ impl Source for StreamSource {
                 headers::from_block(&stored.hdrs),
                 stored.data.into(),
             );
+            tracing::info!(
+                "{}:{} has a malformed header, which costs a reconnect",
+                self.stream,
+                stored.seq
+            );
             self.newest = stored.seq;
             return Ok(vec![self.locate(message, stored.seq, stored.time)]);
         }
