@@ -12,7 +12,7 @@ use crate::message::Message;
 use crate::position::Positions;
 
 /// A batch ends at this many messages.
-pub const BATCH_MESSAGES: usize = 8192;
+pub const BATCH_MESSAGES: usize = 16_384;
 /// A batch ends with the message that reaches this size.
 pub const BATCH_BYTES: usize = 4 << 20;
 /// How long a source waits for a first message.

@@ -112,6 +112,7 @@ fn capabilities(kind: Option<DestinationType>) -> Vec<Symbol> {
 pub struct JmsSource {
     peer: Peer,
     receiver: Receiver,
+    prefetch: u32,
     destination: String,
     unacknowledged: VecDeque<DeliveryInfo>,
 }
@@ -140,11 +141,12 @@ impl JmsSource {
             .name(&spec.destination)
             .source(source.build())
             .sender_settle_mode(SenderSettleMode::Unsettled)
-            .credit_mode(CreditMode::Auto(prefetch.into()))
+            .credit_mode(CreditMode::Manual)
             .auto_accept(false)
             .attach(&mut peer.session)
             .await?;
         Ok(JmsSource {
+            prefetch: prefetch.into(),
             peer,
             receiver,
             destination: spec.destination.clone(),
@@ -156,6 +158,13 @@ impl JmsSource {
 #[async_trait]
 impl Source for JmsSource {
     async fn receive(&mut self) -> Result<Vec<Message>> {
+        // Every earlier message is acknowledged by now.
+        within(PEER_TIMEOUT, self.receiver.set_credit(self.prefetch))
+            .await
+            .context("the JMS broker")?;
+        // A broker that uses Nagle's algorithm would wait 40 ms for a delayed ACK.
+        #[cfg(target_os = "linux")]
+        std::os::linux::net::TcpStreamExt::set_quickack(&self.peer.socket, true)?;
         let mut batch = Batch::default();
         let mut next = tokio::time::timeout(POLL, self.receiver.recv::<Body<Value>>())
             .await

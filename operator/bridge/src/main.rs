@@ -43,6 +43,9 @@ use crate::pipeline::Pipeline;
 use crate::secrets::Secrets;
 use crate::status::Status;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// How long the window in flight may take after a signal.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(4);
 /// Lets client libraries write the last acknowledgements.

@@ -126,6 +126,7 @@ impl<'a> Pipeline<'a> {
                     .await;
                 continue;
             }
+            let started = Instant::now();
             if session.acknowledged == session.batch.len() {
                 session.batch.clear();
                 session.acknowledged = 0;
@@ -135,11 +136,14 @@ impl<'a> Pipeline<'a> {
                     .iter_mut()
                     .for_each(|message| self.mapping.apply(message));
             }
+            let received = started.elapsed();
             let result = self.deliver(&mut session, probing).await;
+            let delivered = started.elapsed();
             let progressed = self
                 .acknowledge(&mut session)
                 .await
                 .map_err(&source_fault)?;
+            tracing::debug!(?received, ?delivered, acknowledged = ?started.elapsed(), "{} of {} messages", session.acknowledged, session.batch.len());
             if progressed || (result.is_ok() && session.batch.is_empty()) {
                 self.backoff = MIN_BACKOFF;
             }

@@ -108,6 +108,7 @@ impl StreamInfo {
 #[serde(default)]
 pub struct StreamConfig {
     pub subjects: Vec<String>,
+    pub retention: String,
     pub max_msg_size: i64,
     pub max_bytes: i64,
     pub num_replicas: u64,

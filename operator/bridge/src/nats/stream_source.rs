@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::task::JoinHandle;
 
 use super::api::{self, Stored, StreamInfo, code, unless};
 use super::connection::{Connection, Nats};
@@ -49,6 +50,8 @@ pub struct StreamSource {
     malformed: Option<Stored>,
     /// Reported after the messages that came before it.
     failure: Option<anyhow::Error>,
+    acks_all: bool,
+    acknowledging: Option<JoinHandle<Result<()>>>,
 }
 
 /// What the outstanding request may still deliver.
@@ -79,7 +82,11 @@ impl StreamSource {
         let connection = nats.connect().await?;
         let info = connection.stream_info(&spec.name).await?;
         let consumer = format!("{}.{}", spec.name, id.consumer());
-        declare(&connection, &consumer, id, spec, start_policy(start, &info)).await?;
+        let mut config = start_policy(start, &info);
+        // One acknowledgement for a whole window is safe if the sink's position can undo that of a displaced instance.
+        let can_rewind = delivered.is_some() && info.config.retention == "limits";
+        config["ack_policy"] = if can_rewind { "all" } else { "explicit" }.into();
+        let config = declare(&connection, &consumer, id, spec, config).await?;
         let inbox = connection.client.new_inbox();
         let mut source = StreamSource {
             deliveries: connection.client.subscribe(format!("{inbox}.*")).await?,
@@ -95,6 +102,8 @@ impl StreamSource {
             unacknowledged: VecDeque::new(),
             malformed: None,
             failure: None,
+            acknowledging: None,
+            acks_all: config["ack_policy"] == "all",
         };
         // Messages that the sink holds and that are not acknowledged come again, or a work queue would keep them.
         let next = source.reset(None).await?;
@@ -281,14 +290,14 @@ fn start_policy(start: &Start, info: &StreamInfo) -> Value {
     }
 }
 
-/// Creates the consumer, or updates its filters.
+/// Creates the consumer, or updates its filters. Returns its configuration.
 async fn declare(
     connection: &Connection,
     consumer: &str,
     id: &BridgeId,
     spec: &bridge_spec::StreamSource,
     mut config: Value,
-) -> Result<()> {
+) -> Result<Value> {
     let existing = connection
         .call::<ConsumerInfo>(format!("CONSUMER.INFO.{consumer}"), Value::Null)
         .await;
@@ -298,13 +307,12 @@ async fn declare(
             if Vec::<String>::deserialize(&config["filter_subjects"]).unwrap_or_default()
                 == spec.subjects
             {
-                return Ok(());
+                return Ok(config);
             }
         }
         None => {
             config["durable_name"] = id.consumer().into();
             config["description"] = format!("The position of bridge {id}").into();
-            config["ack_policy"] = "explicit".into();
             config["ack_wait"] = ACK_WAIT_NANOSECONDS.into();
             config["max_ack_pending"] = MAX_ACK_PENDING.into();
         }
@@ -322,7 +330,7 @@ async fn declare(
         config["max_ack_pending"] = 0.into();
         create(&config).await?;
     }
-    Ok(())
+    Ok(config)
 }
 
 #[async_trait]
@@ -358,14 +366,24 @@ impl Source for StreamSource {
             return self.reset(Some(self.newest + 1)).await.map(drop);
         }
         let connection = self.nats.shared().await?;
-        let replies = self.unacknowledged.drain(..messages.len());
-        let sending = async {
+        let implied = if self.acks_all { messages.len() - 1 } else { 0 };
+        let replies: Vec<_> = self
+            .unacknowledged
+            .drain(..messages.len())
+            .skip(implied)
+            .collect();
+        let sending = async move {
             for (_, reply) in replies {
                 connection.client.publish(reply, Bytes::new()).await?;
             }
             Ok(())
         };
-        connection.guard(sending).await
+        // They go out while the sink works on the next window. A lost one only leads to a redelivery.
+        if let Some(previous) = self.acknowledging.take() {
+            within(api::TIMEOUT, previous).await??;
+        }
+        self.acknowledging = Some(tokio::spawn(sending));
+        Ok(())
     }
 
     async fn probe(&mut self) -> Result<Option<u64>> {

@@ -7,7 +7,9 @@ use anyhow::{Context, Result};
 use async_trait::async_trait;
 use bridge_spec::{BridgeId, RedisStreamSource, Start, StartPosition};
 use bytes::Bytes;
+use redis::RedisResult;
 use redis::aio::MultiplexedConnection;
+use tokio::task::JoinHandle;
 
 use super::{DEFAULT_PAYLOAD_FIELD, connect, script};
 use crate::endpoint::{BATCH_BYTES, POLL, Source, nonce};
@@ -17,7 +19,7 @@ use crate::position::Position;
 use crate::secrets::Secrets;
 
 /// Redis serves nobody else while a script runs.
-const MAX_ENTRIES: usize = 2048;
+const MAX_ENTRIES: usize = 4096;
 
 /// Joins the group and returns the bridge's consumer. Its name ends in a nonce, which is lost with the group, so a
 /// recreated stream is another log. Arguments: group, start ID, name prefix, nonce.
@@ -49,6 +51,9 @@ return {entries, last and last[1] or '0-0'}";
 /// The fields are missing if the entry was deleted while pending.
 type Entry = (String, Option<Vec<Vec<u8>>>);
 
+/// Entries or, without any, the stream's last ID.
+type Read = (Vec<Entry>, String);
+
 pub struct StreamSource {
     connection: MultiplexedConnection,
     key: String,
@@ -57,6 +62,9 @@ pub struct StreamSource {
     log: Arc<str>,
     payload_field: String,
     last_id: String,
+    /// Redis reads the next batch, and takes the last acknowledgement, while the sink works.
+    reading: Option<JoinHandle<RedisResult<Read>>>,
+    acknowledging: Option<JoinHandle<RedisResult<()>>>,
 }
 
 impl StreamSource {
@@ -94,20 +102,27 @@ impl StreamSource {
                 .unwrap_or(DEFAULT_PAYLOAD_FIELD)
                 .to_owned(),
             last_id: "0".to_owned(),
+            reading: None,
+            acknowledging: None,
         })
     }
 
-    async fn read(&mut self) -> Result<(Vec<Entry>, String)> {
-        let mut command = script(READ, &[&self.key]);
-        command
-            .arg(&self.group)
-            .arg(&self.consumer)
-            .arg(&self.last_id)
-            .arg(MAX_ENTRIES)
-            .arg(BATCH_BYTES);
-        command
-            .query_async(&mut self.connection)
-            .await
+    fn start_reading(&self) -> JoinHandle<RedisResult<Read>> {
+        let (mut command, mut connection) = (script(READ, &[&self.key]), self.connection.clone());
+        command.arg((
+            &self.group,
+            &self.consumer,
+            &self.last_id,
+            MAX_ENTRIES,
+            BATCH_BYTES,
+        ));
+        tokio::spawn(async move { command.query_async(&mut connection).await })
+    }
+
+    async fn read(&mut self) -> Result<Read> {
+        let reading = self.reading.take().unwrap_or_else(|| self.start_reading());
+        reading
+            .await?
             .with_context(|| format!("Redis stream {}", self.key))
     }
 
@@ -189,6 +204,9 @@ impl Source for StreamSource {
         }
         if let Some((id, _)) = entries.last() {
             self.last_id.clone_from(id);
+            self.reading = Some(self.start_reading());
+            // Lets the command go out before the batch is converted.
+            tokio::task::yield_now().await;
         }
         entries
             .into_iter()
@@ -209,10 +227,14 @@ impl Source for StreamSource {
                 position.offset as u64
             ));
         }
-        command
-            .exec_async(&mut self.connection)
-            .await
-            .with_context(|| format!("Redis stream {}", self.key))
+        let mut connection = self.connection.clone();
+        let next = tokio::spawn(async move { command.exec_async(&mut connection).await });
+        match self.acknowledging.replace(next) {
+            Some(previous) => previous
+                .await?
+                .with_context(|| format!("Redis stream {}", self.key)),
+            None => Ok(()),
+        }
     }
 
     async fn probe(&mut self) -> Result<Option<u64>> {
