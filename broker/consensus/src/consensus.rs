@@ -38,8 +38,7 @@ enum Slot {
     Open(Group),
 }
 
-/// How a replica of a replicated group begins when its log is empty. With a log it goes on from
-/// there, whatever is said here.
+/// How a replica of a replicated group begins. `Founding` and `Join` matter only if its log is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Start {
     /// As one of these first members. Every member must be given the same set.
@@ -52,6 +51,9 @@ pub enum Start {
     /// started. Its log is dropped, the machine goes on from its checkpoint, and the leader adds it
     /// as with `Join`.
     Rejoin(Release),
+    /// As with `Join`; but if this server is its [partner](crate::Group::partner), the replica
+    /// becomes the only voter, with every committed entry.
+    Without(NodeId),
 }
 
 /// A leader's word that a replica is no member any more, nor needed for anything.

@@ -169,6 +169,14 @@ impl Group {
         }
     }
 
+    /// The other voter, if there are exactly two and no change of members is in progress.
+    pub fn partner(&self) -> Option<NodeId> {
+        match &self.driver {
+            Driver::Local(_) => None,
+            Driver::Replicated(replica) => replica.partner(),
+        }
+    }
+
     /// The other replicas, in the order of their ids; empty unless this replica leads.
     pub fn replicas(&self) -> Vec<ReplicaStatus> {
         match &self.driver {

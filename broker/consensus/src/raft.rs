@@ -20,6 +20,7 @@ mod record;
 mod rejoin;
 mod replica;
 mod state;
+mod survivor;
 mod types;
 
 #[cfg(test)]

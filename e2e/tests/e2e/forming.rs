@@ -61,6 +61,72 @@ async fn a_broker_that_lost_its_store_rejoins_under_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stream_of_two_replicas_survives_the_loss_of_either_store() {
+    let mut cluster = Cluster::start(3).await;
+    let context = cluster.jetstream().await;
+    create_stream(&context, &stream_config("PAIR", 2)).await;
+    let ledger = Ledger::default();
+    ledger.publish_all(&context, "pair", 100).await;
+    for loses_leader in [true, false] {
+        let leader = cluster.settled(&context, "PAIR").await;
+        let follower = until("the follower is listed", async || {
+            let info = e2e::cluster_info(&context, "PAIR").await?;
+            match info.replicas.as_slice() {
+                [follower] if follower.current => Ok(cluster.number(&follower.name)),
+                others => Err(format!("{others:?}")),
+            }
+        });
+        let follower = follower.await;
+        let victim = if loses_leader { leader } else { follower };
+        let store = cluster.broker(victim).setup.store_dir.clone();
+        cluster.kill(victim).await;
+        std::fs::remove_dir_all(&store).expect("the store was there");
+        cluster.restart(victim).await;
+        ledger.publish_all(&context, "pair", 100).await;
+        until("the stream has two replicas again", async || {
+            let page = cluster.broker(victim).page("/quorumz").await;
+            let page = page.unwrap_or_default();
+            let report: serde_json::Value = serde_json::from_str(&page).unwrap_or_default();
+            let is_whole = report["held_count"] == 1 && report["under_replicated"] == 0;
+            is_whole.then_some(()).ok_or(page)
+        })
+        .await;
+    }
+    ledger.check(&read_stream(&context, "PAIR").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_whose_only_store_is_replaced_is_removed_and_blocks_nothing() {
+    let mut cluster = Cluster::start(3).await;
+    let context = cluster.jetstream().await;
+    create_stream(&context, &stream_config("SINGLE", 1)).await;
+    Ledger::default().publish_all(&context, "single", 5).await;
+    let info = until("it has a leader", async || {
+        e2e::cluster_info(&context, "SINGLE").await
+    })
+    .await;
+    let victim = cluster.number(&info.leader.expect("it took publishes"));
+    let store = cluster.broker(victim).setup.store_dir.clone();
+    cluster.kill(victim).await;
+    std::fs::remove_dir_all(&store).expect("the store was there");
+    cluster.restart(victim).await;
+    until("the stream is gone", async || {
+        let said = format!("{:?}", e2e::cluster_info(&context, "SINGLE").await);
+        said.contains("stream not found").then_some(()).ok_or(said)
+    })
+    .await;
+    until("the broker is current", async || {
+        let page = cluster
+            .broker(victim)
+            .page("/safez")
+            .await
+            .unwrap_or_default();
+        page.contains("\"current\": true").then_some(()).ok_or(page)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_broker_with_another_clusters_data_is_refused() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let other = files.path().join("other");

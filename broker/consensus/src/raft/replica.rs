@@ -19,6 +19,7 @@ use super::continuity::{Continuity, Proposal};
 use super::frame::{Refused, Request, append_answer, refuse, transfer_answer, vote_answer};
 use super::receive::Receiver;
 use super::state::{Applied, State};
+use super::survivor;
 use super::types::{Command, LogId, Ticket, Types, Vote};
 use crate::in_flight::InFlight;
 use crate::reachable::Reachable;
@@ -224,6 +225,12 @@ impl Replica {
             voters: membership.voter_ids().collect(),
             learners: membership.learner_ids().collect(),
         }
+    }
+
+    pub(crate) fn partner(&self) -> Option<NodeId> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        survivor::partner(metrics.membership_config.membership(), self.options.node)
     }
 
     pub(crate) fn replicas(&self) -> Vec<ReplicaStatus> {

@@ -41,6 +41,49 @@ async fn members_come_and_go() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn one_of_two_voters_continues_alone_and_the_other_cannot_take_over_if_it_returns() {
+    for (seed, loses_leader) in (20..26).zip([true, false].into_iter().cycle()) {
+        let mut cluster = Cluster::start(2, seed).await;
+        let leader = cluster.leader().await;
+        cluster.commit(leader, 50).await;
+        let lost = if loses_leader { leader } else { 3 - leader };
+        let survivor = 3 - lost;
+        assert_eq!(cluster.server(survivor).group().partner(), Some(node(lost)));
+        cluster.crash(lost).await;
+        cluster.crash(survivor).await;
+        cluster.server_mut(survivor).boot();
+        let start = Start::Without(node(lost));
+        cluster.server_mut(survivor).open(start).await;
+        cluster.leader_among(&[survivor]).await;
+        cluster.commit(survivor, 10).await;
+        cluster.agree().await;
+
+        cluster.crash(survivor).await;
+        cluster.boot(lost).await;
+        cluster.boot(survivor).await;
+        cluster.leader_among(&[survivor]).await;
+        let group = cluster.server(survivor).group().clone();
+        group.change_members(nodes(&[1, 2])).await.expect("changed");
+        cluster.commit(survivor, 10).await;
+        cluster.agree().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_three_voters_never_continues_alone() {
+    let mut cluster = Cluster::start(3, 26).await;
+    let leader = cluster.leader().await;
+    cluster.commit(leader, 5).await;
+    assert_eq!(cluster.server(leader).group().partner(), None);
+    cluster.crash(leader).await;
+    cluster.server_mut(leader).boot();
+    let start = Start::Without(node(leader % 3 + 1));
+    cluster.server_mut(leader).open(start).await;
+    let voters = cluster.server(leader).group().members().voters;
+    assert_eq!(voters, nodes(&[1, 2, 3]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_grows_without_a_new_member_that_is_away_if_it_can() {
     let mut cluster = Cluster::start(1, 12).await;
     assert_eq!(cluster.leader().await, 1);

@@ -25,8 +25,9 @@ pub fn removed(cluster: &Arc<Cluster>, node: NodeId) {
     tell(cluster, Event::Removed(node));
 }
 
-/// Moves all replicas of a server that is gone to `new`, or wherever there is room. A stream that
-/// had its only replica there stays assigned to it: there is nothing it could be rebuilt from.
+/// Moves all replicas of a server that is gone to `new`, or wherever there is room. A stream that had
+/// its only replica there cannot be rebuilt. It stays assigned, unless `new` has taken the server's
+/// name: a store that was replaced never joins again.
 pub fn replace_everywhere(cluster: &Arc<Cluster>, old: NodeId, new: Option<NodeId>) {
     let affected: Vec<_> = cluster.meta().read(|meta| {
         let held = meta
@@ -50,6 +51,20 @@ pub fn replace_everywhere(cluster: &Arc<Cluster>, old: NodeId, new: Option<NodeI
             .filter(|node| *node != old)
             .collect();
         let replicas = match new {
+            Some(_) if stream.holders().all(|node| node == old) => {
+                tracing::error!(
+                    account,
+                    stream = name,
+                    "removing the stream: the server with its only replica has returned with an empty store"
+                );
+                let command = MetaCommand::RemoveStream {
+                    account,
+                    name,
+                    reply: None,
+                };
+                plan.propose(&command).ok();
+                continue;
+            }
             Some(new) => staying.into_iter().chain([new]).collect(),
             None if staying.is_empty() && !cluster.is_online(old) => {
                 tracing::error!(stream = name, "the only replica of the stream is lost");

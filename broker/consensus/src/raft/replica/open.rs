@@ -26,11 +26,18 @@ impl Replica {
                 group,
                 reason: error.to_string(),
             })?;
-        let start = rejoin::settle(options, group, start, &mut state).await?;
+        let settled = rejoin::settle(options, group, start.clone(), &mut state).await?;
         let (applied, continuity) = (state.applied(), state.continuity());
         let log = options.wal.log(group);
         Kind::Replicated.claim(group, &log)?;
-        let store = open_log(options, &log, &stop, &applied)?;
+        let mut store = open_log(options, &log, &stop, &applied)?;
+        if let Start::Without(lost) = start {
+            let continued = survivor::continue_without(lost, options.node, &mut store, &mut state);
+            continued.await.map_err(|error| StorageError::Log {
+                group,
+                reason: error.to_string(),
+            })?;
+        }
         let raft = run_raft(options, snapshot_window, group, store, state).await?;
         let (allegiance, votes_from) = bonds(&raft, options);
         let limits = &options.limits;
@@ -56,7 +63,7 @@ impl Replica {
             stop,
             receiver: Receiver::default(),
         });
-        replica.take_part(start).await;
+        replica.take_part(settled).await;
         Ok(replica)
     }
 
