@@ -174,6 +174,38 @@ async fn each_incremental_backup_restores_the_stream_as_it_was() {
 }
 
 #[tokio::test]
+async fn every_kind_of_login_and_a_domain_work() {
+    let mut site = Site::start().await;
+    site.stream(json!({})).await;
+    site.publish(1..=3).await;
+    let key = nkeys::KeyPair::new_user();
+    std::fs::write(site.path("user.nk"), key.seed().unwrap()).unwrap();
+    let mut setup = site.broker.stop().await;
+    setup.set_jetstream_options("domain: hub");
+    setup.extra += &format!(
+        "authorization {{ users: [{{user: app, password: pw}}, {{nkey: {}}}] }}",
+        key.public_key()
+    );
+    site.broker = Broker::start(setup).await;
+
+    for login in ["--user app --password pw", "--nkey user.nk --domain hub"] {
+        site.back_up(login).await;
+        let said = site.restore(&format!("--replace {login}")).await.unwrap();
+        assert!(said.contains("with 3 messages"), "{said}");
+        let said = site.weir(&format!("redrive S -s SERVER {login}")).await;
+        assert!(said.as_ref().unwrap().contains("redrove 0"), "{said:?}");
+    }
+    for (flags, error) in [
+        ("--token wrong", "authorization violation"),
+        ("--nkey user.nk --creds x", "cannot be used with"),
+        ("--nkey user.nk --domain a.b", "one token"),
+    ] {
+        let said = site.restore(flags).await.unwrap_err();
+        assert!(said.contains(error), "{said}");
+    }
+}
+
+#[tokio::test]
 async fn sequences_that_were_used_again_are_copied_again() {
     let mut site = Site::start().await;
     site.stream(json!({"storage": "memory"})).await;

@@ -34,12 +34,13 @@ pub(crate) struct State {
 
 impl Account {
     /// `creds` is the text of a credentials file.
-    pub async fn connect(name: &str, login: &Login, creds: Option<&str>) -> Result<Account> {
-        let mut options = ConnectOptions::new().name("weir backup");
-        if let Some(creds) = creds {
-            options = options.credentials(creds).context("invalid credentials")?;
-        }
-        let api = Endpoint::connect_with("server", login, options).await;
+    pub async fn with_creds(name: &str, login: &Login, creds: &str) -> Result<Account> {
+        let options = ConnectOptions::with_credentials(creds).context("invalid credentials")?;
+        Account::connect(name, login, options).await
+    }
+
+    pub async fn connect(name: &str, login: &Login, options: ConnectOptions) -> Result<Account> {
+        let api = Endpoint::connect_with("server", login, options.name("weir backup")).await;
         Ok(Account {
             name: name.to_owned(),
             api: api.with_context(|| format!("account {name}"))?,

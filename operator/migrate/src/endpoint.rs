@@ -32,6 +32,8 @@ pub struct Login {
     pub ca: Option<PathBuf>,
     /// Certificate and key.
     pub identity: Option<(PathBuf, PathBuf)>,
+    /// The JetStream domain, if it is not the server's own.
+    pub domain: Option<String>,
 }
 
 /// An error that a server has answered with, so the request had no effect.
@@ -59,6 +61,8 @@ pub struct Endpoint {
     /// What errors call it, such as "source".
     role: &'static str,
     pub client: Client,
+    /// Such as `$JS.API`.
+    pub(crate) api: String,
 }
 
 impl Endpoint {
@@ -110,7 +114,11 @@ impl Endpoint {
         }
         let client = options.connect(urls).await;
         let client = client.map_err(|error| anyhow!("cannot connect to the {role}: {error}"))?;
-        Ok(Endpoint { role, client })
+        let api = match &login.domain {
+            Some(domain) => format!("$JS.{domain}.API"),
+            None => "$JS.API".to_owned(),
+        };
+        Ok(Endpoint { role, client, api })
     }
 
     pub(crate) fn version(&self) -> (u32, u32) {
@@ -127,7 +135,7 @@ impl Endpoint {
         };
         let answer = self
             .client
-            .request(format!("$JS.API.{call}"), payload.into())
+            .request(format!("{}.{call}", self.api), payload.into())
             .await;
         let answer = answer.map_err(|error| anyhow!("no response: {error}"));
         let parsed = answer.and_then(|answer| parse(&answer.payload));

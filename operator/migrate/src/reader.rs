@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
         });
         let inbox = client.new_inbox();
         let mut messages = client.subscribe(inbox.clone()).await?;
-        let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}", self.consumer);
+        let subject = format!("{}.CONSUMER.MSG.NEXT.{}", self.endpoint.api, self.consumer);
         client
             .publish_with_reply(subject, inbox, pull.to_string().into())
             .await?;

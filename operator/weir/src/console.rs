@@ -13,7 +13,7 @@ use console::Console;
 use reconcile::{Caller, Servers};
 
 use crate::lifetime;
-use crate::login::{self, Login};
+use crate::login::{self, Login, parse_domain, parse_prefix};
 use crate::output::print;
 
 #[derive(Args, Clone, Debug)]
@@ -44,18 +44,6 @@ pub struct Options {
     /// Loopback port of the console. Default: any free port.
     #[arg(long)]
     port: Option<u16>,
-}
-
-fn parse_prefix(text: &str) -> Result<String, &'static str> {
-    let is_valid =
-        subject::is_valid_publish(text.as_bytes()) && subject::is_literal(text.as_bytes());
-    let prefix = is_valid.then(|| text.to_owned());
-    prefix.ok_or("not a subject without wildcards")
-}
-
-fn parse_domain(text: &str) -> Result<String, &'static str> {
-    let domain = parse_prefix(text).ok().filter(|_| !text.contains('.'));
-    domain.ok_or("a domain is one token of a subject")
 }
 
 /// Where to connect, and as whom.
@@ -125,7 +113,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
 fn direct(options: &Options) -> anyhow::Result<Access> {
     let (urls, caller) = options.login.resolve(&options.server)?;
     Ok(Access {
-        servers: options.login.servers(urls)?,
+        servers: options.login.flags.servers(urls)?,
         system: Ok(caller.clone()),
         accounts: vec![(name_of(&caller), caller)],
     })

@@ -33,7 +33,7 @@ pub struct Options {
 pub async fn run(options: &Options) -> anyhow::Result<()> {
     let environment = Environment::system();
     let (urls, caller) = options.login.resolve(&options.server)?;
-    let servers = options.login.servers(urls.clone())?;
+    let servers = options.login.flags.servers(urls.clone())?;
     let wanted = Export {
         target: target(options, urls, &caller),
         namespace: options.namespace.clone(),

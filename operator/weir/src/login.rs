@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use async_nats::ConnectOptions;
 use clap::Args;
 use percent_encoding::percent_decode_str;
 use reconcile::{Caller, Environment, Secret, Servers, Tls};
@@ -13,6 +14,14 @@ pub struct Login {
     /// Credentials file of a user with access to the JetStream API.
     #[arg(long, value_name = "FILE", group = "login")]
     creds: Option<PathBuf>,
+    #[command(flatten)]
+    pub flags: Flags,
+}
+
+/// All but `--creds`, which some commands repeat.
+#[derive(Args, Clone, Debug)]
+#[group(skip)]
+pub struct Flags {
     /// Username. The password comes from --password or NATS_PASSWORD.
     #[arg(long, value_name = "NAME", group = "login")]
     user: Option<String>,
@@ -39,8 +48,25 @@ pub struct Login {
 impl Login {
     /// The URLs without `USER:PASSWORD@` or `TOKEN@`, and who logs in.
     pub fn resolve(&self, given: &[String]) -> anyhow::Result<(Vec<String>, Caller)> {
+        let creds = self.creds.as_deref().map(creds).transpose()?;
+        self.flags.resolve(given, creds)
+    }
+
+    pub fn has_credentials(&self) -> bool {
+        self.creds.is_some() || self.flags.has_credentials()
+    }
+}
+
+impl Flags {
+    /// As [`Login::resolve`].
+    pub fn resolve(
+        &self,
+        given: &[String],
+        creds: Option<Caller>,
+    ) -> anyhow::Result<(Vec<String>, Caller)> {
         let (urls, callers): (Vec<_>, Vec<_>) = given.iter().map(|url| split(url)).unzip();
-        let mut callers = callers.into_iter().flatten().chain(self.flagged()?);
+        let flagged = creds.into_iter().chain(self.flagged()?);
+        let mut callers = callers.into_iter().flatten().chain(flagged);
         let caller = callers.next();
         let id = caller.as_ref().map(Caller::id);
         ensure!(
@@ -52,13 +78,10 @@ impl Login {
     }
 
     pub fn has_credentials(&self) -> bool {
-        self.creds.is_some() || self.user.is_some() || self.token.is_some() || self.nkey.is_some()
+        self.user.is_some() || self.token.is_some() || self.nkey.is_some()
     }
 
     fn flagged(&self) -> anyhow::Result<Option<Caller>> {
-        if let Some(path) = &self.creds {
-            return creds(path).map(Some);
-        }
         if let Some(path) = &self.nkey {
             let caller = Caller::from_seed(&read(path)?);
             let named = |reason| anyhow!("invalid NKey file {}: {reason}", path.display());
@@ -101,6 +124,35 @@ impl Login {
         let named = |reason| anyhow!("invalid {what} {}: {reason}", path.display());
         servers.with_tls(&tls).map_err(named)
     }
+
+    /// For the commands that transfer messages.
+    pub fn endpoint(
+        &self,
+        (urls, caller): (Vec<String>, Caller),
+        domain: Option<String>,
+    ) -> (migrate::Login, ConnectOptions) {
+        let login = migrate::Login {
+            urls,
+            creds: None,
+            ca: self.tlsca.clone(),
+            identity: self.tlscert.clone().zip(self.tlskey.clone()),
+            domain,
+        };
+        let servers = Servers::new(Vec::new(), Environment::system());
+        (login, servers.options(&caller))
+    }
+}
+
+pub fn parse_prefix(text: &str) -> Result<String, &'static str> {
+    let is_valid =
+        subject::is_valid_publish(text.as_bytes()) && subject::is_literal(text.as_bytes());
+    let prefix = is_valid.then(|| text.to_owned());
+    prefix.ok_or("not a subject without wildcards")
+}
+
+pub fn parse_domain(text: &str) -> Result<String, &'static str> {
+    let domain = parse_prefix(text).ok().filter(|_| !text.contains('.'));
+    domain.ok_or("a domain is one token of a subject")
 }
 
 pub fn creds(path: &Path) -> anyhow::Result<Caller> {

@@ -76,12 +76,14 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         creds: options.from_creds,
         ca: options.from_tlsca,
         identity: options.from_tlscert.zip(options.from_tlskey),
+        domain: None,
     };
     let target = Login {
         urls: options.to,
         creds: options.to_creds,
         ca: options.to_tlsca,
         identity: options.to_tlscert.zip(options.to_tlskey),
+        domain: None,
     };
     let migration = Migration {
         source: Endpoint::connect("source", &source).await?,

@@ -1,21 +1,21 @@
 //! `weir redrive`: the command line of `migrate::redrive`.
 
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::ensure;
 use clap::Args;
+use migrate::Endpoint;
 use migrate::redrive::{Letter, Redrive, Selection, Summary};
-use migrate::{Endpoint, Login};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::login::{Login, parse_domain};
 use crate::output::print;
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
     /// The dead-letter stream.
     stream: String,
-    /// Comma-separated server URLs. The first may contain USER:PASSWORD@ or TOKEN@.
+    /// Comma-separated server URLs. They may contain USER:PASSWORD@ or TOKEN@.
     #[arg(
         long,
         short,
@@ -48,28 +48,18 @@ pub struct Options {
     /// Send at most this many.
     #[arg(long, value_name = "COUNT")]
     limit: Option<u64>,
-    /// Credentials file of a user that may read and delete dead letters and publish to their subjects.
-    #[arg(long, value_name = "FILE")]
-    creds: Option<PathBuf>,
-    /// CA bundle (PEM) for verifying the servers' certificates.
-    #[arg(long, value_name = "FILE")]
-    tlsca: Option<PathBuf>,
-    /// Client certificate (PEM).
-    #[arg(long, value_name = "FILE", requires = "tlskey")]
-    tlscert: Option<PathBuf>,
-    /// Key (PEM) of the client certificate.
-    #[arg(long, value_name = "FILE", requires = "tlscert")]
-    tlskey: Option<PathBuf>,
+    #[command(flatten)]
+    login: Login,
+    /// JetStream domain.
+    #[arg(long, value_parser = parse_domain)]
+    domain: Option<String>,
 }
 
 pub async fn run(options: Options) -> anyhow::Result<()> {
-    let login = Login {
-        urls: options.server,
-        creds: options.creds,
-        ca: options.tlsca,
-        identity: options.tlscert.zip(options.tlskey),
-    };
-    let endpoint = Endpoint::connect("server", &login).await?;
+    let resolved = options.login.resolve(&options.server)?;
+    let (login, connecting) = options.login.flags.endpoint(resolved, options.domain);
+    let connecting = connecting.name("weir redrive");
+    let endpoint = Endpoint::connect_with("server", &login, connecting).await?;
     let stop = AtomicBool::new(false);
     let redrive = Redrive {
         endpoint: &endpoint,

@@ -52,13 +52,13 @@ async fn work(report: &mut Report) -> Result<()> {
     let repository = open(&plan.repository)?;
     let login = Login {
         urls: vec![plan.server],
-        creds: None,
         ca: file(plan::CA_FILE),
         identity: file(plan::CERTIFICATE_FILE).zip(file(plan::KEY_FILE)),
+        ..Login::default()
     };
     let mut accounts = Vec::new();
     for (name, creds) in &plan.accounts {
-        accounts.push(Account::connect(name, &login, Some(creds)).await?);
+        accounts.push(Account::with_creds(name, &login, creds).await?);
     }
     match plan.work {
         Work::Backup {

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use backups::{Account, Login, Repository};
+use backups::{Account, Repository};
 use clap::Args;
-use reconcile::{Environment, backup_creds};
+use reconcile::{Caller, Environment, backup_creds};
 
 use super::key_files;
+use crate::login::{self, Flags, parse_domain};
 
 pub const DEFAULT_ACCOUNT: &str = "default";
 /// Of the credentials made from --keys, which never leave the process.
@@ -32,24 +33,20 @@ pub struct Location {
 
 #[derive(Args, Clone, Debug)]
 pub struct Servers {
-    /// Comma-separated server URLs. The first may contain USER:PASSWORD@ or TOKEN@.
+    /// Comma-separated server URLs. They may contain USER:PASSWORD@ or TOKEN@.
     #[arg(long, short, value_name = "URL", value_delimiter = ',')]
     pub server: Vec<String>,
     /// Credentials file with access to the JetStream API. For several accounts, repeat it as ACCOUNT=FILE.
-    #[arg(long, value_name = "[ACCOUNT=]FILE")]
+    #[arg(long, value_name = "[ACCOUNT=]FILE", group = "login")]
     creds: Vec<String>,
-    /// Key directory of `weir up`, such as .weir/keys. Without --creds, all its accounts are used.
+    /// Key directory of `weir up`, such as .weir/keys. Without another login, all its accounts are used.
     #[arg(long, value_name = "DIR")]
     pub keys: Option<PathBuf>,
-    /// CA bundle (PEM) for verifying the servers' certificates.
-    #[arg(long, value_name = "FILE")]
-    tlsca: Option<PathBuf>,
-    /// Client certificate (PEM).
-    #[arg(long, value_name = "FILE", requires = "tlskey")]
-    tlscert: Option<PathBuf>,
-    /// Key (PEM) of the client certificate.
-    #[arg(long, value_name = "FILE", requires = "tlscert")]
-    tlskey: Option<PathBuf>,
+    #[command(flatten)]
+    login: Flags,
+    /// JetStream domain.
+    #[arg(long, value_parser = parse_domain)]
+    domain: Option<String>,
 }
 
 impl Location {
@@ -82,38 +79,33 @@ impl Location {
 impl Servers {
     pub async fn connect(&self) -> Result<Vec<Account>> {
         ensure!(!self.server.is_empty(), "--server is required");
-        let login = Login {
-            urls: self.server.clone(),
-            ca: self.tlsca.clone(),
-            identity: self.tlscert.clone().zip(self.tlskey.clone()),
-            ..Login::default()
-        };
         let mut accounts: Vec<Account> = Vec::new();
         for (name, creds) in self.credentials()? {
             ensure!(
                 accounts.iter().all(|other| other.name != name),
                 "account {name} is given twice; use --creds ACCOUNT=FILE"
             );
-            accounts.push(Account::connect(&name, &login, creds.as_deref()).await?);
+            let resolved = self.login.resolve(&self.server, creds)?;
+            let (login, options) = self.login.endpoint(resolved, self.domain.clone());
+            accounts.push(Account::connect(&name, &login, options).await?);
         }
         Ok(accounts)
     }
 
-    fn credentials(&self) -> Result<Vec<(String, Option<String>)>> {
+    fn credentials(&self) -> Result<Vec<(String, Option<Caller>)>> {
         let mut all = Vec::new();
         for given in &self.creds {
             let (name, file) = given.split_once('=').unwrap_or((DEFAULT_ACCOUNT, given));
-            all.push((name.to_owned(), Some(read(Path::new(file))?)));
+            all.push((name.to_owned(), Some(login::creds(Path::new(file))?)));
         }
         match &self.keys {
             _ if !all.is_empty() => {}
-            None => all.push((DEFAULT_ACCOUNT.to_owned(), None)),
-            Some(directory) => {
+            Some(directory) if !self.login.has_credentials() => {
                 for (name, seed) in key_files::account_seeds(&key_files::read(directory)?) {
                     let creds = backup_creds(seed, CREDS_LIFETIME, &Environment::system());
                     let creds = creds
                         .map_err(|error| anyhow!("invalid seed of account {name}: {error}"))?;
-                    all.push((name, Some(creds)));
+                    all.push((name, Some(Caller::from_creds(&creds)?)));
                 }
                 ensure!(
                     !all.is_empty(),
@@ -121,6 +113,7 @@ impl Servers {
                     directory.display()
                 );
             }
+            _ => all.push((DEFAULT_ACCOUNT.to_owned(), None)),
         }
         Ok(all)
     }

@@ -53,7 +53,7 @@ pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {
         server_name: Some(format!("{name}.{namespace}.svc")),
         ..Tls::default()
     });
-    let tls = options.login.tls(tls)?;
+    let tls = options.login.flags.tls(tls)?;
     if tls.as_ref().is_some_and(|tls| tls.authorities.is_empty()) {
         bail!(
             "Cluster {name} uses TLS, and no readable User's Secret has its ca.crt; pass --tlsca"
