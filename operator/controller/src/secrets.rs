@@ -23,7 +23,8 @@ use crate::explain::chain;
 
 use ownership::{SIGNING_KEYS, TOKEN_KEY, entries, is_key_entry, is_key_store};
 
-pub use ownership::{ACCOUNT_KEY, LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY};
+use ownership::LEDGER_KEY;
+pub use ownership::{ACCOUNT_KEY, MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY};
 pub use user::{SHARED_WITH, Surroundings, UserSecret};
 
 /// Thousands of streams of an account need its seed, one after the other.
@@ -235,6 +236,10 @@ async fn remove_entries(
 }
 
 impl KeyStore for Secrets {
+    fn namespace(&self) -> Option<&str> {
+        Some(&self.cluster_namespace)
+    }
+
     fn load<'a>(
         &'a self,
         entry: &'a Entry,

@@ -67,6 +67,11 @@ pub trait KeyStore: Send + Sync {
 
     /// Where a person finds the secret: a path, or the name of a Secret.
     fn place(&self, entry: &Entry) -> String;
+
+    /// The Kubernetes namespace that holds the cluster's own entries.
+    fn namespace(&self) -> Option<&str> {
+        None
+    }
 }
 
 impl Secret {

@@ -18,7 +18,7 @@ use super::run::Halt;
 use super::target::{Target, clusters, list, seed_place};
 use crate::cluster::names;
 use crate::context::{Context, MANAGER};
-use crate::secrets::{LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SHARED_WITH};
+use crate::secrets::{MANAGED_BY, OPERATOR_KEY, SHARED_WITH};
 
 const INDEX: &str = "index.json";
 /// The value of the approval annotation that lets a Cluster start without some Users of the backup.
@@ -27,7 +27,6 @@ const NAMES_SHOWN_MAX: usize = 20;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Index {
-    namespace: String,
     /// Names of Secrets.
     secrets: Vec<(String, Role)>,
 }
@@ -157,10 +156,7 @@ pub async fn collect(
         secret.labels_mut().remove(names::PROTECTED_LABEL);
         bundle.insert(format!("secrets/{name}.json"), json!(secret).to_string());
     }
-    let index = Index {
-        namespace: namespace.clone(),
-        secrets: wanted,
-    };
+    let index = Index { secrets: wanted };
     bundle.insert(INDEX.to_owned(), json!(index).to_string());
     Ok(bundle)
 }
@@ -232,8 +228,8 @@ pub async fn restore(
     bundle: &Bundle,
     is_approved: impl Fn(&str) -> bool,
 ) -> Result<(), Halt> {
-    let mut wanted = secrets_of(bundle, namespace, settings)
-        .map_err(|message| Halt::failed("KeysNotUsable", message))?;
+    let mut wanted =
+        secrets_of(bundle, settings).map_err(|message| Halt::failed("KeysNotUsable", message))?;
     let secrets = Api::<Secret>::namespaced(context.client.clone(), namespace);
     let mut starts_cluster = false;
     for (secret, role) in &wanted {
@@ -295,12 +291,8 @@ pub async fn restore(
     Ok(())
 }
 
-/// The Secrets that the target needs, as they must be in this namespace.
-fn secrets_of(
-    bundle: &Bundle,
-    namespace: &str,
-    settings: &JobSettings,
-) -> Result<Vec<(Secret, Role)>, String> {
+/// The Secrets that the target needs, under the names that it gives them.
+fn secrets_of(bundle: &Bundle, settings: &JobSettings) -> Result<Vec<(Secret, Role)>, String> {
     let index: Index = parse(bundle, INDEX)?;
     let cluster = settings
         .cluster_ref
@@ -319,15 +311,6 @@ fn secrets_of(
             }
             Role::Ledger(end) => {
                 secret.metadata.name = Some(format!("{cluster}{end}"));
-                if let Some(ledger) = secret
-                    .data
-                    .as_mut()
-                    .and_then(|data| data.get_mut(LEDGER_KEY))
-                {
-                    let moved = move_ledger(&ledger.0, &index.namespace, namespace);
-                    ledger.0 = moved
-                        .map_err(|error| format!("invalid ledger in Secret {name}: {error}"))?;
-                }
             }
             Role::Credentials { user, .. } => {
                 secret
@@ -357,23 +340,4 @@ fn parse<T: serde::de::DeserializeOwned>(bundle: &Bundle, path: &str) -> Result<
         .get(path)
         .ok_or_else(|| format!("the keys lack {path}, so they are not from Kubernetes"))?;
     serde_json::from_str(text).map_err(|error| format!("invalid {path} in the keys: {error}"))
-}
-
-/// A ledger names its Account and Users with their namespace, and revokes the credentials of those that are gone.
-fn move_ledger(ledger: &[u8], from: &str, to: &str) -> serde_json::Result<Vec<u8>> {
-    let moved = |id: &str| match id.split_once('/') {
-        Some((namespace, name)) if namespace == from => format!("{to}/{name}"),
-        _ => id.to_owned(),
-    };
-    let mut ledger: Value = serde_json::from_slice(ledger)?;
-    if let Some(Value::String(account)) = ledger.get_mut("account") {
-        *account = moved(account);
-    }
-    if let Some(Value::Object(holders)) = ledger.get_mut("holders") {
-        *holders = std::mem::take(holders)
-            .into_iter()
-            .map(|(id, holder)| (moved(&id), holder))
-            .collect();
-    }
-    serde_json::to_vec(&ledger)
 }

@@ -355,6 +355,10 @@ pub(super) fn key(entry: &Entry) -> Option<&'static str> {
 }
 
 impl KeyStore for UserSecret<'_> {
+    fn namespace(&self) -> Option<&str> {
+        self.others.namespace()
+    }
+
     fn load<'a>(
         &'a self,
         entry: &'a Entry,

@@ -25,6 +25,9 @@ const MAX_OVERLAPS: usize = 4;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Ledger {
+    /// Where the ledger was stored, on Kubernetes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace: Option<String>,
     /// The Account, as `namespace/name`.
     account: Option<String>,
     /// By `namespace/name` of the User.
@@ -116,6 +119,27 @@ impl Ledger {
         };
         // Plain data, which always becomes JSON.
         serde_json::to_string(&versioned).unwrap_or_default()
+    }
+
+    /// Records where the ledger is stored. If it was copied there from another namespace, so were that namespace's Account
+    /// and Users, whose credentials would otherwise be revoked.
+    pub(super) fn relocate(&mut self, namespace: &str) {
+        let former = self.namespace.replace(namespace.to_owned());
+        let Some(former) = former.filter(|former| former != namespace) else {
+            return;
+        };
+        let moved = |id: String| match id.split_once('/') {
+            Some((old, name)) if old == former => format!("{namespace}/{name}"),
+            _ => id,
+        };
+        self.account = self.account.take().map(moved);
+        for (id, mut holder) in std::mem::take(&mut self.holders) {
+            // A tenant of the new namespace may have had a User of the same name.
+            let merged = self.holders.entry(moved(id)).or_default();
+            merged.grants.append(&mut holder.grants);
+            merged.retain |= holder.retain;
+            merged.pending |= holder.pending;
+        }
     }
 
     pub(super) fn account(&self) -> Option<ResourceId> {
@@ -289,6 +313,22 @@ mod tests {
         assert_eq!(ledger.encode(), VERSION_1);
         let error = Ledger::decode(r#"{"version":2,"holders":[]}"#).expect_err("it is newer");
         assert!(error.contains("upgrade"), "{error}");
+    }
+
+    #[test]
+    fn a_copy_in_another_namespace_follows_the_resources_of_its_former_one() {
+        let user = |id| parse_id(Kind::User, id).expect("an id");
+        let mut ledger = Ledger::decode(VERSION_1).expect("a ledger");
+        ledger.record(&user("tenant/app"), Grant::of_key("UC", 1, String::new()));
+        ledger.relocate("a");
+        let grants = ledger.grants(&user("a/web")).to_vec();
+
+        let mut copy = Ledger::decode(&ledger.encode()).expect("a ledger");
+        copy.relocate("b");
+        assert_eq!(copy.account(), parse_id(Kind::Account, "b/shop"));
+        assert_eq!(copy.users(), [user("b/web"), user("tenant/app")]);
+        assert_eq!(copy.grants(&user("b/web")), grants);
+        assert_eq!(copy.revocations, ledger.revocations);
     }
 
     #[test]

@@ -56,7 +56,8 @@ impl Registry<'_> {
             return Ok(Arc::default());
         };
         let ledger = Ledger::decode(text.expose());
-        let ledger = ledger.map_err(|reason| KeyStoreError::Failed { entry, reason })?;
+        let mut ledger = ledger.map_err(|reason| KeyStoreError::Failed { entry, reason })?;
+        self.relocate(&mut ledger);
         let mut cache = self.ledgers.cache.lock();
         // A commit in the meantime is newer.
         let cached = cache.entry(key.to_owned()).or_insert(Arc::new(ledger));
@@ -84,6 +85,7 @@ impl Registry<'_> {
         } = &mut open.ledger;
         passwords.prune(revocations, self.now_s());
         if open.ledger != *open.saved {
+            self.relocate(&mut open.ledger);
             let text = Secret::new(open.ledger.encode());
             self.store.save(&entry(&open.key), &text).await?;
             open.saved = Arc::new(open.ledger.clone());
@@ -91,6 +93,12 @@ impl Registry<'_> {
             cache.insert(open.key.clone(), Arc::clone(&open.saved));
         }
         Ok(())
+    }
+
+    fn relocate(&self, ledger: &mut Ledger) {
+        if let Some(namespace) = self.store.namespace() {
+            ledger.relocate(namespace);
+        }
     }
 
     pub(super) async fn remove_ledger(&self, open: OpenLedger) -> Result<(), RootsError> {
