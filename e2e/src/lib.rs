@@ -30,7 +30,7 @@ pub use isolation::isolate;
 pub use ledger::{Ledger, Load, Pause};
 pub use network::Network;
 pub use ports::{free as free_port, free_for_up as free_up_port};
-pub use program::{build as build_program, weir, weir_operator, weir_server};
+pub use program::{build as build_program, output_for, weir, weir_operator, weir_server};
 pub use reading::{Read, read_stream};
 pub use streams::{create_stream, stream_config};
 pub use wait::{DEADLINE, scaled, until, within};

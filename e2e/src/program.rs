@@ -1,7 +1,8 @@
-//! Finds the programs that belong to this build.
+//! Finds and runs the programs that belong to this build.
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
 
 /// The `weir-server` of this workspace, built on first use with the profile of this test; or the
@@ -52,4 +53,16 @@ pub fn build(program: &str) -> PathBuf {
     let status = cargo.status().expect("cargo can be started");
     assert!(status.success(), "{program} cannot be built");
     profile_dir.join(program)
+}
+
+/// Runs a command to its end, with this as its standard input.
+pub fn output_for(command: &mut Command, input: &[u8]) -> Output {
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the program can be started");
+    let written = child.stdin.take().expect("a pipe").write_all(input);
+    written.expect("the program reads its input");
+    child.wait_with_output().expect("the program exits")
 }

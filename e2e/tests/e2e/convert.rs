@@ -1,7 +1,6 @@
 //! `weir convert`.
 
-use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use e2e::{free_up_port, weir};
 use serde_json::{Value, json};
@@ -52,18 +51,7 @@ fn is_path(text: &str) -> bool {
 fn convert(input: impl AsRef<[u8]>, flags: &[&str]) -> Converted {
     let mut command = Command::new(weir());
     command.args(["convert", "-"]).args(flags);
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut child = command.spawn().expect("weir can be started");
-    let written = child
-        .stdin
-        .take()
-        .expect("a pipe")
-        .write_all(input.as_ref());
-    written.expect("weir reads its input");
-    let output = child.wait_with_output().expect("weir exits");
+    let output = e2e::output_for(&mut command, input.as_ref());
     let [text, notes] =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("UTF-8"));
     assert!(!notes.contains(PASSWORD), "{notes}");

@@ -2,7 +2,6 @@
 
 mod up_bridges;
 
-use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -38,19 +37,7 @@ fn bare_command(dir: &Path, port: u16) -> Command {
 
 /// Runs a command with `--once`; returns whether it succeeded, and all that it printed.
 fn once(command: &mut Command, stdin: &str) -> (bool, String) {
-    command
-        .arg("--once")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut child = command.spawn().expect("weir can be started");
-    let written = child
-        .stdin
-        .take()
-        .expect("a pipe")
-        .write_all(stdin.as_bytes());
-    written.expect("weir reads its input");
-    let output = child.wait_with_output().expect("weir exits");
+    let output = e2e::output_for(command.arg("--once"), stdin.as_ref());
     (
         output.status.success(),
         text(&output.stdout) + &text(&output.stderr),

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use api::pod::{Object, PodExtensions};
 use k8s_openapi::api::core::v1::{
-    Capabilities, Container, EnvFromSource, EnvVar, LocalObjectReference, PodSecurityContext,
-    PodSpec, SeccompProfile, SecurityContext, Volume, VolumeMount,
+    Capabilities, Container, ContainerPort, EnvFromSource, EnvVar, HTTPGetAction,
+    LocalObjectReference, PodSecurityContext, PodSpec, Probe, SeccompProfile, SecurityContext,
+    Volume, VolumeMount,
 };
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -46,6 +48,30 @@ impl PodDefaults {
 fn set_ids(context: &mut PodSecurityContext, platform_ids: bool) {
     let id = (!platform_ids).then_some(IMAGE_USER);
     (context.run_as_user, context.run_as_group, context.fs_group) = (id, id, id);
+}
+
+pub fn port(name: &str, number: impl Into<i32>) -> ContainerPort {
+    ContainerPort {
+        name: Some(name.to_owned()),
+        container_port: number.into(),
+        protocol: Some("TCP".to_owned()),
+        ..ContainerPort::default()
+    }
+}
+
+/// Of the port named `monitor`.
+pub fn probe(path: &str, period_s: i32, failures: i32) -> Probe {
+    Probe {
+        http_get: Some(HTTPGetAction {
+            path: Some(path.to_owned()),
+            port: IntOrString::String("monitor".to_owned()),
+            ..HTTPGetAction::default()
+        }),
+        period_seconds: Some(period_s),
+        timeout_seconds: Some(5),
+        failure_threshold: Some(failures),
+        ..Probe::default()
+    }
 }
 
 /// Meets the `restricted` Pod Security Standard.

@@ -8,15 +8,14 @@ use k8s_openapi::api::apps::v1::{
     StatefulSetUpdateStrategy,
 };
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, KeyToPath, Lifecycle,
+    Affinity, Container, ContainerPort, EnvVar, EnvVarSource, KeyToPath, Lifecycle,
     LifecycleHandler, ObjectFieldSelector, PersistentVolumeClaim, PersistentVolumeClaimSpec,
-    PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, Probe, SecretVolumeSource,
-    SleepAction, TopologySpreadConstraint, Volume, VolumeMount, VolumeResourceRequirements,
+    PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, SecretVolumeSource, SleepAction,
+    TopologySpreadConstraint, Volume, VolumeMount, VolumeResourceRequirements,
     WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::super::certificates::Listener;
 use super::super::names;
@@ -24,7 +23,7 @@ use super::super::scale::SERVERS_ANNOTATION;
 use super::super::validate::{ValidCluster, ValidPool};
 use super::metadata;
 use crate::cluster::apply::hash;
-use crate::pod;
+use crate::pod::{self, port, probe};
 
 /// On pods: a hash of the ServiceAccount's annotations. Workload identity webhooks read those only when a pod is created.
 const IDENTITY_ANNOTATION: &str = "weir.dev/service-account";
@@ -213,20 +212,6 @@ fn container(cluster: &ValidCluster, pool: &ValidPool) -> Container {
     }
 }
 
-fn probe(path: &str, period_s: i32, failures: i32) -> Probe {
-    Probe {
-        http_get: Some(HTTPGetAction {
-            path: Some(path.to_owned()),
-            port: IntOrString::String("monitor".to_owned()),
-            ..HTTPGetAction::default()
-        }),
-        period_seconds: Some(period_s),
-        timeout_seconds: Some(5),
-        failure_threshold: Some(failures),
-        ..Probe::default()
-    }
-}
-
 fn ports(cluster: &ValidCluster) -> Vec<ContainerPort> {
     let mut ports = vec![
         port("client", names::CLIENT_PORT),
@@ -246,15 +231,6 @@ fn ports(cluster: &ValidCluster) -> Vec<ContainerPort> {
         ports.push(port("gateway", names::GATEWAY_PORT));
     }
     ports
-}
-
-fn port(name: &str, number: i32) -> ContainerPort {
-    ContainerPort {
-        name: Some(name.to_owned()),
-        container_port: number,
-        protocol: Some("TCP".to_owned()),
-        ..ContainerPort::default()
-    }
 }
 
 /// A Secret in the pods.

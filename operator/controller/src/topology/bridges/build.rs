@@ -9,10 +9,9 @@ use k8s_openapi::api::apps::v1::{
     Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment,
 };
 use k8s_openapi::api::core::v1::{
-    Container, ContainerPort, DownwardAPIVolumeFile, DownwardAPIVolumeSource, HTTPGetAction,
-    Lifecycle, LifecycleHandler, LocalObjectReference, ObjectFieldSelector, PodSpec,
-    PodTemplateSpec, Probe, ResourceRequirements, SecretVolumeSource, Service, ServicePort,
-    ServiceSpec, SleepAction, Volume, VolumeMount,
+    Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, Lifecycle, LifecycleHandler,
+    LocalObjectReference, ObjectFieldSelector, PodSpec, PodTemplateSpec, ResourceRequirements,
+    SecretVolumeSource, Service, ServicePort, ServiceSpec, SleepAction, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -21,7 +20,7 @@ use kube::Resource as _;
 
 use crate::cluster::apply::hash;
 use crate::context::MANAGER;
-use crate::pod::{PodDefaults, container_security_context};
+use crate::pod::{PodDefaults, container_security_context, port, probe};
 use crate::secrets::MANAGED_BY;
 
 pub const CONTAINER: &str = "bridge";
@@ -277,29 +276,6 @@ fn mounted(name: &str, path: &str, volume: Volume) -> (Volume, VolumeMount) {
         ..VolumeMount::default()
     };
     (Volume { name, ..volume }, mount)
-}
-
-fn port(name: &str, number: u16) -> ContainerPort {
-    ContainerPort {
-        name: Some(name.to_owned()),
-        container_port: number.into(),
-        protocol: Some("TCP".to_owned()),
-        ..ContainerPort::default()
-    }
-}
-
-fn probe(path: &str, period_s: i32, failures: i32) -> Probe {
-    Probe {
-        http_get: Some(HTTPGetAction {
-            path: Some(path.to_owned()),
-            port: IntOrString::String("monitor".to_owned()),
-            ..HTTPGetAction::default()
-        }),
-        period_seconds: Some(period_s),
-        timeout_seconds: Some(5),
-        failure_threshold: Some(failures),
-        ..Probe::default()
-    }
 }
 
 fn some<T>(items: Vec<T>) -> Option<Vec<T>> {
