@@ -32,7 +32,7 @@ use crate::stream::Position;
 use subject::Transform;
 
 use message::Kind;
-use origin::Knowledge;
+use origin::{Earlier, Knowledge};
 use patience::Patience;
 use stall::Stall;
 
@@ -195,6 +195,8 @@ pub struct Copier {
     seen_time_ns: i64,
     /// A source began again because its origin was recreated, and nobody has been told.
     has_restarted: bool,
+    /// What a source had copied before it began again.
+    earlier: Option<Earlier>,
     lag: u64,
     last_heard_ns: Option<i64>,
     error: Option<ApiError>,
@@ -222,6 +224,7 @@ impl Copier {
             origin: Knowledge::default(),
             seen_time_ns: 0,
             has_restarted: false,
+            earlier: None,
             lag: 0,
             last_heard_ns: None,
             error: None,
@@ -471,6 +474,12 @@ impl Copier {
 
     fn take(&mut self, seq: u64, time_ns: i64, delivered: Delivered) {
         (self.seen_seq, self.seen_time_ns) = (seq, time_ns);
+        if self
+            .earlier
+            .is_some_and(|earlier| earlier.has(seq, time_ns))
+        {
+            return;
+        }
         let subject = &delivered.subject;
         let rewritten = self
             .transforms

@@ -174,6 +174,46 @@ async fn each_incremental_backup_restores_the_stream_as_it_was() {
 }
 
 #[tokio::test]
+async fn copies_of_a_restored_stream_neither_repeat_nor_miss_a_message() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    for (name, field, origin) in [
+        ("ALL", "sources", json!([{"name": "S"}])),
+        ("MIRROR", "mirror", json!({"name": "S"})),
+    ] {
+        let config = json!({"name": name, field: origin});
+        site.call(&format!("STREAM.CREATE.{name}"), config).await;
+    }
+    // The last message arrives after any repeats.
+    let copied = async |name: &str, last_key: u32| {
+        let (call, body) = (
+            format!("STREAM.MSG.GET.{name}"),
+            json!({"last_by_subj": format!("s.{last_key}")}),
+        );
+        let found = until("the copy is current", async || {
+            try_api(&site.client, &call, &body).await
+        });
+        found.await["message"]["seq"].clone()
+    };
+    site.publish(1..=10).await;
+    assert_eq!(copied("ALL", 10).await, 10);
+    assert_eq!(copied("MIRROR", 10).await, 10);
+    site.back_up("").await;
+
+    site.restore("--replace").await.unwrap();
+    site.publish(11..=12).await;
+    assert_eq!(copied("ALL", 12).await, 12);
+    assert_eq!(copied("MIRROR", 12).await, 12);
+
+    // These reuse the sequences 5 to 7.
+    site.restore("--replace --stream S --until-sequence 4")
+        .await
+        .unwrap();
+    site.publish(13..=15).await;
+    assert_eq!(copied("ALL", 15).await, 15);
+}
+
+#[tokio::test]
 async fn every_kind_of_login_and_a_domain_work() {
     let mut site = Site::start().await;
     site.stream(json!({})).await;

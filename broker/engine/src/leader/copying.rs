@@ -226,7 +226,7 @@ impl Running {
                 stream,
                 origin,
                 api,
-                "origin stream was recreated; sourcing it from its first message"
+                "origin stream was recreated or restored; reading it from its first message"
             );
         }
         match error {

@@ -197,6 +197,11 @@ impl Copier {
             self.origin.is_replaced = true;
             return self.ask_for_info(now_ns, self.failure(RECREATED));
         }
+        // Another system's clocks cannot be trusted to tell restored messages from new ones.
+        if self.handed.seq > 0 && !self.setup.is_external() && !self.origin.has_info {
+            self.origin.is_replaced = true;
+            return self.ask_for_info(now_ns, error);
+        }
         self.restart();
         Err(error)
     }
@@ -205,6 +210,7 @@ impl Copier {
     fn restart(&mut self) {
         self.has_restarted |= self.handed.seq > 0;
         self.handed = Position::default();
+        self.earlier = None;
         (self.seen_seq, self.seen_time_ns) = (0, 0);
     }
 
@@ -215,7 +221,11 @@ impl Copier {
         }
         let (identity, known) = (info.identity(), &self.handed.identity);
         let is_replaced = self.origin.is_replaced || !known.is_empty() && *known != identity;
-        if is_replaced && !info.continues(self.handed.seq, self.seen_time_ns) {
+        if self.origin.is_replaced && !self.setup.is_mirror {
+            let earlier = info.earlier(self.handed.seq);
+            self.restart();
+            self.earlier = Some(earlier);
+        } else if is_replaced && !info.continues(self.handed.seq, self.seen_time_ns) {
             if self.setup.is_mirror && self.handed.seq > 0 {
                 return Err(self.failure(RECREATED));
             }

@@ -1,7 +1,7 @@
 //! What an origin's stream info says about whether it can be copied.
 //!
 //! It is asked for only where the answer to a consumer request does not say enough: nats-server before 2.15 names no
-//! stream identity, before 2.14 it cannot keep messages for a copy, and a mirror has to tell a restored origin from a
+//! stream identity, before 2.14 it cannot keep messages for a copy, and a copy has to tell a restored origin from a
 //! recreated one.
 
 use std::collections::BTreeMap;
@@ -27,6 +27,20 @@ pub(super) struct Knowledge {
     pub has_info: bool,
     /// It said that the stream has another identity now.
     pub is_replaced: bool,
+}
+
+/// The messages that were copied from the origin's predecessor, and that a restore may have brought back.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Earlier {
+    last_seq: u64,
+    /// Only restored messages are older than their stream.
+    created_ns: i64,
+}
+
+impl Earlier {
+    pub(super) fn has(self, seq: u64, time_ns: i64) -> bool {
+        seq <= self.last_seq && time_ns < self.created_ns
+    }
 }
 
 #[derive(Deserialize)]
@@ -79,6 +93,14 @@ impl Info {
 
     pub(super) fn removes_what_is_read(&self) -> bool {
         self.config.retention != Retention::Limits
+    }
+
+    pub(super) fn earlier(&self, last_seq: u64) -> Earlier {
+        let created_ns = self.created.0;
+        Earlier {
+            last_seq,
+            created_ns,
+        }
     }
 
     pub(super) fn last_seq(&self) -> u64 {
