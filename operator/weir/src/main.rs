@@ -95,7 +95,7 @@ fn main() -> ExitCode {
     let command = Cli::parse().command;
     // What resources lack is told in the command's own words.
     let filter = tracing_subscriber::EnvFilter::try_from_env("WEIR_LOG").unwrap_or_else(|_| {
-        tracing_subscriber::EnvFilter::new("warn,async_nats=error,reconcile=error")
+        tracing_subscriber::EnvFilter::new("warn,async_nats=off,reconcile=error")
     });
     tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -36,8 +36,8 @@ pub struct Options {
     /// Only dead letters whose original subject matches; wildcards are allowed.
     #[arg(long, value_name = "FILTER")]
     subject: Option<String>,
-    /// Only dead letters with this reason, such as max_deliver or terminated.
-    #[arg(long)]
+    /// Only dead letters with this reason.
+    #[arg(long, value_parser = ["max_deliver", "terminated", "too_large", "unmappable", "refused"])]
     reason: Option<String>,
     /// Start at this sequence of the dead-letter stream.
     #[arg(long, value_name = "SEQ")]

@@ -11,6 +11,8 @@ use super::places::{DEFAULT_ACCOUNT, Location, Servers, read};
 use super::{Choice, key_files};
 use crate::output::print;
 
+const CONFLICTS_SHOWN_MAX: usize = 10;
+
 #[derive(Args, Clone, Debug)]
 pub struct Options {
     #[command(flatten)]
@@ -90,7 +92,12 @@ pub async fn run(options: Options) -> Result<()> {
         (_, true) => Existing::Skip,
         _ if conflicts.is_empty() => Existing::Refuse,
         _ => {
-            let named = conflicts.iter().map(ToString::to_string);
+            let named = conflicts
+                .iter()
+                .take(CONFLICTS_SHOWN_MAX)
+                .map(ToString::to_string);
+            let rest = conflicts.len().saturating_sub(CONFLICTS_SHOWN_MAX);
+            let named = named.chain((rest > 0).then(|| format!("and {rest} more")));
             bail!(
                 "nothing was restored, because these streams exist: {}; use --replace to delete them, or --skip-existing",
                 named.collect::<Vec<_>>().join(", ")
