@@ -16,6 +16,7 @@ mod evidence;
 mod lab;
 mod machine;
 mod objects;
+mod place;
 mod programs;
 mod prometheus;
 mod publishing;

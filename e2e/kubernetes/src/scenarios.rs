@@ -4,7 +4,9 @@ mod backups;
 mod bridges;
 mod chart;
 mod converted;
+mod copied_volumes;
 mod credentials;
+mod dead_letters;
 mod full_volume;
 mod gitops;
 mod imported;
@@ -128,6 +130,12 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("converted logins and the console", |world| {
         Box::pin(converted::moved_in(world))
+    }),
+    shown("dead letters", |world| {
+        Box::pin(dead_letters::copied_and_redriven(world))
+    }),
+    shown("volumes in another namespace", |world| {
+        Box::pin(copied_volumes::in_another_namespace(world))
     }),
     shown("backups and a lost namespace", |world| {
         Box::pin(backups::namespace_lost(world))

@@ -8,11 +8,10 @@ use serde_json::{Value, json};
 use super::Outcome;
 use super::install::STREAM_NAME;
 use crate::objects::{
-    BACKUP, CLUSTER, CONSUMER, KV_BUCKET, Kind, LATER, Objects, RESTORE, SCHEDULED_BACKUP, SOON,
-    STREAM, USER, wait,
+    ACCOUNT, BACKUP, CLUSTER, LATER, RESTORE, SCHEDULED_BACKUP, SOON, STREAM, USER, wait,
 };
-use crate::programs::kubectl;
-use crate::publishing::{self, Publishing};
+use crate::place::Place;
+use crate::publishing::Publishing;
 use crate::s3::{self, S3};
 use crate::tenant::Session;
 use crate::world::{BROKERS, SYSTEM, World, name_of};
@@ -21,11 +20,6 @@ use crate::world::{BROKERS, SYSTEM, World, name_of};
 const SCHEDULE: &str = "hourly";
 const RESTORED: &str = "restored";
 const ACKED: u64 = 20;
-
-struct Place<'a> {
-    world: &'a World,
-    namespace: &'static str,
-}
 
 /// What the lost Cluster had.
 struct Lost {
@@ -53,14 +47,16 @@ pub async fn namespace_lost(world: &mut World) -> anyhow::Result<Outcome> {
     let elsewhere = Place::create(world, "backup-elsewhere").await?;
     let (session, messages) = boot_from_backup(&elsewhere, &lost).await?;
     replace_after_approval(&elsewhere, &session).await?;
+    into_another_account(&elsewhere, messages).await?;
+    lost_account(&elsewhere).await?;
     refusals(&elsewhere, &lost).await?;
     elsewhere
         .kubectl("delete namespace backup-elsewhere backup-stranger --wait=false")
         .await?;
     Ok(Outcome::Passed(format!(
         "a Cluster in a new namespace has all {messages} messages of the last incremental backup and the ack floor, accepts \
-         the old credentials and refuses revoked ones; a restore from a volume waited for approval; a corrupt backup and \
-         another namespace's Account were refused"
+         the old credentials and refuses revoked ones; a restore from a volume waited for approval; a stream went into another \
+         Account; a deleted Account came back with its key; a corrupt backup and another namespace's Account were refused"
     )))
 }
 
@@ -91,7 +87,7 @@ async fn back_up_under_load(origin: &Place<'_>) -> anyhow::Result<Lost> {
         ("keepWithin: 7d", ""),
     ];
     origin.apply("backup.yaml", &changes).await?;
-    let mut id = origin.next_backup(&Value::Null).await;
+    let mut id = next_backup(origin, &Value::Null).await;
 
     let consumer: PullConsumer = context
         .get_consumer_from_stream("shipping", STREAM_NAME)
@@ -130,7 +126,7 @@ async fn back_up_under_load(origin: &Place<'_>) -> anyhow::Result<Lost> {
         .last_sequence;
     // One may have completed unnoticed, and one may be running.
     for _ in 0..3 {
-        id = origin.next_backup(&id).await;
+        id = next_backup(origin, &id).await;
     }
     let schedules = origin.objects(SCHEDULED_BACKUP);
     schedules
@@ -255,15 +251,10 @@ async fn boot_from_backup(place: &Place<'_>, lost: &Lost) -> anyhow::Result<(Ses
 }
 
 async fn replace_after_approval(place: &Place<'_>, session: &Session) -> anyhow::Result<()> {
-    let claim = json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
-        "spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": "shared", "resources": {"requests": {"storage": "1Gi"}}},
-    });
-    place.apply_text(&claim.to_string()).await?;
     let mut spec = json!({
         "accountRef": {"name": "shop"},
         "streams": [STREAM_NAME],
-        "repository": {"volume": {"claimName": "backups", "path": "shop/orders"}},
+        "repository": place.volume_repository().await?,
     });
     place.objects(BACKUP).create("once", spec.clone()).await?;
     place.finished(BACKUP, "once", "Completed").await?;
@@ -304,6 +295,74 @@ async fn replace_after_approval(place: &Place<'_>, session: &Session) -> anyhow:
     Ok(())
 }
 
+fn repository(prefix: &str) -> Value {
+    json!({"s3": {"bucket": s3::BUCKET, "prefix": prefix, "endpoint": s3::ENDPOINT, "secretName": "backup-s3"}})
+}
+
+/// The Account `audit` and its User `auditor`.
+async fn create_audit(place: &Place<'_>) -> anyhow::Result<()> {
+    let account = json!({"jetstreamLimits": {"fileStore": "1Gi"}, "deletionPolicy": "Delete"});
+    place.objects(ACCOUNT).create("audit", account).await?;
+    let user = json!({"accountRef": {"name": "audit"}});
+    place.objects(USER).create("auditor", user).await
+}
+
+async fn into_another_account(place: &Place<'_>, messages: usize) -> anyhow::Result<()> {
+    create_audit(place).await?;
+    let spec = json!({"accountRef": {"name": "audit"}, "fromAccount": "shop", "streams": [STREAM_NAME], "repository": repository("main")});
+    place.objects(RESTORE).create("inspect", spec).await?;
+    let status = place.finished(RESTORE, "inspect", "Completed").await?;
+    ensure!(status["messages"] == messages, "{status}");
+    Ok(())
+}
+
+async fn lost_account(place: &Place<'_>) -> anyhow::Result<()> {
+    place.objects(USER).ready(SOON, "auditor").await;
+    let credentials = place.credentials("auditor").await?;
+    let former = place.session(RESTORED, &credentials).await?;
+    let context = jetstream::new(former.client.clone());
+    let before = e2e::read_stream(&context, STREAM_NAME).await;
+    let public_key = async || {
+        anyhow::Ok(place.objects(ACCOUNT).get("audit").await?["status"]["publicKey"].take())
+    };
+    let key = public_key().await?;
+    let spec = json!({
+        "accountRef": {"name": "audit"},
+        "repository": repository("audit"),
+        "passphraseSecretRef": {"name": "backup-passphrase", "key": "passphrase"},
+    });
+    place.objects(BACKUP).create("audit", spec.clone()).await?;
+    place.finished(BACKUP, "audit", "Completed").await?;
+    context.delete_stream(STREAM_NAME).await?;
+    for (kind, name) in [(USER, "auditor"), (ACCOUNT, "audit")] {
+        place.objects(kind).delete(name).await?;
+        place.objects(kind).gone(name).await;
+    }
+
+    let restores = place.objects(RESTORE);
+    restores.create("audit", spec).await?;
+    let has_keys = |object: &Value| {
+        let status = &object["status"];
+        ensure!(status["keysRestored"] == true, "{status}");
+        Ok(())
+    };
+    restores.wait(SOON, "audit", "has its keys", has_keys).await;
+    create_audit(place).await?;
+    place.finished(RESTORE, "audit", "Completed").await?;
+    ensure!(public_key().await? == key, "the Account has another key");
+    place.objects(USER).ready(SOON, "auditor").await;
+    let session = place
+        .session(RESTORED, &place.credentials("auditor").await?)
+        .await?;
+    let after = e2e::read_stream(&jetstream::new(session.client), STREAM_NAME).await;
+    ensure!(after.messages == before.messages, "the messages differ");
+    ensure!(
+        !former.is_accepted().await?,
+        "the credentials of a deleted User are valid again"
+    );
+    Ok(())
+}
+
 async fn refusals(place: &Place<'_>, lost: &Lost) -> anyhow::Result<()> {
     let id = lost.backup["backupId"]
         .as_str()
@@ -313,8 +372,7 @@ async fn refusals(place: &Place<'_>, lost: &Lost) -> anyhow::Result<()> {
         "garbage",
     )
     .await?;
-    let s3 = json!({"bucket": s3::BUCKET, "prefix": "main", "endpoint": s3::ENDPOINT, "secretName": "backup-s3"});
-    let spec = json!({"accountRef": {"name": "shop"}, "repository": {"s3": s3}});
+    let spec = json!({"accountRef": {"name": "shop"}, "repository": repository("main")});
     place
         .objects(RESTORE)
         .create("corrupt", spec.clone())
@@ -322,10 +380,7 @@ async fn refusals(place: &Place<'_>, lost: &Lost) -> anyhow::Result<()> {
 
     let stranger = Place::create(place.world, "backup-stranger").await?;
     let account = json!({"clusterRef": {"name": RESTORED, "namespace": place.namespace}});
-    stranger
-        .objects(crate::objects::ACCOUNT)
-        .create("shop", account)
-        .await?;
+    stranger.objects(ACCOUNT).create("shop", account).await?;
     stranger.objects(BACKUP).create("foreign", spec).await?;
     let refused = |object: &Value| {
         let status = object["status"].to_string();
@@ -355,115 +410,15 @@ async fn refusals(place: &Place<'_>, lost: &Lost) -> anyhow::Result<()> {
     Ok(())
 }
 
-impl<'a> Place<'a> {
-    /// A namespace with nothing but the two Secrets that the examples ask for.
-    async fn create(world: &'a World, namespace: &'static str) -> anyhow::Result<Place<'a>> {
-        let place = Place { world, namespace };
-        place
-            .kubectl(&format!("create namespace {namespace}"))
-            .await?;
-        place
-            .kubectl(&format!(
-                "label namespace {namespace} pod-security.kubernetes.io/enforce=restricted"
-            ))
-            .await?;
-        let keys = format!(
-            "--from-literal=accessKeyId={} --from-literal=secretAccessKey={}",
-            s3::KEY_ID,
-            s3::SECRET
-        );
-        place
-            .kubectl(&format!("create secret generic backup-s3 {keys}"))
-            .await?;
-        place.kubectl("create secret generic backup-passphrase --from-literal=passphrase=only-for-this-test").await?;
-        Ok(place)
-    }
-
-    fn objects(&self, kind: Kind) -> Objects {
-        Objects::new(&self.world.client, kind, self.namespace)
-    }
-
-    async fn kubectl(&self, command: &str) -> anyhow::Result<String> {
-        kubectl(
-            &command
-                .split(' ')
-                .chain(["--namespace", self.namespace])
-                .collect::<Vec<_>>(),
-        )
+/// The ID of the last good backup, once it is another.
+async fn next_backup(place: &Place<'_>, before: &Value) -> Value {
+    let look = |object: &Value| {
+        let id = &object["status"]["lastBackupId"];
+        ensure!(id != before, "{}", object["status"]);
+        Ok(id.clone())
+    };
+    place
+        .objects(SCHEDULED_BACKUP)
+        .wait(SOON, SCHEDULE, "has another backup", look)
         .await
-    }
-
-    async fn apply(&self, example: &str, changes: &[(&str, &str)]) -> anyhow::Result<()> {
-        let text = std::fs::read_to_string(self.world.path(&format!("examples/{example}")))?;
-        let text = text.replace(
-            "prefix: main",
-            &format!("prefix: main\n      endpoint: {}", s3::ENDPOINT),
-        );
-        self.apply_text(
-            &changes
-                .iter()
-                .fold(text, |text, (from, to)| text.replace(from, to)),
-        )
-        .await
-    }
-
-    async fn apply_text(&self, text: &str) -> anyhow::Result<()> {
-        let file = tempfile::NamedTempFile::new()?;
-        std::fs::write(&file, text)?;
-        self.kubectl(&format!("apply -f {}", file.path().display()))
-            .await
-            .map(drop)
-    }
-
-    async fn all_ready(&self) {
-        for (kind, name) in [
-            (USER, "clerk"),
-            (STREAM, "orders"),
-            (CONSUMER, "shipping"),
-            (KV_BUCKET, "settings"),
-        ] {
-            self.objects(kind).ready(LATER, name).await;
-        }
-    }
-
-    async fn credentials(&self, user: &str) -> anyhow::Result<String> {
-        publishing::credentials(&self.world.client, self.namespace, user).await
-    }
-
-    async fn session(&self, cluster: &str, credentials: &str) -> anyhow::Result<Session> {
-        let address = publishing::address(&self.world.client, self.namespace, cluster).await?;
-        let open =
-            async || Session::open(format!("nats://{address}:4222"), credentials.to_owned()).await;
-        Ok(wait(SOON, "the credentials are accepted", open).await)
-    }
-
-    /// The ID of the last good backup, once it is another.
-    async fn next_backup(&self, before: &Value) -> Value {
-        let look = |object: &Value| {
-            let id = &object["status"]["lastBackupId"];
-            ensure!(id != before, "{}", object["status"]);
-            Ok(id.clone())
-        };
-        self.objects(SCHEDULED_BACKUP)
-            .wait(SOON, SCHEDULE, "has another backup", look)
-            .await
-    }
-
-    /// The final status, which must have this phase.
-    async fn finished(&self, kind: Kind, name: &str, phase: &str) -> anyhow::Result<Value> {
-        let look = |object: &Value| {
-            ensure!(
-                object["status"]["completionTime"].is_string(),
-                "{}",
-                object["status"]
-            );
-            Ok(object["status"].clone())
-        };
-        let status = self
-            .objects(kind)
-            .wait(LATER, name, "has finished", look)
-            .await;
-        ensure!(status["phase"] == phase, "{status}");
-        Ok(status)
-    }
 }

@@ -15,7 +15,8 @@ use time::{Duration, OffsetDateTime};
 use super::Outcome;
 use super::install::helm_install;
 use crate::lab::{self, Lab};
-use crate::objects::{ACCOUNT, CLUSTER, LATER, Objects, SOON, USER, wait};
+use crate::objects::{ACCOUNT, BACKUP, CLUSTER, LATER, Objects, SOON, USER, wait};
+use crate::place::Place;
 use crate::programs::kubectl;
 use crate::prometheus::{Prometheus, Target};
 use crate::publishing::{self, Speaks};
@@ -124,6 +125,11 @@ pub async fn renewed(world: &mut World) -> anyhow::Result<Outcome> {
     clusters.ready(SOON, CLUSTER_NAME).await;
 
     verified(&clusters, &objects(ACCOUNT), connect).await?;
+    backed_up(&Place {
+        world,
+        namespace: NAMESPACE,
+    })
+    .await?;
 
     for (kind, name) in [
         (USER, "keeper"),
@@ -137,7 +143,7 @@ pub async fn renewed(world: &mut World) -> anyhow::Result<Outcome> {
     Ok(Outcome::Passed(format!(
         "without its Secret a Cluster says: {advice}; with it {} brokers encrypt clients, browsers and routes; of a certificate about to \
          end it says: {warning}, and its alert fires; after one that has ended the renewed one is shown without a restart; of one that does not fit it says: {refusal}; a broker \
-         restarted meanwhile showed the one before; where clients must show certificates, the operator does",
+         restarted meanwhile showed the one before; where clients must show certificates, the operator and a Backup do",
         brokers.len()
     )))
 }
@@ -160,6 +166,16 @@ async fn verified(
     accounts.patch("vault", limits).await?;
     accounts.ready(SOON, "vault").await;
     Ok(())
+}
+
+async fn backed_up(place: &Place<'_>) -> anyhow::Result<()> {
+    let repository = place.volume_repository().await?;
+    let spec = json!({"accountRef": {"name": "vault"}, "repository": repository});
+    place.objects(BACKUP).create("secure", spec).await?;
+    place
+        .finished(BACKUP, "secure", "Completed")
+        .await
+        .map(drop)
 }
 
 /// Who signs.

@@ -1,0 +1,99 @@
+//! The manual's restore from volumes and Secrets, into another namespace.
+
+use anyhow::ensure;
+use async_nats::jetstream;
+use serde_json::{Value, json};
+
+use super::Outcome;
+use super::install::STREAM_NAME;
+use crate::objects::{CLUSTER, LATER, SOON, USER};
+use crate::place::Place;
+use crate::world::{BROKERS, World};
+
+const MESSAGES: usize = 50;
+
+pub async fn in_another_namespace(world: &mut World) -> anyhow::Result<Outcome> {
+    let origin = Place::create(world, "volumes-origin").await?;
+    origin.apply("cluster.yaml", &[]).await?;
+    origin.apply("orders.yaml", &[]).await?;
+    origin.objects(CLUSTER).ready(LATER, BROKERS).await;
+    origin.all_ready().await;
+    let credentials = origin.credentials("clerk").await?;
+    let context = jetstream::new(origin.session(BROKERS, &credentials).await?.client);
+    let ledger = e2e::Ledger::default();
+    ledger
+        .publish_all(&context, "orders.placed", MESSAGES)
+        .await;
+
+    let hibernation = json!({"spec": {"hibernated": true}});
+    origin.objects(CLUSTER).patch(BROKERS, hibernation).await?;
+    origin
+        .kubectl("wait pods --all --for=delete --timeout=300s")
+        .await?;
+    let secrets = list(&origin, "secrets").await?;
+    let claims = list(&origin, "persistentvolumeclaims").await?;
+    let patch_volumes = async |spec: Value| {
+        for claim in &claims {
+            let volume = claim["spec"]["volumeName"].as_str().unwrap_or_default();
+            let change = json!({"spec": spec});
+            let command = format!("patch persistentvolume {volume} --patch {change}");
+            origin.kubectl(&command).await?;
+        }
+        anyhow::Ok(())
+    };
+    patch_volumes(json!({"persistentVolumeReclaimPolicy": "Retain"})).await?;
+    origin
+        .kubectl("delete namespace volumes-origin --timeout=400s")
+        .await?;
+    patch_volumes(json!({"claimRef": null})).await?;
+
+    let elsewhere = Place::create(world, "volumes-elsewhere").await?;
+    for object in secrets.iter().chain(&claims) {
+        elsewhere.apply_text(&copy(object).to_string()).await?;
+    }
+    elsewhere.apply("orders.yaml", &[]).await?;
+    elsewhere.apply("cluster.yaml", &[]).await?;
+    elsewhere.objects(CLUSTER).ready(LATER, BROKERS).await;
+    elsewhere.all_ready().await;
+    ensure!(
+        elsewhere.credentials("clerk").await? == credentials,
+        "the credentials were replaced"
+    );
+    let session = elsewhere.session(BROKERS, &credentials).await?;
+    let context = jetstream::new(session.client.clone());
+    ledger.check(&e2e::read_stream(&context, STREAM_NAME).await);
+    elsewhere.objects(USER).ready(SOON, "web").await;
+    elsewhere.objects(USER).delete("clerk").await?;
+    session.revoked("the deletion of the copied User").await;
+
+    patch_volumes(json!({"persistentVolumeReclaimPolicy": "Delete"})).await?;
+    elsewhere
+        .kubectl("delete namespace volumes-elsewhere --wait=false")
+        .await?;
+    Ok(Outcome::Passed(format!(
+        "volumes and Secrets copied to another namespace have all {MESSAGES} messages; the old credentials work until their \
+         User is deleted"
+    )))
+}
+
+async fn list(place: &Place<'_>, plural: &str) -> anyhow::Result<Vec<Value>> {
+    let text = place
+        .kubectl(&format!("get {plural} --output json"))
+        .await?;
+    let mut list: Value = serde_json::from_str(&text)?;
+    Ok(serde_json::from_value(list["items"].take())?)
+}
+
+/// What a backup tool keeps of an object.
+fn copy(object: &Value) -> Value {
+    let mut copy = object.clone();
+    let metadata = &object["metadata"];
+    copy["metadata"] = json!({"name": metadata["name"], "labels": metadata["labels"]});
+    if object["kind"] == "Secret" {
+        copy["metadata"]["annotations"] = metadata["annotations"].clone();
+    }
+    if let Some(fields) = copy.as_object_mut() {
+        fields.remove("status");
+    }
+    copy
+}
