@@ -8,6 +8,7 @@ import java.util.Collections;
 import java.util.List;
 import javax.jms.BytesMessage;
 import javax.jms.Connection;
+import javax.jms.ConnectionFactory;
 import javax.jms.JMSException;
 import javax.jms.Message;
 import javax.jms.MessageConsumer;
@@ -20,6 +21,7 @@ import org.apache.activemq.artemis.api.core.SimpleString;
 import org.apache.activemq.artemis.api.core.client.ClientSession;
 import org.apache.activemq.artemis.jms.client.ActiveMQConnectionFactory;
 import org.apache.activemq.artemis.jms.client.ActiveMQSession;
+import org.apache.qpid.jms.JmsConnectionFactory;
 
 /**
  * JmsClient URL USER PASSWORD: a JMS application on Artemis's own client, driven through standard input.
@@ -31,11 +33,14 @@ public class JmsClient {
     static final int TRANSACTION = 1000;
     static final long DEADLINE_MS = 120_000;
 
+    final String[] login;
     final Connection connection;
     final Session session;
 
     JmsClient(String[] login) throws JMSException {
-        connection = new ActiveMQConnectionFactory(login[0]).createConnection(login[1], login[2]);
+        this.login = login;
+        ConnectionFactory factory = login[0].startsWith("amqp:") ? new JmsConnectionFactory(login[0]) : new ActiveMQConnectionFactory(login[0]);
+        connection = factory.createConnection(login[1], login[2]);
         session = connection.createSession(Session.SESSION_TRANSACTED);
         connection.start();
     }
@@ -79,7 +84,12 @@ public class JmsClient {
                 byte[] payload = new byte[Integer.parseInt(arguments.get(1))];
                 send(topic, name, Integer.parseInt(arguments.get(0)), index -> bytes(payload));
             }
-            case "time-receive" -> receive(queue, Integer.parseInt(arguments.get(0)), null);
+            case "time-receive" -> {
+                JmsClient reader = new JmsClient(new String[] {arguments.get(1), login[1], login[2]});
+                started = System.nanoTime();
+                reader.receive(queue, Integer.parseInt(arguments.get(0)), null);
+                reader.connection.close();
+            }
             default -> throw new IllegalArgumentException(verb);
         }
         return (System.nanoTime() - started) / 1e9;

@@ -24,6 +24,7 @@ class Artemis(Server):
     def __init__(self, directory: Path, pki: Pki) -> None:
         self.ports = core, amqp, tls = free_port(), free_port(), free_port()
         self.address, self.tls_address = f"amqp://{HOST}:{amqp}", f"amqps://{HOST}:{tls}"
+        self.core_address = f"tcp://{HOST}:{core}"
         instance, store = directory / "instance", directory / "tls.p12"
         options = ["--silent", "--require-login", "--no-web", "--no-autotune", "--nio", "--java-memory", "1G", "--host", HOST]
         output(TOOLS / "artemis/bin/artemis", "create", instance, "--user", USER, "--password", PASSWORD, *options)
@@ -39,7 +40,7 @@ class Artemis(Server):
         config.write_text(text.replace("<max-disk-usage>90<", "<max-disk-usage>100<"))
         self.process = Process(directory / "artemis.log", [instance / "bin/artemis", "run"])
         with (directory / "jms-client.log").open("w") as log:
-            command = [*JAVA, "-cp", f"{TOOLS}/classes:{TOOLS}/artemis/lib/*", "JmsClient", f"tcp://{HOST}:{core}", USER, PASSWORD]
+            command = [*JAVA, "-cp", f"{TOOLS}/classes:{TOOLS}/artemis/lib/*", "JmsClient", self.core_address, USER, PASSWORD]
             self.client = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
 
     def call(self, *words: str) -> list[str]:
@@ -104,8 +105,13 @@ class Destination(Place):
         return int(self.call("count")[0])
 
     def rates(self, count: int) -> Rates:
-        write = count / float(self.call("time-send", count, PAYLOAD_BYTES)[0])
-        return Rates(write, count / float(self.call("time-receive", count)[0]))
+        """The broker converts each message for a reader over AMQP, so the reader that counts has the bridge's protocol."""
+        reads = []
+        for url in [self.server.core_address, self.server.address]:
+            write = count / float(self.call("time-send", count, PAYLOAD_BYTES)[0])
+            reads.append(count / float(self.call("time-receive", count, url)[0]))
+        print(f"Artemis is read at {reads[0]:,.0f} messages a second over its core protocol, and {reads[1]:,.0f} over AMQP")
+        return Rates(write, reads[1])
 
 
 def encode(record: Record) -> str:

@@ -21,7 +21,9 @@ use fe2o3_amqp::types::messaging::{
 use fe2o3_amqp::types::primitives::{Symbol, Value};
 use fe2o3_amqp::{Connection, Receiver, Sender, Session};
 use futures::FutureExt;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, copy_bidirectional_with_sizes};
 use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
 
 use crate::endpoint::{
@@ -34,6 +36,7 @@ use crate::tls::ClientPem;
 /// What a failure can repeat.
 const WINDOW: usize = 1024;
 const IDLE_TIMEOUT_MILLIS: u32 = 30_000;
+const PIPE_BYTES: usize = 256 << 10;
 const MAX_FRAME_BYTES: u32 = 128 << 10;
 /// What a message needs beside its body and properties, at most.
 const ENVELOPE_BYTES: usize = 1024;
@@ -42,8 +45,33 @@ const ENVELOPE_BYTES: usize = 1024;
 /// subscription.
 struct Peer {
     socket: std::net::TcpStream,
+    _relay: Relay,
     connection: ConnectionHandle<()>,
     session: SessionHandle<()>,
+}
+
+/// The library flushes each frame. Through a pipe, one write carries many.
+struct Relay(JoinHandle<()>);
+
+impl Relay {
+    fn start(
+        mut pipe: DuplexStream,
+        mut stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ) -> Relay {
+        Relay(tokio::spawn(async move {
+            let copying =
+                copy_bidirectional_with_sizes(&mut pipe, &mut stream, PIPE_BYTES, PIPE_BYTES);
+            if let Err(error) = copying.await {
+                tracing::warn!("the connection to the JMS broker failed: {error}");
+            }
+        }))
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
 }
 
 impl Peer {
@@ -68,19 +96,23 @@ impl Peer {
             .max_frame_size(MAX_FRAME_BYTES)
             .idle_time_out(IDLE_TIMEOUT_MILLIS)
             .sasl_profile(login);
-        let mut connection = if server.url.starts_with("amqps:") {
+        let (pipe, far_end) = tokio::io::duplex(PIPE_BYTES);
+        let relay = if server.url.starts_with("amqps:") {
             let tls = TlsConnector::from(Arc::new(
                 ClientPem::read(server.tls.as_ref(), secrets)?.config()?,
             ));
-            builder
-                .open_with_stream(tls.connect(host.clone().try_into()?, stream).await?)
-                .await?
+            Relay::start(
+                far_end,
+                tls.connect(host.clone().try_into()?, stream).await?,
+            )
         } else {
-            builder.open_with_stream(stream).await?
+            Relay::start(far_end, stream)
         };
+        let mut connection = builder.open_with_stream(pipe).await?;
         let session = Session::begin(&mut connection).await?;
         Ok(Peer {
             socket,
+            _relay: relay,
             connection,
             session,
         })
@@ -137,7 +169,7 @@ impl JmsSource {
         }
         let mut peer = Peer::connect(container, &spec.server, secrets).await?;
         let prefetch = spec.prefetch.map_or(Ok(DEFAULT_PREFETCH), u16::try_from)?;
-        let receiver = Receiver::builder()
+        let mut receiver = Receiver::builder()
             .name(&spec.destination)
             .source(source.build())
             .sender_settle_mode(SenderSettleMode::Unsettled)
@@ -145,6 +177,7 @@ impl JmsSource {
             .auto_accept(false)
             .attach(&mut peer.session)
             .await?;
+        receiver.set_credit(prefetch.into()).await?;
         Ok(JmsSource {
             prefetch: prefetch.into(),
             peer,
@@ -158,10 +191,6 @@ impl JmsSource {
 #[async_trait]
 impl Source for JmsSource {
     async fn receive(&mut self) -> Result<Vec<Message>> {
-        // Every earlier message is acknowledged by now.
-        within(PEER_TIMEOUT, self.receiver.set_credit(self.prefetch))
-            .await
-            .context("the JMS broker")?;
         // A broker that uses Nagle's algorithm would wait 40 ms for a delayed ACK.
         #[cfg(target_os = "linux")]
         std::os::linux::net::TcpStreamExt::set_quickack(&self.peer.socket, true)?;
@@ -186,7 +215,15 @@ impl Source for JmsSource {
 
     async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
         let deliveries: Vec<DeliveryInfo> = self.unacknowledged.drain(..messages.len()).collect();
-        within(PEER_TIMEOUT, self.receiver.accept_all(deliveries))
+        let credit = self
+            .prefetch
+            .saturating_sub(self.unacknowledged.len() as u32);
+        // The credit goes first, so that the broker settles these messages while the sink works on the next.
+        let settling = async {
+            self.receiver.set_credit(credit).await?;
+            self.receiver.accept_all(deliveries).await
+        };
+        within(PEER_TIMEOUT, settling)
             .await
             .context("the JMS broker")
     }

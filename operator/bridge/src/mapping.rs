@@ -134,9 +134,11 @@ impl Mapping {
             String::from_utf8(template.render(message)?)
                 .map_err(|_| "the name at the sink is not UTF-8".to_owned())
         };
+        let mut headers = Vec::with_capacity(message.headers.len() + ADDED_HEADERS.len());
+        headers.extend_from_slice(&message.headers);
         let mut outgoing = Outgoing {
             key: message.key.clone(),
-            headers: message.headers.clone(),
+            headers,
             ..Outgoing::default()
         };
         match &self.target {

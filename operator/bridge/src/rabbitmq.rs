@@ -3,6 +3,8 @@
 mod properties;
 
 use std::collections::{HashSet, VecDeque};
+use std::future::ready;
+use std::task::Poll;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use async_trait::async_trait;
@@ -199,23 +201,20 @@ impl ExchangeSink {
                 }
             };
             let id = properties.message_id().clone();
-            match self
-                .channel
-                .basic_publish(
-                    self.exchange.clone(),
-                    routing_key,
-                    mandatory,
-                    &message.body(),
-                    properties,
-                )
-                .await
-            {
-                Ok(confirm) => sent.push((message, id, confirm)),
-                Err(error) => {
-                    failure = Some(anyhow!(error));
-                    break;
-                }
-            }
+            let body = message.body();
+            let mut confirm = Box::pin(async move {
+                let exchange = self.exchange.clone();
+                let publish =
+                    self.channel
+                        .basic_publish(exchange, routing_key, mandatory, &body, properties);
+                publish.await?.await
+            });
+            // The first poll queues the frames, in order. Awaiting the publish would cost a write for each message.
+            let confirm = match futures::poll!(&mut confirm) {
+                Poll::Ready(result) => ready(result).left_future(),
+                Poll::Pending => confirm.right_future(),
+            };
+            sent.push((message, id, confirm));
         }
         // lapin may attach a returned message to the confirm of another, so they are matched by ID.
         let (mut returned, mut acknowledged) = (HashSet::new(), Vec::new());

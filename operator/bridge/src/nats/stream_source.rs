@@ -50,6 +50,8 @@ pub struct StreamSource {
     malformed: Option<Stored>,
     /// Reported after the messages that came before it.
     failure: Option<anyhow::Error>,
+    /// The length of the previous batch.
+    last_batch: usize,
     acks_all: bool,
     acknowledging: Option<JoinHandle<Result<()>>>,
 }
@@ -102,6 +104,7 @@ impl StreamSource {
             unacknowledged: VecDeque::new(),
             malformed: None,
             failure: None,
+            last_batch: 0,
             acknowledging: None,
             acks_all: config["ack_policy"] == "all",
         };
@@ -197,6 +200,7 @@ impl StreamSource {
         let waiting = within(POLL + api::TIMEOUT, self.deliveries.next().map(anyhow::Ok));
         let first = self.connection.guard(waiting).await?;
         let mut next = Some(first.context("the connection to NATS was lost")?);
+        batch.messages.reserve(self.last_batch);
         while let Some(delivery) = next {
             self.take(delivery, batch).await?;
             if self.pull.messages == 0 {
@@ -265,15 +269,15 @@ impl StreamSource {
 /// The stream sequence, consumer sequence and timestamp in the reply subject of a delivery.
 fn metadata(reply: &str) -> Option<[u64; 3]> {
     const SHORT_FORM_TOKENS: usize = 9;
-    let skipped = if reply.split('.').count() == SHORT_FORM_TOKENS {
+    let tokens = || reply.as_bytes().split(|byte| *byte == b'.');
+    let skipped = if tokens().count() == SHORT_FORM_TOKENS {
         5
     } else {
         7
     };
-    let mut numbers = reply
-        .split('.')
+    let mut numbers = tokens()
         .skip(skipped)
-        .map(|token| token.parse().ok());
+        .map(|token| str::from_utf8(token).ok()?.parse().ok());
     Some([numbers.next()??, numbers.next()??, numbers.next()??])
 }
 
@@ -354,6 +358,7 @@ impl Source for StreamSource {
         if self.failure.is_none() {
             self.failure = self.fill(&mut batch).await.err();
         }
+        self.last_batch = batch.messages.len();
         match self.failure.take_if(|_| batch.is_empty()) {
             Some(error) => Err(error.context(format!("stream {}", self.stream))),
             None => Ok(batch.messages),

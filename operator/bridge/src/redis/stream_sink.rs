@@ -1,41 +1,37 @@
-//! Appends to a Redis stream. One script adds a window and stores its position beside the stream, so both survive a
+//! Appends to a Redis stream. One transaction adds a window and stores its position beside the stream, so both survive a
 //! crash of Redis or neither does.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow, ensure};
 use async_trait::async_trait;
 use bridge_spec::RedisStreamSink;
 use redis::aio::MultiplexedConnection;
+use redis::{Cmd, Pipeline, RedisError, Value};
 
 use super::{DEFAULT_PAYLOAD_FIELD, connect, script};
 use crate::endpoint::{Sink, nonce};
-use crate::message::{Cause, ESCAPED_HEADER_PREFIX, Message, pending};
+use crate::message::{ESCAPED_HEADER_PREFIX, Message, pending, size_of};
 use crate::position::{Position, Positions};
 use crate::secrets::Secrets;
 
-/// Redis serves nobody else while a script runs.
-const WINDOW: usize = 2048;
-/// A script can pass about 8,000 arguments to a command.
-const MAX_FIELDS: usize = 3000;
+/// Redis serves nobody else while a transaction runs.
+const WINDOW: usize = 8192;
 
 /// Fences earlier writers and returns the position. Argument: the writer.
 const CLAIM: &str = r"
 redis.call('HSET', KEYS[1], 'writer', ARGV[1])
 return redis.call('HGET', KEYS[1], 'position')";
 
-/// Arguments: the writer, the position and the length limit, each possibly empty; then for each entry the number of its
-/// names and values, and those.
-const APPEND: &str = r"
-if ARGV[1] ~= '' and redis.call('HGET', KEYS[2], 'writer') ~= ARGV[1] then
-  return redis.error_reply('ERR another instance of the bridge has written, or the checkpoint was deleted')
+/// A transaction continues after a command has failed. So these two scripts enclose the entries, and the position moves only
+/// if all were added. Keys: the stream and the checkpoint.
+const BEGIN: &str = "redis.call('HSET', KEYS[2], 'length', redis.call('XLEN', KEYS[1]))";
+/// Arguments: the number of entries and the position.
+const COMMIT: &str = r"
+if redis.call('XLEN', KEYS[1]) - redis.call('HGET', KEYS[2], 'length') ~= tonumber(ARGV[1]) then
+  return redis.error_reply('ERR not all entries were added')
 end
-local at = 4
-while at <= #ARGV do
-  local last = at + tonumber(ARGV[at])
-  redis.call('XADD', KEYS[1], '*', unpack(ARGV, at + 1, last))
-  at = last + 1
-end
-if ARGV[2] ~= '' then redis.call('HSET', KEYS[2], 'position', ARGV[2]) end
-if ARGV[3] ~= '' then redis.call('XTRIM', KEYS[1], 'MAXLEN', '~', ARGV[3]) end";
+redis.call('HSET', KEYS[2], 'position', ARGV[2])";
+
+const FENCED: &str = "another instance of the bridge has written, or the checkpoint was deleted";
 
 pub struct StreamSink {
     connection: MultiplexedConnection,
@@ -61,7 +57,9 @@ impl StreamSink {
             spec: spec.clone(),
             checkpoint: None,
         };
-        sink.probe().await?;
+        // Without the permission for MULTI, the entries would be added one by one.
+        let checked = sink.execute(redis::pipe()).await;
+        checked.with_context(|| format!("Redis stream {}", spec.key))?;
         if let Some(name) = name {
             let (key, writer) = (format!("{}:{name}", spec.key), nonce());
             let stored: Option<String> = script(CLAIM, &[&key])
@@ -84,6 +82,94 @@ impl StreamSink {
         }
         Ok(sink)
     }
+
+    async fn append(&mut self, messages: &mut [Message], last: Option<&Position>) -> Result<()> {
+        let entries: Vec<Cmd> = pending(messages)
+            .map(|message| self.entry(message))
+            .collect();
+        let mut transaction = redis::pipe();
+        let mut commit = None;
+        if let Some(checkpoint) = &self.checkpoint {
+            let (writer,): (Option<String>,) = redis::pipe()
+                .add_command(redis::cmd("WATCH").arg(&checkpoint.key).take())
+                .ignore()
+                .hget(&checkpoint.key, "writer")
+                .query_async(&mut self.connection)
+                .await?;
+            ensure!(writer.as_ref() == Some(&checkpoint.writer), FENCED);
+            if let Some(last) = last {
+                let keys = [&*self.spec.key, &checkpoint.key];
+                let position = serde_json::to_string(last)?;
+                transaction.add_command(script(BEGIN, &keys));
+                commit = Some(
+                    script(COMMIT, &keys)
+                        .arg(entries.len())
+                        .arg(position)
+                        .take(),
+                );
+            }
+        }
+        for command in entries.into_iter().chain(commit) {
+            transaction.add_command(command);
+        }
+        if let Some(length) = self.spec.max_length {
+            transaction
+                .cmd("XTRIM")
+                .arg(&self.spec.key)
+                .arg(&["MAXLEN", "~"])
+                .arg(length);
+        }
+        self.execute(transaction).await
+    }
+
+    /// Fails if a watched key has changed.
+    async fn execute(&mut self, mut transaction: Pipeline) -> Result<()> {
+        // The library refuses an empty transaction.
+        transaction.cmd("XLEN").arg(&self.spec.key);
+        let replies = transaction
+            .atomic()
+            .query_async::<Value>(&mut self.connection)
+            .await;
+        ensure!(replies.map_err(first_error)? != Value::Nil, FENCED);
+        Ok(())
+    }
+
+    fn entry(&self, message: &Message) -> Cmd {
+        let payload_field = self
+            .spec
+            .payload_field
+            .as_deref()
+            .unwrap_or(DEFAULT_PAYLOAD_FIELD);
+        let (key, headers) = (&self.spec.key, &message.outgoing.headers);
+        let payload = message.payload.as_deref().unwrap_or_default();
+        let bytes =
+            "XADD*".len() + key.len() + payload_field.len() + payload.len() + size_of(headers);
+        let mut command = Cmd::with_capacity(5 + 2 * headers.len(), bytes);
+        command
+            .arg("XADD")
+            .arg(key)
+            .arg("*")
+            .arg(payload_field)
+            .arg(payload);
+        for (name, value) in headers {
+            if name == payload_field {
+                command.arg(format!("{ESCAPED_HEADER_PREFIX}{payload_field}"));
+            } else {
+                command.arg(&name[..]);
+            }
+            command.arg(&value[..]);
+        }
+        command
+    }
+}
+
+/// A failed transaction has an error for each of its commands.
+fn first_error(error: RedisError) -> anyhow::Error {
+    let all = error.clone().into_server_errors();
+    match all.as_deref() {
+        Some([(_, first), ..]) => anyhow!("{first}"),
+        _ => error.into(),
+    }
 }
 
 #[async_trait]
@@ -99,58 +185,10 @@ impl Sink for StreamSink {
     }
 
     async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
-        if let Some(message) =
-            pending(messages).find(|message| message.outgoing.headers.len() > MAX_FIELDS)
-        {
-            message.refuse(
-                Cause::TooLarge,
-                format_args!("it has more than {MAX_FIELDS} headers"),
-            );
-            return Ok(());
-        }
         let last = messages.last().and_then(|message| message.position.clone());
         let last = last.filter(|last| self.positions().is_some_and(|held| !held.covers(last)));
-        let (checkpoint_key, writer) = self
-            .checkpoint
-            .as_ref()
-            .map_or((&*self.spec.key, ""), |it| (&it.key, &it.writer));
-        let mut command = script(APPEND, &[&self.spec.key, checkpoint_key]);
-        command.arg(writer).arg(
-            last.as_ref()
-                .map(serde_json::to_string)
-                .transpose()?
-                .unwrap_or_default(),
-        );
-        command.arg(
-            self.spec
-                .max_length
-                .map(|length| length.to_string())
-                .unwrap_or_default(),
-        );
-        let payload_field = self
-            .spec
-            .payload_field
-            .as_deref()
-            .unwrap_or(DEFAULT_PAYLOAD_FIELD);
-        for message in pending(messages) {
-            let headers = &message.outgoing.headers;
-            command
-                .arg(2 + 2 * headers.len())
-                .arg(payload_field)
-                .arg(&message.body()[..]);
-            for (name, value) in headers {
-                if name == payload_field {
-                    command.arg(format!("{ESCAPED_HEADER_PREFIX}{payload_field}"));
-                } else {
-                    command.arg(&name[..]);
-                }
-                command.arg(&value[..]);
-            }
-        }
-        command
-            .exec_async(&mut self.connection)
-            .await
-            .with_context(|| format!("Redis stream {}", self.spec.key))?;
+        let appended = self.append(messages, last.as_ref()).await;
+        appended.with_context(|| format!("Redis stream {}", self.spec.key))?;
         pending(messages).for_each(Message::confirm);
         if let (Some(checkpoint), Some(last)) = (&mut self.checkpoint, last) {
             checkpoint.positions.advance(&last);
