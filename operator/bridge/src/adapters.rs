@@ -247,6 +247,17 @@ impl Endpoints for Adapters {
         Ok(source)
     }
 
+    async fn progress(&self) -> Option<Positions> {
+        let stream = self.spec.source.stream.as_ref()?;
+        Some(self.lease.as_ref()?.progress(&stream.subjects).await)
+    }
+
+    async fn record_progress(&self, progress: &Positions) {
+        if let Some(lease) = &self.lease {
+            lease.record_progress(progress.clone()).await;
+        }
+    }
+
     async fn dead_letter(&self, message: &Message) -> Result<bool> {
         match &self.dead_letters {
             Some(dead_letters) => dead_letters.store(message).await.map(|()| true),

@@ -69,6 +69,13 @@ pub trait Endpoints: Sync {
     /// A source that can go back resumes after `delivered`.
     async fn source(&self, delivered: Option<&Positions>) -> Result<Box<dyn Source>>;
 
+    /// How far the source was settled, by this instance or an earlier one; it may be further. `None` unless the source
+    /// can lose acknowledgements, delivers in order and has one reader at a time.
+    async fn progress(&self) -> Option<Positions>;
+
+    /// Records [`Endpoints::progress`], without waiting until it is durable.
+    async fn record_progress(&self, progress: &Positions);
+
     /// Stores a refused message. False if there is no dead-letter stream.
     async fn dead_letter(&self, message: &Message) -> Result<bool>;
 }

@@ -45,6 +45,9 @@ struct Session {
     sink: Option<Box<dyn Sink>>,
     /// What the sink held when it failed.
     delivered: Positions,
+    /// Stands in for the positions of a sink that stores none. One lost acknowledgement makes a stream deliver everything
+    /// after it again.
+    progress: Option<Positions>,
     /// The sink went back, so the source must be opened again.
     rewind: bool,
     batch: Vec<Message>,
@@ -104,8 +107,13 @@ impl<'a> Pipeline<'a> {
             .source(sink.positions())
             .await
             .map_err(&source_fault)?;
+        let progress = match sink.positions() {
+            Some(_) => None,
+            None => self.endpoints.progress().await,
+        };
         let mut session = Session {
             source,
+            progress,
             sink: Some(sink),
             delivered: Positions::default(),
             rewind: false,
@@ -200,7 +208,7 @@ impl<'a> Pipeline<'a> {
         }
         let end = rest.len().min(sink.window());
         let window = &mut rest[..end];
-        skip_unwanted(window, sink.positions());
+        skip_unwanted(window, sink.positions().or(session.progress.as_ref()));
         let end = self.dead_letter(window).await?;
         sink.send(&mut window[..end]).await.map_err(sink_fault)
     }
@@ -248,6 +256,12 @@ impl<'a> Pipeline<'a> {
         let count = rest.iter().take_while(is_settled).count();
         if count > 0 {
             self.status.count(&rest[..count]);
+            if let Some(progress) = &mut session.progress {
+                if let Some(last) = &rest[count - 1].position {
+                    progress.advance(last);
+                }
+                self.endpoints.record_progress(progress).await;
+            }
             session.source.acknowledge(&mut rest[..count]).await?;
             session.acknowledged += count;
         }

@@ -37,6 +37,16 @@ struct Record {
     /// The source whose start position has been applied.
     started: Option<String>,
     checkpoint: Checkpoint,
+    #[serde(default)]
+    progress: Progress,
+}
+
+/// How far a stream has been delivered to a sink that stores no position.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Progress {
+    /// Positions say nothing about messages that other filters select.
+    filters: Vec<String>,
+    positions: Positions,
 }
 
 #[derive(Debug)]
@@ -140,6 +150,22 @@ impl Lease {
             in_doubt: None,
         })
         .await
+    }
+
+    pub async fn progress(&self, filters: &[String]) -> Positions {
+        let progress = &mut self.state.lock().await.record.progress;
+        if progress.filters != filters {
+            *progress = Progress {
+                filters: filters.to_vec(),
+                positions: Positions::default(),
+            };
+        }
+        progress.positions.clone()
+    }
+
+    /// Leaves the write to the next renewal.
+    pub async fn record_progress(&self, positions: Positions) {
+        self.state.lock().await.record.progress.positions = positions;
     }
 
     pub(super) async fn checkpoint(&self) -> Checkpoint {

@@ -22,6 +22,10 @@ struct World {
     /// The sink refuses every message whose number is a multiple of this.
     refuses: Option<u128>,
     sink_is_down: bool,
+    sink_stores_positions: bool,
+    /// The source's floor stays before this message, once.
+    loses_acknowledgement_of: Option<u128>,
+    progress: Positions,
     acknowledged: u128,
     sources_opened: u32,
     stored: Vec<u128>,
@@ -40,6 +44,9 @@ impl Shared {
             has_dead_letters: true,
             refuses: Some(17),
             sink_is_down: false,
+            sink_stores_positions: true,
+            loses_acknowledgement_of: None,
+            progress: Positions::default(),
             acknowledged: 0,
             sources_opened: 0,
             stored: Vec::new(),
@@ -89,6 +96,11 @@ impl Source for Log {
     async fn receive(&mut self) -> Result<Vec<Message>> {
         self.0.may_fail().await?;
         if self.1 == MESSAGES {
+            let lost = self.0.get().loses_acknowledgement_of.take();
+            if let Some(lost) = lost {
+                self.0.get().acknowledged = lost - 1;
+                anyhow::bail!("failover");
+            }
             sleep(POLL).await;
         }
         let first = self.1 + 1;
@@ -136,7 +148,7 @@ impl Sink for Transactions {
     }
 
     fn positions(&self) -> Option<&Positions> {
-        Some(&self.1)
+        self.0.get().sink_stores_positions.then_some(&self.1)
     }
 
     async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
@@ -194,6 +206,14 @@ impl Endpoints for Shared {
         Ok(Box::new(Log(self.clone(), world.acknowledged)))
     }
 
+    async fn progress(&self) -> Option<Positions> {
+        Some(self.get().progress.clone())
+    }
+
+    async fn record_progress(&self, progress: &Positions) {
+        self.get().progress = progress.clone();
+    }
+
     async fn dead_letter(&self, message: &Message) -> Result<bool> {
         self.may_fail().await?;
         let mut world = self.get();
@@ -238,6 +258,33 @@ async fn without_dead_letters_a_refused_message_blocks_until_the_sink_takes_it()
     let (status, ()) = tokio::join!(world.run_for(Duration::from_secs(60)), raise_limit);
     assert_eq!(status.report().phase, Phase::Running);
     assert_eq!(world.get().stored, Vec::from_iter(1..=MESSAGES));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_acknowledgement_repeats_nothing_to_a_sink_without_positions() {
+    let world = Shared::new(0, 0.0);
+    world.get().sink_stores_positions = false;
+    world.get().loses_acknowledgement_of = Some(5);
+    world.run_for(Duration::from_secs(60)).await;
+    let (bad, good): (Vec<u128>, Vec<u128>) = (1..=MESSAGES).partition(|number| number % 17 == 0);
+    let world = world.get();
+    assert_eq!((world.sources_opened, world.acknowledged), (2, MESSAGES));
+    assert_eq!((&world.stored, &world.dead), (&good, &bad));
+}
+
+#[tokio::test(start_paused = true)]
+async fn failures_and_kills_lose_nothing_to_a_sink_without_positions() {
+    for seed in 0..100 {
+        let world = Shared::new(seed, 0.1);
+        world.get().sink_stores_positions = false;
+        while world.get().acknowledged < MESSAGES {
+            let lifetime = Duration::from_millis(world.get().random.random_range(20..2000));
+            world.run_for(lifetime).await;
+        }
+        let world = world.get();
+        let arrived = |number| world.stored.contains(&number) || world.dead.contains(&number);
+        assert!((1..=MESSAGES).all(arrived), "seed {seed}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
