@@ -22,9 +22,11 @@ use crate::repository::Uploads;
 
 const CHUNK_BYTES: usize = 512 * 1024;
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;
-/// A segment ends at either size. The first leaves room for two blocks of 1 MiB before its buffer doubles.
-const SEGMENT_BYTES: usize = 6 * 1024 * 1024;
+/// A segment ends at either size.
+const SEGMENT_BYTES: usize = 4 * 1024 * 1024;
 const SEGMENT_PLAIN_BYTES: usize = 64 * 1024 * 1024;
+/// With room for two more blocks. Buffers of one size are reused by the allocator, which keeps outgrown ones for a while.
+const SEGMENT_CAPACITY: usize = SEGMENT_BYTES + 2 * 1024 * 1024;
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// Failed passes in a row that stored nothing.
 const FAILURES_MAX: u32 = 4;
@@ -346,6 +348,7 @@ impl Seen {
 #[derive(Default)]
 struct OpenSegment {
     writer: BackupWriter,
+    content: Vec<u8>,
     plain_bytes: usize,
     messages: u64,
     first_seq: u64,
@@ -359,14 +362,24 @@ impl OpenSegment {
             (self.first_seq, self.newest_ns) = (message.seq, message.time_ns);
         }
         reader.copy_blocks(&mut self.writer);
+        if self.writer.ready_bytes() >= CHUNK_BYTES {
+            self.content
+                .reserve_exact(SEGMENT_CAPACITY.saturating_sub(self.content.len()));
+            self.collect();
+        }
         self.plain_bytes += message.name.len() + message.headers.len() + message.payload.len();
         self.messages += 1;
         self.last_seq = message.seq;
         self.newest_ns = self.newest_ns.max(message.time_ns);
     }
 
+    fn collect(&mut self) {
+        self.content
+            .extend_from_slice(&self.writer.take(usize::MAX));
+    }
+
     fn is_full(&self) -> bool {
-        self.writer.ready_bytes() >= SEGMENT_BYTES || self.plain_bytes >= SEGMENT_PLAIN_BYTES
+        self.content.len() >= SEGMENT_BYTES || self.plain_bytes >= SEGMENT_PLAIN_BYTES
     }
 
     async fn upload(
@@ -379,8 +392,9 @@ impl OpenSegment {
         }
         reader.copy_all(&mut self.writer);
         self.writer.finish();
+        self.collect();
         Ok(Some(Segment {
-            object: uploads.add(self.writer.take(usize::MAX)).await?,
+            object: uploads.add(self.content.into()).await?,
             messages: self.messages,
             first_seq: self.first_seq,
             last_seq: self.last_seq,
