@@ -42,7 +42,8 @@ def bridge_rate(rig: Rig, direction: str, flow: Flow) -> tuple[float, float]:
 def measure(direction: str) -> tuple[str, bool]:
     with tempfile.TemporaryDirectory() as directory, FarSystems(Path(directory)) as far, Rig(Path(directory), far) as rig:
         before = own_rates(rig, direction)
-        rate, peak = bridge_rate(rig, direction, rig.flow(direction))
+        # The better of two runs counts for the clients too. The first warms up a server's JIT compiler.
+        rate, peak = map(max, *(bridge_rate(rig, direction, rig.flow(direction)) for _ in range(2)))
         source, sink = map(max, before, own_rates(rig, direction))
     ratio = rate / min(source, sink)
     return (

@@ -34,7 +34,7 @@ use crate::secrets::Secrets;
 use crate::tls::ClientPem;
 
 /// What a failure can repeat.
-const WINDOW: usize = 1024;
+const WINDOW: usize = 4096;
 const IDLE_TIMEOUT_MILLIS: u32 = 30_000;
 const PIPE_BYTES: usize = 256 << 10;
 const MAX_FRAME_BYTES: u32 = 128 << 10;
