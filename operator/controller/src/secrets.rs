@@ -23,8 +23,7 @@ use crate::explain::chain;
 
 use ownership::{SIGNING_KEYS, TOKEN_KEY, entries, is_key_entry, is_key_store};
 
-use ownership::LEDGER_KEY;
-pub use ownership::{ACCOUNT_KEY, MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY};
+pub use ownership::{ACCOUNT_KEY, LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY};
 pub use user::{SHARED_WITH, Surroundings, UserSecret};
 
 /// Thousands of streams of an account need its seed, one after the other.

@@ -18,7 +18,7 @@ use super::run::Halt;
 use super::target::{Target, clusters, list, seed_place};
 use crate::cluster::names;
 use crate::context::{Context, MANAGER};
-use crate::secrets::{MANAGED_BY, OPERATOR_KEY, SHARED_WITH};
+use crate::secrets::{LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SHARED_WITH};
 
 const INDEX: &str = "index.json";
 /// The value of the approval annotation that lets a Cluster start without some Users of the backup.
@@ -27,6 +27,7 @@ const NAMES_SHOWN_MAX: usize = 20;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Index {
+    namespace: String,
     /// Names of Secrets.
     secrets: Vec<(String, Role)>,
 }
@@ -156,7 +157,10 @@ pub async fn collect(
         secret.labels_mut().remove(names::PROTECTED_LABEL);
         bundle.insert(format!("secrets/{name}.json"), json!(secret).to_string());
     }
-    let index = Index { secrets: wanted };
+    let index = Index {
+        namespace: namespace.clone(),
+        secrets: wanted,
+    };
     bundle.insert(INDEX.to_owned(), json!(index).to_string());
     Ok(bundle)
 }
@@ -311,6 +315,14 @@ fn secrets_of(bundle: &Bundle, settings: &JobSettings) -> Result<Vec<(Secret, Ro
             }
             Role::Ledger(end) => {
                 secret.metadata.name = Some(format!("{cluster}{end}"));
+                if let Some(ledger) = secret
+                    .data
+                    .as_mut()
+                    .and_then(|data| data.get_mut(LEDGER_KEY))
+                {
+                    ledger.0 = with_origin(&ledger.0, &index.namespace)
+                        .map_err(|error| format!("invalid ledger in Secret {name}: {error}"))?;
+                }
             }
             Role::Credentials { user, .. } => {
                 secret
@@ -340,4 +352,25 @@ fn parse<T: serde::de::DeserializeOwned>(bundle: &Bundle, path: &str) -> Result<
         .get(path)
         .ok_or_else(|| format!("the keys lack {path}, so they are not from Kubernetes"))?;
     serde_json::from_str(text).map_err(|error| format!("invalid {path} in the keys: {error}"))
+}
+
+/// A ledger follows a copy to another namespace only if it names its former one, which older ledgers do not.
+fn with_origin(ledger: &[u8], namespace: &str) -> serde_json::Result<Vec<u8>> {
+    let mut ledger: serde_json::Map<String, Value> = serde_json::from_slice(ledger)?;
+    ledger.entry("namespace").or_insert(namespace.into());
+    serde_json::to_vec(&ledger)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ledger_without_a_namespace_gets_that_of_its_backup() {
+        for (stored, expected) in [("{}", "backup"), (r#"{"namespace":"own"}"#, "own")] {
+            let ledger = with_origin(stored.as_bytes(), "backup").unwrap();
+            let ledger: Value = serde_json::from_slice(&ledger).unwrap();
+            assert_eq!(ledger["namespace"], expected);
+        }
+    }
 }
