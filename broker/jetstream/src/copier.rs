@@ -16,6 +16,8 @@ mod message;
 mod origin;
 mod patience;
 mod request;
+#[cfg(test)]
+mod restore_tests;
 mod stall;
 #[cfg(test)]
 mod tests;
@@ -289,9 +291,13 @@ impl Copier {
         }
         let is_acknowledging = self.is_acknowledging;
         let has_room = self.waiting_bytes < MAX_WAITING_BYTES;
+        let stored_seq = match self.is_skipping() {
+            true => self.seen_seq,
+            false => copied_seq,
+        };
         let answered = self
             .flow_control
-            .take_if(|asked| has_room && (!is_acknowledging || asked.stream_seq <= copied_seq));
+            .take_if(|asked| has_room && (!is_acknowledging || asked.stream_seq <= stored_seq));
         if let Some(asked) = answered {
             let headers = match is_acknowledging {
                 true => status::stored_through(asked.consumer_seq, asked.stream_seq),
@@ -386,7 +392,14 @@ impl Copier {
 
     /// Whether there is something to hand out.
     pub fn has_stretch(&self) -> bool {
-        self.seen_seq > self.handed.seq
+        self.seen_seq > self.handed.seq && !self.is_skipping()
+    }
+
+    /// Whether a restored origin is still sending messages that were copied before the restore. The log keeps the
+    /// old position meanwhile, because a new leader needs it to skip them too.
+    fn is_skipping(&self) -> bool {
+        let was_copied = |earlier: Earlier| earlier.has(self.seen_seq, self.seen_time_ns);
+        self.lag > 0 && self.waiting.is_empty() && self.earlier.is_some_and(was_copied)
     }
 
     /// The next stretch for the stream's log, of at most `max_bytes` unless one message alone has more.

@@ -279,24 +279,6 @@ fn it_tells_when_its_replies_do_not_reach_the_origin() {
     assert_eq!(error(&copier), None);
 }
 
-#[test]
-fn another_stream_of_that_name_is_copied_from_its_beginning() {
-    let position = Position {
-        seq: 7,
-        identity: "one".to_owned(),
-    };
-    let mut copier = Copier::new(setup(false), position);
-    ask(&mut copier, 0);
-    let refusal = ApiError::consumer_stream_identity_mismatch("two");
-    let body = format!(
-        r#"{{"error":{}}}"#,
-        serde_json::to_string(&refusal).unwrap()
-    );
-    copier.answer(0, b"", body.as_bytes());
-    let (_, body) = ask(&mut copier, SECOND);
-    assert!(body.contains(r#""deliver_policy":"all""#), "{body}");
-}
-
 /// What happens between an origin and a copying stream.
 #[derive(Clone, Debug)]
 enum Event {
