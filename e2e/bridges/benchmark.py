@@ -9,7 +9,7 @@ from pathlib import Path
 
 from rig.bridge import MAX_RSS_MIB
 from rig.flow import Flow
-from rig.place import WINDOW
+from rig.place import WINDOW, unique_name
 from rig.process import clean_up_on_sigterm, until
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, FarSystems, Rig
 
@@ -28,7 +28,7 @@ def bridge_rate(rig: Rig, direction: str, flow: Flow) -> tuple[float, float]:
     """The rate and peak RSS of a bridge that works off a backlog. Its start and first batch are not timed."""
     fields = {"prefetch": WINDOW} if direction in ["rabbitmq-in", "jms-in"] else {}
     flow.send(MESSAGES)
-    bridge = rig.bridge(*flow.ends(**fields))
+    bridge = rig.bridge(*flow.ends(**fields), name=unique_name())
     first = int(until("messages move", lambda: bridge.status()["delivered"], pause=0.005))
     started = time.monotonic()
     assert first < MESSAGES / 2, "too few messages to time"

@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bridge_spec::{BridgeId, Start, StartPosition};
 use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -77,7 +80,7 @@ impl KafkaSource {
             .set("fetch.wait.max.ms", "100")
             .set("fetch.queue.backoff.ms", "10");
         if exclusive {
-            config.set("group.instance.id", "weir-bridge");
+            config.set("group.instance.id", instance_id(&spec.topics));
         }
         let consumer = config.create_with_context(Events::default())?;
         let reader = Blocking::new(Reader {
@@ -93,6 +96,16 @@ impl KafkaSource {
             unacknowledged: 0,
         })
     }
+}
+
+/// Kafka gives a static member that returns its former partitions, whatever it subscribes to. So other topics need
+/// another member.
+fn instance_id(topics: &[String]) -> String {
+    let hash = digest(&SHA256, topics.join(",").as_bytes());
+    format!(
+        "weir-bridge-{}",
+        BASE64_URL_SAFE_NO_PAD.encode(&hash.as_ref()[..12])
+    )
 }
 
 impl Reader {
