@@ -51,9 +51,9 @@ pub enum Start {
     /// started. Its log is dropped, the machine goes on from its checkpoint, and the leader adds it
     /// as with `Join`.
     Rejoin(Release),
-    /// As with `Join`; but if this server is its [partner](crate::Group::partner), the replica
-    /// becomes the only voter, with every committed entry.
-    Without(NodeId),
+    /// As the only voter, if these are still its [voter sets](crate::Group::voter_sets); else as with
+    /// `Join`. Entries that only the other replicas have are lost, and those must never form a quorum again.
+    Alone(Vec<BTreeSet<NodeId>>),
 }
 
 /// A leader's word that a replica is no member any more, nor needed for anything.

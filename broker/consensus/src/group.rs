@@ -169,11 +169,11 @@ impl Group {
         }
     }
 
-    /// The other voter, if there are exactly two and no change of members is in progress.
-    pub fn partner(&self) -> Option<NodeId> {
+    /// A quorum is a majority of each of these sets. There are two during a change of members.
+    pub fn voter_sets(&self) -> Vec<BTreeSet<NodeId>> {
         match &self.driver {
-            Driver::Local(_) => None,
-            Driver::Replicated(replica) => replica.partner(),
+            Driver::Local(local) => vec![[local.node()].into()],
+            Driver::Replicated(replica) => replica.voter_sets(),
         }
     }
 

@@ -377,6 +377,7 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         MetaClusterRemove => federated::remove_cluster(api, job).await,
         ServerRemove => servers::remove(api, job).await,
         ServerEvacuate => servers::evacuate(api, job),
+        ServerFence => servers::fence(api, job),
         AccountPurge => servers::purge_account(api, request),
         AccountStreamMove => moves::move_stream(api, job, request),
         AccountStreamCancelMove => moves::cancel_move(api, request.rest, request).await,

@@ -8,6 +8,7 @@ pub(crate) mod dead_letters;
 mod desired;
 pub(crate) mod info;
 mod leaderless;
+pub(crate) mod lost_quorum;
 pub(crate) mod membership;
 pub(crate) mod meta_group;
 pub(crate) mod meta_plan;
@@ -54,8 +55,10 @@ pub struct Cluster {
     pub(crate) formation: Mutex<Option<mpsc::Sender<Event>>>,
     /// Which cluster the store belongs to.
     pub(crate) lineage: watch::Sender<Lineage>,
-    /// All that ends when JetStream stops.
-    pub(crate) tasks: Mutex<JoinSet<()>>,
+    /// On the meta leader: the streams that wait for their lost stores to be fenced.
+    pub(crate) losses: Mutex<Vec<lost_quorum::Loss>>,
+    /// All that ends when JetStream stops; `None` from then on.
+    pub(crate) tasks: Mutex<Option<JoinSet<()>>>,
 }
 
 impl Cluster {
@@ -72,7 +75,8 @@ impl Cluster {
             leaderless: leaderless::Leaderless::default(),
             formation: Mutex::default(),
             lineage: watch::Sender::default(),
-            tasks: Mutex::default(),
+            losses: Mutex::default(),
+            tasks: Mutex::new(Some(JoinSet::new())),
         })
     }
 
@@ -85,6 +89,16 @@ impl Cluster {
 
     pub fn lineage(&self) -> watch::Receiver<Lineage> {
         self.lineage.subscribe()
+    }
+
+    /// Has the peer handshake follow the stores that the meta state fences.
+    pub(crate) fn announce_fenced_stores(&self) {
+        let fenced = self.meta.read(|meta| meta.fenced_stores().clone());
+        self.lineage.send_if_modified(|lineage| {
+            let is_new = lineage.fenced_stores != fenced;
+            lineage.fenced_stores = fenced;
+            is_new
+        });
     }
 
     pub fn is_ready(&self) -> bool {
@@ -126,13 +140,15 @@ impl Cluster {
         known.unwrap_or_else(|| node.to_string())
     }
 
+    /// Drops the task if JetStream has stopped: one that is being aborted may still start others.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut tasks = self.tasks.lock();
-        // Those that have ended would be kept otherwise.
-        while tasks.try_join_next().is_some() {}
         // Boxed, or the runtime's part of a task would be compiled for each kind of task.
         let task: BoxFuture<'static, ()> = Box::pin(task);
-        tasks.spawn(task);
+        if let Some(tasks) = &mut *self.tasks.lock() {
+            // Those that have ended would be kept otherwise.
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn(task);
+        }
     }
 
     /// On the meta leader: writes down what a server says of itself, if it is new. One that was removed is not

@@ -25,6 +25,7 @@ mod relocation;
 mod repacking;
 mod running;
 mod stalls;
+mod stream_recovery;
 mod supervisor;
 
 mod takeover;
@@ -269,6 +270,13 @@ impl Engine {
                 serde_json::to_vec(&self.router.has_executed(&request))
             }
             Question::Request { request } => serde_json::to_vec(&self.router.accept(&request)),
+            Question::LogEnds { groups, fenced } => {
+                serde_json::to_vec(&stream_recovery::log_ends(self, &groups, &fenced))
+            }
+            Question::ContinueAlone { groups } => {
+                stream_recovery::continue_alone(self, groups);
+                return Bytes::new();
+            }
             Question::Message { group, seq } => {
                 let copy = match self.replica_of_group(group) {
                     Some(replica) => crate::replica::repair::copy(&replica, seq).await,
@@ -319,6 +327,7 @@ impl Engine {
 
     /// Opens what the meta state assigns to this server, then follows its changes.
     pub(crate) async fn run_meta(&self, mut changes: mpsc::UnboundedReceiver<Change>) {
+        self.announce_fenced_stores();
         clocks::compare(self).await;
         // What was reported so far is in the state that is looked at now.
         while changes.try_recv().is_ok() {}
@@ -342,6 +351,7 @@ impl Engine {
         self.spawn(repacking::run(self.cluster()));
         if self.env().is_clustered() {
             self.spawn(waiting_pulls::run(self.cluster()));
+            self.spawn(stream_recovery::run(self.cluster()));
         }
         self.spawn(archiving::run(self.cluster()));
         self.spawn(copied::run(self.clone()));

@@ -49,6 +49,8 @@ pub struct MetaState {
     /// Servers that are being emptied.
     #[serde(default)]
     evacuating: BTreeSet<NodeId>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    fenced_stores: BTreeSet<NodeId>,
     streams: Streams,
     #[serde(default)]
     level: Level,
@@ -78,6 +80,11 @@ impl MetaState {
 
     pub fn evacuating(&self) -> &BTreeSet<NodeId> {
         &self.evacuating
+    }
+
+    /// Former members that an administrator has declared lost for good.
+    pub fn fenced_stores(&self) -> &BTreeSet<NodeId> {
+        &self.fenced_stores
     }
 
     pub fn server_named(&self, name: &str) -> Option<NodeId> {
@@ -141,6 +148,12 @@ impl MetaState {
                 } else {
                     self.evacuating.remove(&node);
                 }
+                MetaEvent::ServerChanged
+            }
+            MetaCommand::FenceStores { nodes } => {
+                // One may have been admitted again since this was proposed.
+                let is_gone = |node: &NodeId| !self.servers.contains_key(node);
+                self.fenced_stores.extend(nodes.into_iter().filter(is_gone));
                 MetaEvent::ServerChanged
             }
             MetaCommand::RaiseLevel { level } => {

@@ -4,7 +4,7 @@ mod forwarded;
 pub mod frame;
 mod hello;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use consensus::NodeId;
@@ -120,6 +120,16 @@ pub enum Question {
     UplinkDown { account: String },
     /// A stored message, to repair a damaged copy.
     Message { group: u64, seq: u64 },
+    /// From the meta leader: the [`LogEnd`] of each of these groups that is open on the asked server; of none until
+    /// that server refuses the stores in `fenced`.
+    LogEnds {
+        groups: Vec<u64>,
+        fenced: BTreeSet<NodeId>,
+    },
+    /// From the meta leader: continue as the only voter of each group, if it still has these voter sets.
+    ContinueAlone {
+        groups: Vec<(u64, Vec<BTreeSet<NodeId>>)>,
+    },
 }
 
 /// Inside an internally tagged enum serde does not parse integer map keys, which tiers are; a JSON value does.
@@ -147,6 +157,17 @@ pub struct MessageCopy {
     pub subject: Vec<u8>,
     pub headers: Vec<u8>,
     pub payload: Vec<u8>,
+}
+
+/// How far one replica of a stream got.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEnd {
+    pub term: u64,
+    pub index: u64,
+    pub voter_sets: Vec<BTreeSet<NodeId>>,
+    /// The last message that it has applied.
+    pub last_seq: u64,
+    pub last_time_ns: i64,
 }
 
 /// What one account uses on one server, and how often it asked that server.

@@ -20,6 +20,7 @@ mod snapshot;
 pub(crate) mod traces;
 mod unproposed;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -89,6 +90,8 @@ pub struct Replica {
     checkpoint_bytes: AtomicU64,
     /// The damaged message without which a rule could not be applied here, so that this replica stopped.
     missing: Mutex<Option<u64>>,
+    /// Its voter sets, if they have no quorum any more and it is to be reopened as the only voter.
+    pub(crate) lost_voters: Mutex<Option<Vec<BTreeSet<NodeId>>>>,
     /// Answers due when this replica first leads: the requests that created the stream.
     announcements: Mutex<Vec<ReplyTo>>,
     /// Present while this replica leads.
@@ -186,6 +189,7 @@ impl Replica {
             memory: Holding::new(&env.memory.state),
             checkpoint_bytes: AtomicU64::new(0),
             missing: Mutex::default(),
+            lost_voters: Mutex::default(),
             announcements: Mutex::default(),
             mailbox: Mutex::default(),
             ended: watch::Sender::new(false),

@@ -159,6 +159,13 @@ pub struct EvacuateRequest {
     pub cancel: bool,
 }
 
+/// A request to give up lost stores, so that the streams that depend on them continue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct FenceRequest {
+    pub peer_ids: Vec<String>,
+}
+
 /// A request to go on with so many servers, because the others are lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]

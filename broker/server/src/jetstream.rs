@@ -38,7 +38,7 @@ mod recovery;
 pub use default_store::DefaultStore;
 pub use federation::federate;
 use recovery::Step;
-pub use recovery::Superseded;
+pub use recovery::{Fenced, Superseded};
 
 /// How long the first servers wait for the rest once a majority is there.
 const FOUNDING_SETTLE: Duration = Duration::from_secs(1);
@@ -71,7 +71,9 @@ impl JetStream {
             (Some(_), Some(name)) => Some(name.clone()),
             (Some(_), None) => bail!("jetstream cluster requires `server_name` to be set"),
         };
-        let step = |identity: &Identity| Step::of(options, superseded, &Lineage::of(identity));
+        let step = |identity: &Identity| {
+            Step::of(options, superseded, identity.node, &Lineage::of(identity))
+        };
         let (mut fs, mut identity) = open_store(options, &store_dir)?;
         if step(&identity) == Step::Fence {
             // The lock keeps a store in place that another process uses.
@@ -163,7 +165,7 @@ impl JetStream {
     /// Whether only a new start of JetStream can do what a forced recovery asks of this server.
     pub fn needs_restart(&self, options: &Options, superseded: &Superseded) -> bool {
         let lineage = self.engine.lineage().borrow().clone();
-        match Step::of(options, superseded, &lineage) {
+        match Step::of(options, superseded, self.engine.env().node(), &lineage) {
             Step::Rebuild | Step::Fence => true,
             Step::Join => !self.is_join_only,
             Step::None => self.is_join_only && lineage.cluster.is_none(),

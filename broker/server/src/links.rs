@@ -19,7 +19,7 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use crate::jetstream::Superseded;
+use crate::jetstream::{Fenced, Superseded};
 use crate::peers::{Channel, Dialer, PeerStream, Peers, Reply, Service};
 use crate::pulse::Pulses;
 
@@ -113,29 +113,39 @@ impl Links {
     }
 
     /// Whether a peer is on the same side of every forced recovery. One of the first release cannot tell.
-    fn shares_lineage(&self, peer: Option<&Lineage>) -> bool {
+    fn shares_lineage(&self, node: NodeId, peer: Option<&Lineage>) -> bool {
         let ours = self.lineage.read();
         let Some(theirs) = peer else {
             return ours.fenced.is_empty() && self.fenced.is_empty();
         };
-        if theirs.fences(&ours) {
-            let id = ours.cluster;
-            self.superseded
-                .send_if_modified(|ids| id.is_some_and(|id| ids.insert(id)));
+        let verdict = match theirs.fences(&ours) {
+            true => ours.cluster.map(Fenced::Cluster),
+            false => theirs
+                .fenced_stores
+                .get(&self.here)
+                .copied()
+                .map(Fenced::Store),
+        };
+        if let Some(fenced) = verdict {
+            self.superseded.send_if_modified(|all| all.insert(fenced));
             return false;
         }
-        let is_fenced = |id| self.fenced.contains(&id) || self.superseded.borrow().contains(&id);
-        !ours.fences(theirs) && !theirs.cluster.is_some_and(is_fenced)
+        let is_fenced = |id| {
+            self.fenced.contains(&id) || self.superseded.borrow().contains(&Fenced::Cluster(id))
+        };
+        !ours.fences(theirs)
+            && !theirs.cluster.is_some_and(is_fenced)
+            && !ours.fenced_stores.contains(&node)
     }
 
     /// Whether a peer may take part; logs the refusal if not.
     fn check(&self, peer: NodeId, place: &Place) -> bool {
-        let is_shared = self.shares_lineage(place.lineage.as_ref());
+        let is_shared = self.shares_lineage(peer, place.lineage.as_ref());
         if !is_shared {
             tracing::warn!(
                 %peer,
                 address = place.address,
-                "JetStream peer refused: a forced recovery separates its cluster from this one"
+                "JetStream peer refused: a forced recovery separates it from this server"
             );
         }
         is_shared && self.check_levels(peer, place)
@@ -389,7 +399,7 @@ struct Answers(Engine, Links);
 impl Service for Answers {
     fn admits(&self, peer: &Hello) -> bool {
         self.0.env().level.range().overlaps(peer.levels)
-            && self.1.shares_lineage(peer.lineage.as_ref())
+            && self.1.shares_lineage(peer.node, peer.lineage.as_ref())
     }
 
     fn handle(&self, from: NodeId, mut request: Bytes) -> Reply {

@@ -36,6 +36,7 @@ mod reference;
 mod refusals;
 mod restart;
 mod rolling;
+mod stream_recovery;
 mod super_cluster;
 mod switching;
 mod topologies;

@@ -24,7 +24,7 @@ struct World {
     _files: TempDir,
 }
 
-async fn quorumz(broker: &Broker, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+pub async fn quorumz(broker: &Broker, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
     until(what, async || {
         let page = broker.page("/quorumz?streams=10").await.unwrap_or_default();
         let report: Value = serde_json::from_str(&page).unwrap_or_default();
@@ -36,7 +36,7 @@ async fn quorumz(broker: &Broker, what: &str, wanted: impl Fn(&Value) -> bool) -
     .await
 }
 
-fn fenced_stores(store_dir: &Path) -> Vec<PathBuf> {
+pub fn fenced_stores(store_dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(store_dir).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     paths.filter(|path| !path.ends_with("jetstream")).collect()

@@ -109,7 +109,7 @@ fn is_alone(log: &Log, start: &Start, state: &State, node: NodeId) -> bool {
     let mut is_alone = match (state.voters(), start) {
         (Some(voters), _) => alone(&mut voters.into_iter()),
         (None, Start::Founding(members)) => alone(&mut members.iter().copied()),
-        (None, Start::Join | Start::Rejoin(_) | Start::Without(_)) => false,
+        (None, Start::Join | Start::Rejoin(_) | Start::Alone(_)) => false,
     };
     let mut index = log.first_index();
     while index < log.next_index() {

@@ -19,7 +19,6 @@ use super::continuity::{Continuity, Proposal};
 use super::frame::{Refused, Request, append_answer, refuse, transfer_answer, vote_answer};
 use super::receive::Receiver;
 use super::state::{Applied, State};
-use super::survivor;
 use super::types::{Command, LogId, Ticket, Types, Vote};
 use crate::in_flight::InFlight;
 use crate::reachable::Reachable;
@@ -227,10 +226,11 @@ impl Replica {
         }
     }
 
-    pub(crate) fn partner(&self) -> Option<NodeId> {
+    pub(crate) fn voter_sets(&self) -> Vec<BTreeSet<NodeId>> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        survivor::partner(metrics.membership_config.membership(), self.options.node)
+        let membership = metrics.membership_config.membership();
+        membership.get_joint_config().clone()
     }
 
     pub(crate) fn replicas(&self) -> Vec<ReplicaStatus> {

@@ -1,9 +1,9 @@
-//! One of two voters continues without the other, which is lost for good.
+//! A replica continues as the only voter of a group whose quorum is lost for good.
 //!
-//! Every quorum of two voters includes this replica. So its log holds every committed entry, and no leader exists in a term
-//! after that of its vote. It appends, in the next term, the membership that it could not commit otherwise. The other
-//! replica's log is then older than this one's, and could not win an election if it returned.
+//! It appends, in the next term, the membership that it could not commit otherwise, which commits its whole log. The
+//! caller sees to it that no remaining replica has a newer log, and that the lost ones cannot form a quorum again.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 
 use openraft::entry::RaftEntry as _;
@@ -15,20 +15,9 @@ use super::state::State;
 use super::types::{Entry, LogId, Membership, Payload, Vote};
 use crate::NodeId;
 
-/// The other one of exactly two voters. During a change of members there is none, since the change may have been completed
-/// without this replica.
-pub(super) fn partner(membership: &Membership, node: NodeId) -> Option<NodeId> {
-    match membership.get_joint_config().as_slice() {
-        [voters] if voters.len() == 2 && voters.contains(&node) => {
-            voters.iter().copied().find(|voter| *voter != node)
-        }
-        _ => None,
-    }
-}
-
-/// Changes nothing unless `lost` is the [`partner`] of `node`. Raft must not be running.
-pub(super) async fn continue_without(
-    lost: NodeId,
+/// Changes nothing unless the voters are still `voter_sets`. Raft must not be running.
+pub(super) async fn continue_alone(
+    voter_sets: &[BTreeSet<NodeId>],
     node: NodeId,
     store: &mut LogStore,
     state: &mut State,
@@ -37,8 +26,8 @@ pub(super) async fn continue_without(
     let last = store.get_log_state().await?.last_log_id;
     // A log that is behind its machine is brought in line by an ordinary start.
     let last = last.filter(|last| Some(last.index) >= state.applied().index());
-    let is_survivor = partner(members.effective().membership(), node) == Some(lost);
-    let Some(last) = last.filter(|_| is_survivor) else {
+    let is_unchanged = members.effective().membership().get_joint_config() == voter_sets;
+    let Some(last) = last.filter(|_| is_unchanged) else {
         return Ok(());
     };
     let voted = store.read_vote().await?.map(|vote| vote.leader_id.term);

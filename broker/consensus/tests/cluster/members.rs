@@ -48,11 +48,11 @@ async fn one_of_two_voters_continues_alone_and_the_other_cannot_take_over_if_it_
         cluster.commit(leader, 50).await;
         let lost = if loses_leader { leader } else { 3 - leader };
         let survivor = 3 - lost;
-        assert_eq!(cluster.server(survivor).group().partner(), Some(node(lost)));
+        let voter_sets = cluster.server(survivor).group().voter_sets();
         cluster.crash(lost).await;
         cluster.crash(survivor).await;
         cluster.server_mut(survivor).boot();
-        let start = Start::Without(node(lost));
+        let start = Start::Alone(voter_sets);
         cluster.server_mut(survivor).open(start).await;
         cluster.leader_among(&[survivor]).await;
         cluster.commit(survivor, 10).await;
@@ -70,14 +70,13 @@ async fn one_of_two_voters_continues_alone_and_the_other_cannot_take_over_if_it_
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_of_three_voters_never_continues_alone() {
+async fn a_replica_whose_voters_have_changed_does_not_continue_alone() {
     let mut cluster = Cluster::start(3, 26).await;
     let leader = cluster.leader().await;
     cluster.commit(leader, 5).await;
-    assert_eq!(cluster.server(leader).group().partner(), None);
     cluster.crash(leader).await;
     cluster.server_mut(leader).boot();
-    let start = Start::Without(node(leader % 3 + 1));
+    let start = Start::Alone(vec![nodes(&[leader, leader % 3 + 1])]);
     cluster.server_mut(leader).open(start).await;
     let voters = cluster.server(leader).group().members().voters;
     assert_eq!(voters, nodes(&[1, 2, 3]));

@@ -2,12 +2,16 @@
 
 use consensus::{ChangeError, NodeId};
 use jetstream::ApiError;
-use jetstream::api::{ApiRequest, EvacuateRequest, Initiated, PeerRequest, SUCCESS, Verb};
+use jetstream::api::{
+    ApiRequest, EvacuateRequest, FenceRequest, Initiated, PeerRequest, SUCCESS, Verb,
+};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Job, Outcome, moves};
 use crate::cluster::Cluster;
 use crate::cluster::candidates::Candidates;
+use crate::level::Level;
 use crate::meta::MetaCommand;
 
 /// Takes a server that is gone for good out of the cluster.
@@ -45,6 +49,50 @@ pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         }
         Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
     }
+}
+
+/// Gives up stores that streams without a quorum are waiting for. Those streams then continue without them.
+pub fn fence(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+    if !cluster.meta().is_leader() {
+        return Outcome::Silent;
+    }
+    let fenced = job.read(jetstream::json::parse).and_then(|body| {
+        let nodes = lost_stores(cluster, &body)?;
+        let proposed = cluster.meta().propose(&MetaCommand::FenceStores { nodes });
+        proposed.map_err(|_| ApiError::CLUSTER_NOT_AVAIL)?;
+        tracing::warn!(peer_ids = body.peer_ids.join(","), "fencing lost stores");
+        Ok(())
+    });
+    match fenced {
+        Ok(()) => Outcome::respond(Verb::ServerFence, &Initiated { initiated: true }),
+        Err(error) => error.into(),
+    }
+}
+
+fn lost_stores(cluster: &Cluster, body: &FenceRequest) -> Result<BTreeSet<NodeId>, ApiError> {
+    if body.peer_ids.is_empty() {
+        return Err(ApiError::BAD_REQUEST);
+    }
+    if cluster.env().level.get() < Level::V2 {
+        return Err(ApiError::cluster_rescue("fencing needs feature level 2"));
+    }
+    let mut lost = cluster.meta().read(|meta| meta.fenced_stores().clone());
+    lost.extend(
+        cluster
+            .losses
+            .lock()
+            .iter()
+            .flat_map(|loss| &loss.stream.gone),
+    );
+    let named = body.peer_ids.iter().map(|id| {
+        let node = lost.iter().copied().find(|node| node.to_string() == *id);
+        node.filter(|node| !cluster.is_online(*node)).ok_or_else(|| {
+            ApiError::cluster_rescue(format_args!(
+                "no stream has lost its quorum with the store {id:?}; see lost_quorum on the meta leader's /quorumz"
+            ))
+        })
+    });
+    named.collect()
 }
 
 /// Has every replica and leadership leave a server, which then gets no new ones until it starts

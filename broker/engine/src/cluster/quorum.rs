@@ -1,6 +1,9 @@
 //! This server's own view of the meta group, and what a forced recovery from its store would keep. It asks no
 //! other server, so it works without a quorum.
 
+use std::collections::BTreeSet;
+
+use consensus::NodeId;
 use consensus::formation::ClusterId;
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
@@ -37,6 +40,22 @@ pub struct QuorumReport {
     pub held: Vec<StreamReport>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<StreamReport>,
+    /// Only the meta leader knows this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_quorum: Option<LostQuorum>,
+}
+
+/// The streams that have permanently lost their quorum, and what fencing their lost stores would do.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct LostQuorum {
+    pub peer_ids: BTreeSet<String>,
+    /// Streams that continue from their newest remaining replica, and streams that have none and are removed.
+    pub kept_count: usize,
+    pub removed_count: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<StreamReport>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removed: Vec<StreamReport>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -78,6 +97,7 @@ impl Cluster {
                 group.progress().last_index.max(group.applied_index())
             }),
             members: members.collect(),
+            lost_quorum: self.lost_quorum(listed.min(LISTED_MAX)),
             ..QuorumReport::default()
         };
         let streams: Vec<_> = self.meta().read(|meta| {
@@ -114,5 +134,30 @@ impl Cluster {
             }
         }
         report
+    }
+
+    fn lost_quorum(&self, listed: usize) -> Option<LostQuorum> {
+        let losses = self.losses.lock();
+        let mut report = LostQuorum::default();
+        for loss in losses.iter() {
+            let gone = loss.stream.gone.iter();
+            report.peer_ids.extend(gone.map(NodeId::to_string));
+            let end = loss.survivor.as_ref().map(|(_, end)| end);
+            let (count, list) = match end {
+                Some(_) => (&mut report.kept_count, &mut report.kept),
+                None => (&mut report.removed_count, &mut report.removed),
+            };
+            *count += 1;
+            if list.len() < listed {
+                let (account, name) = loss.stream.key.clone();
+                list.push(StreamReport {
+                    account,
+                    name,
+                    last_seq: end.map(|end| end.last_seq),
+                    last_ts: end.map(|end| Timestamp(end.last_time_ns)),
+                });
+            }
+        }
+        (!losses.is_empty()).then_some(report)
     }
 }

@@ -118,7 +118,10 @@ pub(super) async fn run(
 }
 
 fn announce(cluster: &Cluster, identity: &Identity) {
-    let lineage = Lineage::of(identity);
+    let lineage = Lineage {
+        fenced_stores: cluster.lineage.borrow().fenced_stores.clone(),
+        ..Lineage::of(identity)
+    };
     if *cluster.lineage.borrow() != lineage {
         cluster.lineage.send_replace(lineage);
     }
@@ -246,6 +249,7 @@ impl Driver {
 
     fn tick(&mut self) {
         self.say_status();
+        self.engine.announce_fenced_stores();
         let is_member = self.formation.membership().is_some();
         self.engine.look_for_leader(is_member);
         let Some(group) = self.engine.meta().group() else {

@@ -85,7 +85,7 @@ impl Engine {
         for replica in &replicas {
             paused.push(replica.pause_repacking().await);
         }
-        let mut tasks = std::mem::take(&mut *self.tasks.lock());
+        let mut tasks = self.tasks.lock().take().unwrap_or_default();
         tasks.shutdown().await;
     }
 
@@ -116,7 +116,8 @@ impl Engine {
 
     /// Stops at once, without handing over or storing anything, as if the server had died.
     pub async fn halt(&self) {
-        self.tasks.lock().abort_all();
+        let mut tasks = self.tasks.lock().take().unwrap_or_default();
+        tasks.abort_all();
         // What still waits for the archive must not touch the files of the next start.
         self.replicas().iter().for_each(|replica| replica.end());
         self.env.consensus.halt().await;
@@ -141,5 +142,20 @@ impl Remains {
         while !self.are_gone() {
             tokio::time::sleep(SETTLE_POLL).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing;
+
+    #[tokio::test]
+    async fn a_start_that_overlaps_the_shutdown_leaves_nothing_running() {
+        let (engine, start) = testing::lone_server();
+        engine.shutdown().await;
+        engine.run_meta(start.changes).await;
+        let remains = engine.remains();
+        drop(engine);
+        assert!(remains.are_gone());
     }
 }

@@ -26,8 +26,6 @@ const LOOK: Duration = Duration::from_millis(500);
 const LOOKS_PER_REPAIR: u32 = 8;
 /// How long a leader may take to release a replica.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
-const PARTNER_LOST: &str =
-    "the other of its two replicas was removed from the cluster; continuing without it";
 
 /// Looks after the replicas as long as the server runs.
 pub(super) async fn run(engine: Engine) {
@@ -45,10 +43,7 @@ pub(super) async fn run(engine: Engine) {
             repair_messages(&engine);
         }
         for replica in engine.replicas() {
-            let lacks_partner = || lost_partner(&engine, &replica).is_some();
-            let reason =
-                stopped(&replica).or_else(|| lacks_partner().then(|| PARTNER_LOST.to_owned()));
-            if let Some(reason) = reason
+            if let Some(reason) = stopped(&replica)
                 && !engine.offline.is_known(&replica.key())
             {
                 let group = replica.assignment.read().group;
@@ -94,21 +89,6 @@ pub(super) fn stopped(replica: &Replica) -> Option<String> {
         is_stopped.then(|| "Raft log failed".to_owned())
     };
     replica.failure().or_else(log_failed)
-}
-
-/// The other one of two voters, if its server is offline and was replaced or removed. Without it there is never a quorum again.
-fn lost_partner(cluster: &Cluster, replica: &Replica) -> Option<NodeId> {
-    replica.assignment.read().moving.as_ref()?;
-    let partner = replica.group()?.partner()?;
-    let (account, name) = replica.key();
-    let is_removed = cluster.meta().read(|meta| {
-        let moving = meta
-            .stream(&account, &name)
-            .and_then(|it| it.moving.as_ref());
-        moving.is_some_and(|moving| moving.leaving.contains(&partner))
-            && !meta.servers().contains_key(&partner)
-    });
-    (is_removed && !cluster.is_online(partner)).then_some(partner)
 }
 
 /// Opens the replica of the meta group again if it stopped; whether it did.
@@ -166,7 +146,7 @@ async fn reopen(api: &Arc<Api>, key: StreamKey) {
         .filter(|assignment| assignment.is_held_by(here));
     let old = api.unregister(&key);
     let missing = old.as_ref().and_then(|old| old.missing());
-    let lost = old.as_ref().and_then(|old| lost_partner(api, old));
+    let lost_voters = old.as_ref().and_then(|old| old.lost_voters.lock().take());
     if let Some(old) = old {
         old.close().await;
     }
@@ -174,7 +154,7 @@ async fn reopen(api: &Arc<Api>, key: StreamKey) {
         return api.offline.over(&key);
     };
     let group = assignment.group;
-    match try_open(api, assignment, missing, lost).await {
+    match try_open(api, assignment, missing, lost_voters.map(Start::Alone)).await {
         Ok(replica) => {
             api.offline.over(&key);
             let now = api.assignment(&key).map(|assignment| assignment.group);
@@ -192,12 +172,12 @@ async fn reopen(api: &Arc<Api>, key: StreamKey) {
     }
 }
 
-/// `missing` is the damaged message that the log cannot be applied without, and `lost` the result of [`lost_partner`].
+/// `missing` is the damaged message that the log cannot be applied without. `start` replaces the ordinary one.
 async fn try_open(
     cluster: &Arc<Cluster>,
     assignment: Assignment,
     missing: Option<u64>,
-    lost: Option<NodeId>,
+    start: Option<Start>,
 ) -> Result<Arc<Replica>, Reason> {
     let group = assignment.group_id();
     let others = assignment.holders().any(|node| node != cluster.env.node());
@@ -231,10 +211,8 @@ async fn try_open(
             return rebuild(cluster, assignment).await;
         }
     }
-    let start = match lost {
-        Some(lost) => Start::Without(lost),
-        None => changes::opening_of(cluster.env(), &assignment).start(&assignment),
-    };
+    let start =
+        start.unwrap_or_else(|| changes::opening_of(cluster.env(), &assignment).start(&assignment));
     let group = match consensus.replicated(group, start, replica.clone()).await {
         Err(OpenError::Damaged(group)) if others => {
             let release = ask_release(cluster, group)

@@ -1,5 +1,7 @@
 //! Changes of the meta group's state, and what they did.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use consensus::NodeId;
 use serde::{Deserialize, Serialize};
@@ -58,6 +60,10 @@ pub enum MetaCommand {
     SetEvacuating {
         node: NodeId,
         evacuating: bool,
+    },
+    /// These stores are lost for good, and may never take part again. Needs feature level 2.
+    FenceStores {
+        nodes: BTreeSet<NodeId>,
     },
     /// Every member supports this feature level.
     RaiseLevel {
@@ -119,6 +125,7 @@ impl MetaCommand {
             }
             MetaCommand::PutServer { .. }
             | MetaCommand::RemoveServer { .. }
+            | MetaCommand::FenceStores { .. }
             | MetaCommand::RaiseLevel { .. }
             | MetaCommand::ChangeDirectory { .. }
             | MetaCommand::SetEvacuating { .. } => None,

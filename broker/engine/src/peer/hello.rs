@@ -16,6 +16,8 @@ const LEVELS_KEY: &str = "weir_levels";
 
 /// Absent in the first release.
 const LINEAGE_KEY: &str = "weir_lineage";
+/// Absent unless there are any.
+const FENCED_STORES_KEY: &str = "weir_fenced_stores";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
@@ -29,6 +31,8 @@ pub struct Hello {
 pub struct Lineage {
     pub cluster: Option<ClusterId>,
     pub fenced: BTreeSet<ClusterId>,
+    /// Former members that streams have continued without.
+    pub fenced_stores: BTreeSet<NodeId>,
 }
 
 impl Lineage {
@@ -37,6 +41,7 @@ impl Lineage {
         membership.map_or_else(Lineage::default, |membership| Lineage {
             cluster: Some(membership.cluster),
             fenced: membership.fenced.clone(),
+            fenced_stores: BTreeSet::new(),
         })
     }
 
@@ -45,19 +50,26 @@ impl Lineage {
         other.cluster.is_some_and(|id| self.fenced.contains(&id))
     }
 
-    /// The own cluster first; empty before the store has one.
-    fn encode(&self) -> Vec<String> {
+    /// Lists the own cluster first; the list is empty before the store has one.
+    fn encode(&self, hello: &mut Value) {
         let ids = self.cluster.iter().chain(&self.fenced);
-        ids.map(ClusterId::to_string).collect()
+        hello[LINEAGE_KEY] = ids.map(ClusterId::to_string).collect();
+        if !self.fenced_stores.is_empty() {
+            hello[FENCED_STORES_KEY] = self.fenced_stores.iter().map(NodeId::to_string).collect();
+        }
     }
 
-    fn decode(ids: &Value) -> Option<Lineage> {
-        let id = |id: &Value| u64::from_str_radix(id.as_str()?, 16).ok().map(ClusterId);
-        let ids: Vec<_> = ids.as_array()?.iter().map(id).collect::<Option<_>>()?;
-        let mut ids = ids.into_iter();
+    fn decode(hello: &Value) -> Option<Lineage> {
+        let ids = |key: &str| -> Option<Vec<u64>> {
+            let id = |id: &Value| u64::from_str_radix(id.as_str()?, 16).ok();
+            hello.get(key)?.as_array()?.iter().map(id).collect()
+        };
+        let mut clusters = ids(LINEAGE_KEY)?.into_iter().map(ClusterId);
+        let stores = ids(FENCED_STORES_KEY).unwrap_or_default();
         Some(Lineage {
-            cluster: ids.next(),
-            fenced: ids.collect(),
+            cluster: clusters.next(),
+            fenced: clusters.collect(),
+            fenced_stores: stores.into_iter().map(NodeId).collect(),
         })
     }
 }
@@ -66,7 +78,7 @@ impl Hello {
     pub fn encode(&self) -> Value {
         let mut hello = json!({ NODE_KEY: self.node.to_string(), LEVELS_KEY: self.levels });
         if let Some(lineage) = &self.lineage {
-            hello[LINEAGE_KEY] = lineage.encode().into();
+            lineage.encode(&mut hello);
         }
         hello
     }
@@ -78,7 +90,7 @@ impl Hello {
         Some(Hello {
             node: NodeId(node),
             levels: levels.transpose().ok()?.unwrap_or_default(),
-            lineage: hello.get(LINEAGE_KEY).and_then(Lineage::decode),
+            lineage: Lineage::decode(hello),
         })
     }
 }

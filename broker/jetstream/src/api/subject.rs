@@ -78,6 +78,7 @@ verbs! {
     MetaLeaderStepDown "META.LEADER.STEPDOWN" "meta_leader_stepdown_response";
     ServerRemove "SERVER.REMOVE" "meta_server_remove_response";
     ServerEvacuate "SERVER.EVACUATE" "meta_server_evacuate_response";
+    ServerFence "SERVER.FENCE" "meta_server_fence_response";
     MetaRescue "META.RESCUE" "meta_rescue_response";
     MetaClusterRemove "META.CLUSTER.REMOVE" "meta_cluster_remove_response";
     AccountPurge "ACCOUNT.PURGE" "account_purge_response";
@@ -104,7 +105,7 @@ impl Verb {
         use Verb::*;
         match self {
             AccountInfo | StreamNames | StreamList | MetaLeaderStepDown | ServerRemove
-            | ServerEvacuate | MetaRescue | MetaClusterRemove => Tail::Nothing,
+            | ServerEvacuate | ServerFence | MetaRescue | MetaClusterRemove => Tail::Nothing,
             DirectGet => Tail::StreamAndSubject,
             ConsumerCreate => Tail::StreamConsumerSubject,
             ConsumerNames | ConsumerList => Tail::Stream,
@@ -138,6 +139,7 @@ impl Verb {
                 | MetaRescue
                 | ServerRemove
                 | ServerEvacuate
+                | ServerFence
                 | AccountStreamMove
                 | AccountStreamCancelMove
         )

@@ -6,14 +6,22 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
+use consensus::NodeId;
 use consensus::formation::{ClusterId, Identity};
 use engine::peer::Lineage;
 use settings::Options;
 use storage::fs::{DiskFs, FileSystem};
 use tokio::sync::watch;
 
-/// The clusters that peers have reported as replaced while this process ran.
-pub type Superseded = Arc<watch::Sender<BTreeSet<ClusterId>>>;
+/// What peers have reported as fenced while this process ran.
+pub type Superseded = Arc<watch::Sender<BTreeSet<Fenced>>>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fenced {
+    /// Every store of a cluster.
+    Cluster(ClusterId),
+    Store(NodeId),
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
@@ -27,13 +35,14 @@ pub enum Step {
 }
 
 impl Step {
-    pub fn of(options: &Options, superseded: &Superseded, lineage: &Lineage) -> Step {
+    pub fn of(options: &Options, superseded: &Superseded, node: NodeId, lineage: &Lineage) -> Step {
         let rebuild = options.jetstream.recovery.rebuild.as_ref();
         let superseded = superseded.borrow();
         match lineage.cluster {
             _ if options.cluster.port.is_none() => Step::None,
             // Before a rebuild, so that a copy of the survivor's store does not become a second cluster.
-            Some(id) if superseded.contains(&id) => Step::Fence,
+            Some(id) if superseded.contains(&Fenced::Cluster(id)) => Step::Fence,
+            Some(_) if superseded.contains(&Fenced::Store(node)) => Step::Fence,
             Some(id)
                 if rebuild.is_some_and(|rebuild| {
                     rebuild.cluster_id == id.0
@@ -69,15 +78,13 @@ pub fn set_aside(store_dir: &Path, identity: &Identity) -> anyhow::Result<()> {
         .and_then(|()| DiskFs.sync_dir(parent));
     moved.with_context(|| {
         format!(
-            "the store {} belongs to a cluster that a forced recovery replaced, and cannot be \
-             moved aside; empty it",
+            "the store {} was replaced by a forced recovery, and cannot be moved aside; empty it",
             store_dir.display()
         )
     })?;
     tracing::warn!(
         moved_to = %aside.display(),
-        "fenced: this store belongs to a cluster that a forced recovery replaced; joining with an \
-         empty store"
+        "fenced: this store was replaced by a forced recovery; joining with an empty store"
     );
     Ok(())
 }

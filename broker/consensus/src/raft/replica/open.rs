@@ -5,6 +5,7 @@ use tokio::sync::Semaphore;
 use super::super::log_store::LogStore;
 use super::super::network::Network;
 use super::super::rejoin;
+use super::super::survivor;
 use super::super::types::Runtime;
 use super::*;
 use crate::kind::Kind;
@@ -31,8 +32,9 @@ impl Replica {
         let log = options.wal.log(group);
         Kind::Replicated.claim(group, &log)?;
         let mut store = open_log(options, &log, &stop, &applied)?;
-        if let Start::Without(lost) = start {
-            let continued = survivor::continue_without(lost, options.node, &mut store, &mut state);
+        if let Start::Alone(voter_sets) = &start {
+            let continued =
+                survivor::continue_alone(voter_sets, options.node, &mut store, &mut state);
             continued.await.map_err(|error| StorageError::Log {
                 group,
                 reason: error.to_string(),

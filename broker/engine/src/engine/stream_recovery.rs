@@ -1,0 +1,198 @@
+//! Recovers streams whose quorum is lost for good, by the rules of [`crate::cluster::lost_quorum`].
+//!
+//! The meta leader compares the remaining replicas and has the newest one continue alone. It keeps no progress: a round
+//! that is interrupted is repeated, also by the next leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::NodeId;
+use futures::future::join_all;
+
+use crate::cluster::Cluster;
+use crate::cluster::lost_quorum::{Affected, Loss};
+use crate::meta::MetaCommand;
+use crate::peer::{LogEnd, Question};
+
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+/// Groups in one peer RPC.
+const GROUPS_PER_RPC: usize = 1000;
+const CONTINUING: &str = "its quorum is permanently lost; continuing as the only replica";
+
+type VoterSets = Vec<BTreeSet<NodeId>>;
+
+pub(super) async fn run(cluster: Arc<Cluster>) {
+    loop {
+        tokio::time::sleep(ROUND_INTERVAL).await;
+        let waiting = match cluster.meta().is_leader() {
+            true => round(&cluster).await,
+            false => Vec::new(),
+        };
+        let streams = waiting.len();
+        let before = std::mem::replace(&mut *cluster.losses.lock(), waiting);
+        if streams > before.len() {
+            tracing::error!(
+                streams,
+                "streams have permanently lost their quorum; see lost_quorum on this server's /quorumz"
+            );
+        }
+    }
+}
+
+/// Returns the losses that need an approval.
+async fn round(cluster: &Arc<Cluster>) -> Vec<Loss> {
+    let fenced = cluster.meta().read(|meta| meta.fenced_stores().clone());
+    let affected = affected(cluster);
+    let mut asked: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
+    for stream in &affected {
+        for node in &stream.remaining {
+            asked.entry(*node).or_default().push(stream.group);
+        }
+    }
+    let asked = asked.iter();
+    let answers = asked.map(|(node, groups)| ask(cluster, *node, groups, &fenced));
+    let ends = join_all(answers).await.into_iter().flatten().collect();
+    let (recoverable, waiting): (Vec<_>, _) = affected
+        .into_iter()
+        .filter_map(|stream| stream.assess(&ends))
+        .partition(|loss| loss.is_recoverable(&fenced));
+    let mut survivors: BTreeMap<NodeId, Vec<(u64, VoterSets)>> = BTreeMap::new();
+    for Loss {
+        stream, survivor, ..
+    } in recoverable
+    {
+        match survivor {
+            Some((node, end)) => {
+                let groups = survivors.entry(node).or_default();
+                groups.push((stream.group, end.voter_sets));
+            }
+            None => remove(cluster, stream),
+        }
+    }
+    for (node, groups) in survivors {
+        tell(cluster, node, groups).await;
+    }
+    waiting
+}
+
+fn affected(cluster: &Cluster) -> Vec<Affected> {
+    let online = cluster.env().peers.online();
+    cluster.meta().read(|meta| {
+        let is_gone = |node: &NodeId| {
+            !meta.servers().contains_key(node)
+                && !online.contains(node)
+                && *node != cluster.env().node()
+        };
+        let streams = meta.streams().iter();
+        let streams = streams.filter(|stream| stream.holders().any(|node| is_gone(&node)));
+        let affected = streams.map(|stream| {
+            let (gone, remaining): (_, BTreeSet<_>) = stream.holders().partition(is_gone);
+            Affected {
+                key: stream.key(),
+                group: stream.group,
+                has_founder: stream.founders.iter().any(|node| remaining.contains(node)),
+                gone,
+                remaining,
+            }
+        });
+        affected.collect()
+    })
+}
+
+async fn ask(
+    cluster: &Cluster,
+    node: NodeId,
+    groups: &[u64],
+    fenced: &BTreeSet<NodeId>,
+) -> Vec<((u64, NodeId), LogEnd)> {
+    let mut ends = Vec::new();
+    for groups in groups.chunks(GROUPS_PER_RPC) {
+        if node == cluster.env().node() {
+            ends.extend(log_ends(cluster, groups, fenced));
+            continue;
+        }
+        let question = Question::LogEnds {
+            groups: groups.to_vec(),
+            fenced: fenced.clone(),
+        };
+        let answer = cluster
+            .env()
+            .peers
+            .call(node, question.encode(), RPC_TIMEOUT);
+        match serde_json::from_slice::<Vec<_>>(&answer.await.unwrap_or_default()) {
+            Ok(answer) => ends.extend(answer),
+            Err(_) => break,
+        }
+    }
+    let ends = ends.into_iter();
+    ends.map(|(group, end)| ((group, node), end)).collect()
+}
+
+async fn tell(cluster: &Cluster, node: NodeId, groups: Vec<(u64, VoterSets)>) {
+    if node == cluster.env().node() {
+        return continue_alone(cluster, groups);
+    }
+    for groups in groups.chunks(GROUPS_PER_RPC) {
+        let groups = groups.to_vec();
+        let question = Question::ContinueAlone { groups }.encode();
+        cluster.env().peers.call(node, question, RPC_TIMEOUT).await;
+    }
+}
+
+fn remove(cluster: &Cluster, stream: Affected) {
+    let (account, name) = stream.key;
+    let mut plan = cluster.meta().plan();
+    if plan.stream(&account, &name).map(|now| now.group) != Some(stream.group) {
+        return;
+    }
+    tracing::error!(
+        account,
+        stream = name,
+        "removing the stream: all its replicas were on fenced stores"
+    );
+    let command = MetaCommand::RemoveStream {
+        account,
+        name,
+        reply: None,
+    };
+    plan.propose(&command).ok();
+}
+
+/// Answers [`Question::LogEnds`]. A fenced store could otherwise still extend one of the logs that are compared.
+pub(super) fn log_ends(
+    cluster: &Cluster,
+    groups: &[u64],
+    fenced: &BTreeSet<NodeId>,
+) -> Vec<(u64, LogEnd)> {
+    if !fenced.is_subset(&cluster.lineage.borrow().fenced_stores) {
+        return Vec::new();
+    }
+    let end_of = |id: &u64| {
+        let replica = cluster.replica_of_group(*id)?;
+        let group = replica.group().filter(|group| !group.is_stopped())?;
+        let (progress, state) = (group.progress(), replica.read(|it| it.store().state()));
+        let end = LogEnd {
+            term: progress.last_term,
+            index: progress.last_index,
+            voter_sets: group.voter_sets(),
+            last_seq: state.last_seq,
+            last_time_ns: state.last_time_ns,
+        };
+        Some((*id, end))
+    };
+    groups.iter().filter_map(end_of).collect()
+}
+
+/// Has [`super::mending`] open these replicas again, each as its group's only voter.
+pub(super) fn continue_alone(cluster: &Cluster, groups: Vec<(u64, VoterSets)>) {
+    for (group, voter_sets) in groups {
+        if let Some(replica) = cluster.replica_of_group(group)
+            && !cluster.offline.is_known(&replica.key())
+        {
+            *replica.lost_voters.lock() = Some(voter_sets);
+            cluster.offline.note(&replica.key(), group, CONTINUING);
+        }
+    }
+}
