@@ -128,6 +128,9 @@ const RECOVERY: &[Scenario] = &[
     shown("quorum lost", |world| {
         Box::pin(quorum_loss::recovered(world))
     }),
+    shown("quorum of a stream lost", |world| {
+        Box::pin(quorum_loss::of_a_stream(world))
+    }),
     shown("converted logins and the console", |world| {
         Box::pin(converted::moved_in(world))
     }),

@@ -29,7 +29,7 @@ pub use pods::{
     Retention, Storage, VolumeRetention,
 };
 pub use quota::NamespaceQuota;
-pub use recovery::{RecoveryPhase, RecoveryStatus, RecoveryStream};
+pub use recovery::{RecoveryPhase, RecoveryStatus, RecoveryStream, StreamRecoveryStatus};
 pub use settings::{
     Archive, Cipher, ClientListener, Encryption, JetStream, JetStreamCeilings, Limits, Listeners,
     LogLevel, RouteListener, ServerTags, WebSocketListener,

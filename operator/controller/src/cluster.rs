@@ -371,6 +371,11 @@ impl Pass<'_> {
         acts.tell_of_repairs(&applied.repaired).await;
         acts.note_caught_up(&catching_up.done).await?;
         acts.resize(&mut plan).await?;
+        if let Some(offer) = recovery::streams::offer(&observed.quorum)
+            && recovery::is_approved(self.cluster, &offer.approval)
+        {
+            acts.recover_streams(&offer).await;
+        }
         let rebalance = self.upkeep(&acts, &mut servers, &plan).await?;
         let unreloaded = self
             .sync_configs(

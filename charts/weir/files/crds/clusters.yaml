@@ -2790,7 +2790,7 @@ spec:
                   keptStreams:
                     description: The first 100 of them. Messages and acknowledgements after the given position may be lost.
                     items:
-                      description: A stream on the survivor's volume, or missing from it.
+                      description: A stream that a recovery keeps or removes.
                       properties:
                         account:
                           default: ''
@@ -2825,7 +2825,7 @@ spec:
                   lostStreams:
                     description: The first 100 of them.
                     items:
-                      description: A stream on the survivor's volume, or missing from it.
+                      description: A stream that a recovery keeps or removes.
                       properties:
                         account:
                           default: ''
@@ -2873,6 +2873,78 @@ spec:
                 default: ''
                 description: Ready and desired brokers, such as `3/3`.
                 type: string
+              streamRecovery:
+                description: Offered while streams have permanently lost their quorum, but the cluster has not.
+                properties:
+                  approval:
+                    default: ''
+                    description: The value of the annotation `weir.dev/approve` that starts this recovery, and no other.
+                    type: string
+                  keptStreamCount:
+                    default: 0
+                    description: Number of streams that continue from their newest remaining replica.
+                    maximum: 4294967295.0
+                    minimum: 0.0
+                    type: integer
+                  keptStreams:
+                    description: The first 100 of them. Messages and acknowledgements after the given position may be lost.
+                    items:
+                      description: A stream that a recovery keeps or removes.
+                      properties:
+                        account:
+                          default: ''
+                          description: Public key of its account.
+                          type: string
+                        lastSequence:
+                          description: Sequence of the last message that the survivor has applied.
+                          minimum: 0.0
+                          type: integer
+                        lastTime:
+                          description: When that message was stored.
+                          format: date-time
+                          type: string
+                        name:
+                          default: ''
+                          description: Name of the stream on the brokers.
+                          type: string
+                      type: object
+                    type: array
+                  lostStores:
+                    default: []
+                    description: Peer IDs of the lost stores, which the recovery fences.
+                    items:
+                      type: string
+                    type: array
+                  lostStreamCount:
+                    default: 0
+                    description: Number of streams without a remaining replica. The recovery removes them.
+                    maximum: 4294967295.0
+                    minimum: 0.0
+                    type: integer
+                  lostStreams:
+                    description: The first 100 of them.
+                    items:
+                      description: A stream that a recovery keeps or removes.
+                      properties:
+                        account:
+                          default: ''
+                          description: Public key of its account.
+                          type: string
+                        lastSequence:
+                          description: Sequence of the last message that the survivor has applied.
+                          minimum: 0.0
+                          type: integer
+                        lastTime:
+                          description: When that message was stored.
+                          format: date-time
+                          type: string
+                        name:
+                          default: ''
+                          description: Name of the stream on the brokers.
+                          type: string
+                      type: object
+                    type: array
+                type: object
               unboundPools:
                 description: Pools none of whose PVCs is bound. Their `storage.className` can still be corrected.
                 items:

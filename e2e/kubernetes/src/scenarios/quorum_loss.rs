@@ -13,17 +13,20 @@ use crate::programs::kubectl;
 use crate::publishing;
 use crate::world::{BROKERS, OPERATOR_PODS, SYSTEM, World, is_ready, name_of};
 
-const NAMESPACE: &str = "quorum";
 const RESOURCE: &str = "clusters.weir.dev/main";
 const MESSAGES: u64 = 1000;
 const ACKNOWLEDGED: u64 = 400;
 
 struct Site<'a> {
     world: &'a World,
+    namespace: &'static str,
 }
 
 pub async fn recovered(world: &mut World) -> anyhow::Result<Outcome> {
-    let site = Site { world };
+    let site = Site {
+        world,
+        namespace: "quorum",
+    };
     let (survivor, lost) = site.prepare().await?;
     let old_volume = site.retain_volume(&lost[0]).await?;
     site.replace_volumes(&lost).await?;
@@ -99,7 +102,7 @@ pub async fn recovered(world: &mut World) -> anyhow::Result<Outcome> {
     let approval = advice.rsplit(' ').next().context("no approval")?;
     site.approve("streams.weir.dev/single", approval).await?;
     streams.ready(SOON, "single").await;
-    kubectl(&["delete", "namespace", NAMESPACE, "--wait=false"]).await?;
+    kubectl(&["delete", "namespace", site.namespace, "--wait=false"]).await?;
     Ok(Outcome::Passed(format!(
         "core NATS served without a quorum; one approval rebuilt the cluster from {survivor}, with the operator killed \
          in phase {killed_in}; all {} messages on 3 replicas and the ack floor {ACKNOWLEDGED} are there, also after an \
@@ -108,13 +111,72 @@ pub async fn recovered(world: &mut World) -> anyhow::Result<Outcome> {
     )))
 }
 
+/// The Cluster grows to five brokers first, so that only the stream loses its quorum.
+pub async fn of_a_stream(world: &mut World) -> anyhow::Result<Outcome> {
+    let site = Site {
+        world,
+        namespace: "stream-quorum",
+    };
+    let (_, lost) = site.prepare().await?;
+    site.kubectl(&["scale", RESOURCE, "--replicas=5"]).await?;
+    let grown = "--for=jsonpath={.status.readyReplicas}=5";
+    site.kubectl(&["wait", RESOURCE, grown, "--timeout=5m"])
+        .await?;
+    site.verify().await?;
+    site.replace_volumes(&lost).await?;
+
+    let clusters = site.objects(CLUSTER);
+    let is_offered = |cluster: &Value| {
+        let offer = &cluster["status"]["streamRecovery"];
+        ensure!(
+            offer["lostStores"].as_array().map(Vec::len) == Some(2),
+            "{offer}"
+        );
+        Ok(cluster.clone())
+    };
+    let cluster = clusters
+        .wait(LATER, BROKERS, "offers a recovery", is_offered)
+        .await;
+    for (type_, status) in [
+        ("Stalled", "True"),
+        ("QuorumHealthy", "False"),
+        ("Ready", "False"),
+        ("Available", "True"),
+    ] {
+        ensure!(
+            condition(&cluster, type_) == Some(status),
+            "{type_}: {cluster}"
+        );
+    }
+    let offer = &cluster["status"]["streamRecovery"];
+    let kept = offer["keptStreams"].as_array().into_iter().flatten();
+    let mut kept = kept.filter(|stream| stream["name"] == "ORDERS");
+    ensure!(
+        kept.any(|stream| stream["lastSequence"] == MESSAGES + 1),
+        "{offer}"
+    );
+    let said = clusters
+        .says(SOON, BROKERS, "Stalled", "StreamQuorumLost")
+        .await;
+    site.approve(RESOURCE, offer["approval"].as_str().context("no approval")?)
+        .await?;
+    site.verify().await?;
+    let events = site.kubectl(&["events", "--for", RESOURCE]).await?;
+    ensure!(events.contains("RecoveringStreams"), "{events}");
+    kubectl(&["delete", "namespace", site.namespace, "--wait=false"]).await?;
+    Ok(Outcome::Passed(format!(
+        "after \"{said}\", one approval brought back all {} messages on 3 replicas and the ack floor {ACKNOWLEDGED}",
+        MESSAGES + 1
+    )))
+}
+
 impl Site<'_> {
     fn objects(&self, kind: Kind) -> Objects {
-        Objects::new(&self.world.client, kind, NAMESPACE)
+        Objects::new(&self.world.client, kind, self.namespace)
     }
 
     async fn kubectl(&self, arguments: &[&str]) -> anyhow::Result<String> {
-        kubectl(&[arguments, &["--namespace", NAMESPACE]].concat()).await
+        kubectl(&[arguments, &["--namespace", self.namespace]].concat()).await
     }
 
     async fn approve(&self, resource: &str, approval: &str) -> anyhow::Result<()> {
@@ -127,12 +189,12 @@ impl Site<'_> {
 
     /// Through the Service.
     async fn connect(&self) -> anyhow::Result<async_nats::Client> {
-        publishing::connect(&self.world.client, NAMESPACE, BROKERS, "clerk").await
+        publishing::connect(&self.world.client, self.namespace, BROKERS, "clerk").await
     }
 
     /// Fills the examples. Returns the broker that is to survive, and the others, one of which has the stream `SINGLE`.
     async fn prepare(&self) -> anyhow::Result<(String, Vec<String>)> {
-        kubectl(&["create", "namespace", NAMESPACE]).await?;
+        kubectl(&["create", "namespace", self.namespace]).await?;
         for example in ["examples/cluster.yaml", "examples/orders.yaml"] {
             self.kubectl(&["apply", "-f", &self.world.path(example)])
                 .await?;
@@ -207,7 +269,7 @@ impl Site<'_> {
             async || {
                 let (service, caller) = (self.connect().await?, self.connect().await?);
                 let broker = service.server_info().server_name;
-                let pods = self.world.brokers_of(NAMESPACE, BROKERS).await?;
+                let pods = self.world.brokers_of(self.namespace, BROKERS).await?;
                 let mut unready = pods.iter().filter(|pod| !is_ready(pod));
                 ensure!(
                     unready.any(|pod| name_of(pod) == broker),
@@ -242,7 +304,7 @@ impl Site<'_> {
             wait(LATER, &format!("{broker} has every message"), async || {
                 let page = self
                     .world
-                    .page(NAMESPACE, &broker, 8222, "quorumz?streams=10")
+                    .page(self.namespace, &broker, 8222, "quorumz?streams=10")
                     .await?;
                 let report: Value = serde_json::from_str(&page)?;
                 let mut held = report["held"].as_array().into_iter().flatten();

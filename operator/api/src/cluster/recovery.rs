@@ -36,6 +36,26 @@ pub struct RecoveryStatus {
     pub completion_time: Option<Time>,
 }
 
+/// A forced recovery of single streams that waits for approval.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct StreamRecoveryStatus {
+    /// The value of the annotation `weir.dev/approve` that starts this recovery, and no other.
+    pub approval: String,
+    /// Peer IDs of the lost stores, which the recovery fences.
+    pub lost_stores: Vec<String>,
+    /// Number of streams that continue from their newest remaining replica.
+    pub kept_stream_count: u32,
+    /// The first 100 of them. Messages and acknowledgements after the given position may be lost.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kept_streams: Vec<RecoveryStream>,
+    /// Number of streams without a remaining replica. The recovery removes them.
+    pub lost_stream_count: u32,
+    /// The first 100 of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lost_streams: Vec<RecoveryStream>,
+}
+
 /// The steps of a forced recovery, in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum RecoveryPhase {
@@ -47,7 +67,7 @@ pub enum RecoveryPhase {
     Completed,
 }
 
-/// A stream on the survivor's volume, or missing from it.
+/// A stream that a recovery keeps or removes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RecoveryStream {

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{LinkStatus, RecoveryStatus};
+use super::{LinkStatus, RecoveryStatus, StreamRecoveryStatus};
 use crate::{Quantity, quantity};
 
 /// Clients can use it: most servers are ready, and the cluster has a leader.
@@ -63,6 +63,9 @@ pub struct ClusterStatus {
     /// The latest forced recovery. It is offered once the quorum is permanently lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
+    /// Offered while streams have permanently lost their quorum, but the cluster has not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stream_recovery: Option<StreamRecoveryStatus>,
     /// Status of each broker.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]

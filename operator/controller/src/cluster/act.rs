@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::cluster::Cluster;
+use api::cluster::{Cluster, StreamRecoveryStatus};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::policy::v1 as policy;
@@ -22,6 +22,7 @@ use super::claim_settings::Obsolete;
 use super::fleet::Server;
 use super::names;
 use super::rebalance::Move;
+use super::recovery;
 use super::scale::{Next, Plan};
 use super::trouble;
 use super::validate::ValidCluster;
@@ -33,6 +34,7 @@ const TOO_MANY_REQUESTS: u16 = 429;
 const RETRY_REJECTED_S: i64 = 30;
 const MOVE: &str = "$JS.API.ACCOUNT.STREAM.MOVE";
 const EVACUATE: &str = "$JS.API.SERVER.EVACUATE";
+const FENCE: &str = "$JS.API.SERVER.FENCE";
 const REMOVE: &str = "$JS.API.SERVER.REMOVE";
 
 pub struct Acts<'a> {
@@ -120,6 +122,25 @@ impl<'a> Acts<'a> {
     pub async fn move_replica(&self, one: &Move<'_>) -> Result<(), RequestError> {
         let subject = format!("{MOVE}.{}.{}", one.account, one.stream);
         self.ask(&subject, &json!({ "server": one.from })).await
+    }
+
+    /// Fences the lost stores. The Event is the record of what the recovery did.
+    pub async fn recover_streams(&self, offer: &StreamRecoveryStatus) {
+        let body = json!({ "peer_ids": offer.lost_stores });
+        let (reason, note) = match self.ask(FENCE, &body).await {
+            Ok(()) => (
+                "RecoveringStreams",
+                format!(
+                    "the approved forced recovery {}",
+                    recovery::streams::effect(offer)
+                ),
+            ),
+            Err(error) => (
+                "RecoveryFailed",
+                format!("cannot fence the lost stores: {error}"),
+            ),
+        };
+        self.event(EventType::Warning, reason, &note).await;
     }
 
     /// Has the kubelet update a pod's files.

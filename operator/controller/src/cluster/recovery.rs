@@ -4,6 +4,7 @@
 //! being computed, so an operator that is killed at any point resumes with the same steps.
 
 mod conditions;
+pub mod streams;
 #[cfg(test)]
 mod tests;
 
@@ -42,6 +43,7 @@ pub struct Report {
     pub missing_count: u32,
     pub held: Vec<Stream>,
     pub missing: Vec<Stream>,
+    pub lost_quorum: Option<streams::LostQuorum>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -322,7 +324,7 @@ fn listed(stream: &Stream) -> RecoveryStream {
     }
 }
 
-fn is_approved(cluster: &Cluster, approval: &str) -> bool {
+pub fn is_approved(cluster: &Cluster, approval: &str) -> bool {
     let given = cluster.annotations().get(APPROVE_ANNOTATION);
     given.is_some_and(|given| given.split([',', ' ']).any(|name| name == approval))
 }

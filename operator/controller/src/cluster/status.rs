@@ -19,6 +19,7 @@ use super::fleet::{PodState, Server};
 use super::links::state;
 use super::names;
 use super::observe::Observed;
+use super::recovery::streams;
 use super::roll::Decision;
 use super::route_tls::RouteTls;
 use super::scale::{Next, Plan};
@@ -99,8 +100,12 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
     let reports = &situation.observed.quorum;
     let recovery = valid.recovery.clone();
     let recovery = recovery.next(cluster, situation.servers, reports, now);
+    let stream_recovery = streams::offer(reports);
     if !valid.spec.hibernated {
         recovery.correct(&mut claims);
+    }
+    if let Some(offer) = &stream_recovery {
+        streams::correct(offer, &mut claims);
     }
     claims.extend(super::logins::condition(valid));
     ClusterStatus {
@@ -115,6 +120,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         cluster_id: recovery.cluster_id,
         fenced_cluster_ids: recovery.fenced,
         recovery: recovery.recovery,
+        stream_recovery,
         members: members::members(&before.members, situation),
         endpoints: Some(endpoints::endpoints(valid, situation.applied)),
         links: links.iter().map(state::Link::status).collect(),

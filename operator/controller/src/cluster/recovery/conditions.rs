@@ -1,7 +1,9 @@
 //! What the conditions say during a recovery. Pure.
 
 use api::APPROVE_ANNOTATION;
-use api::cluster::{AVAILABLE, QUORUM_HEALTHY, RecoveryPhase, RecoveryStatus, SAFE_TO_RESTART};
+use api::cluster::{
+    AVAILABLE, QUORUM_HEALTHY, RecoveryPhase, RecoveryStatus, RecoveryStream, SAFE_TO_RESTART,
+};
 use api::status::{READY, RECONCILING, STALLED};
 
 use super::State;
@@ -58,6 +60,16 @@ impl State {
     }
 }
 
+/// The first few of `count` streams.
+pub(super) fn names(streams: &[RecoveryStream], count: u32) -> String {
+    let named = streams.iter().take(NAMED_MAX);
+    let mut names: Vec<&str> = named.map(|stream| stream.name.as_str()).collect();
+    if count as usize > names.len() {
+        names.push("...");
+    }
+    names.join(", ")
+}
+
 fn offer(recovery: &RecoveryStatus) -> String {
     let RecoveryStatus {
         survivor,
@@ -65,16 +77,11 @@ fn offer(recovery: &RecoveryStatus) -> String {
         kept_stream_count: kept,
         ..
     } = recovery;
-    let names = recovery.lost_streams.iter().take(NAMED_MAX);
-    let names: Vec<&str> = names.map(|stream| stream.name.as_str()).collect();
-    let lost = match recovery.lost_stream_count as usize {
+    let lost = match recovery.lost_stream_count {
         0 => String::new(),
         count => {
-            let more = if count > names.len() { ", ..." } else { "" };
-            let names = names.join(", ");
-            format!(
-                " It removes {count} stream(s) that {survivor} has no replica of ({names}{more})."
-            )
+            let names = names(&recovery.lost_streams, count);
+            format!(" It removes {count} stream(s) that {survivor} has no replica of ({names}).")
         }
     };
     let displaced = match recovery.displaced_brokers.join(", ") {

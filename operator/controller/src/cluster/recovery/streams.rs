@@ -1,0 +1,126 @@
+//! Forced recovery of streams that have lost their quorum while the cluster has kept its own. Pure.
+//!
+//! The brokers do the work once the lost stores are fenced, so there is no progress to keep.
+
+use api::APPROVE_ANNOTATION;
+use api::cluster::{QUORUM_HEALTHY, StreamRecoveryStatus};
+use api::status::{READY, RECONCILING, STALLED};
+use serde::Deserialize;
+
+use super::conditions::names;
+use super::{APPROVAL_DIGITS, Reports, Stream, listed};
+use crate::cluster::apply::hash;
+use crate::cluster::conditions::Claim;
+
+const STREAM_QUORUM_LOST: &str = "StreamQuorumLost";
+
+/// A part of the meta leader's page `quorumz`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct LostQuorum {
+    pub peer_ids: Vec<String>,
+    pub kept_count: u32,
+    pub removed_count: u32,
+    pub kept: Vec<Stream>,
+    pub removed: Vec<Stream>,
+}
+
+pub fn offer(reports: &Reports) -> Option<StreamRecoveryStatus> {
+    let leader = reports.values().find(|report| report.leads)?;
+    let lost = leader.lost_quorum.as_ref()?;
+    let mut approval = hash(&(&lost.peer_ids, lost.removed_count));
+    approval.truncate(APPROVAL_DIGITS);
+    Some(StreamRecoveryStatus {
+        approval: format!("recover-streams-{approval}"),
+        lost_stores: lost.peer_ids.clone(),
+        kept_stream_count: lost.kept_count,
+        kept_streams: lost.kept.iter().map(listed).collect(),
+        lost_stream_count: lost.removed_count,
+        lost_streams: lost.removed.iter().map(listed).collect(),
+    })
+}
+
+/// What the recovery does, as the rest of a sentence about it.
+pub fn effect(offer: &StreamRecoveryStatus) -> String {
+    let (kept, lost) = (offer.kept_stream_count, offer.lost_stream_count);
+    let continues = (kept > 0).then(|| {
+        format!(
+            "continues {kept} stream(s) from a remaining replica, without messages that had not reached it ({})",
+            names(&offer.kept_streams, kept)
+        )
+    });
+    let removes = (lost > 0).then(|| {
+        format!(
+            "removes {lost} stream(s) that have no replica left ({})",
+            names(&offer.lost_streams, lost)
+        )
+    });
+    let effects: Vec<String> = continues.into_iter().chain(removes).collect();
+    effects.join(", and ")
+}
+
+/// Replaces the conditions that would otherwise tell people to wait. The other streams are available.
+pub fn correct(offer: &StreamRecoveryStatus, claims: &mut [Claim]) {
+    let message = format!(
+        "streams have permanently lost their quorum with {} volume(s). A forced recovery {}; see \
+         status.streamRecovery. Approve it with the annotation {APPROVE_ANNOTATION}: {}",
+        offer.lost_stores.len(),
+        effect(offer),
+        offer.approval
+    );
+    for claim in claims {
+        let holds = match claim.type_ {
+            READY | RECONCILING | QUORUM_HEALTHY => false,
+            STALLED => true,
+            _ => continue,
+        };
+        *claim = Claim::new(claim.type_, holds, STREAM_QUORUM_LOST, message.clone());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::cluster::AVAILABLE;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn offered(leads: bool, peer_ids: &[&str]) -> Option<StreamRecoveryStatus> {
+        let report: Value = json!({"leads": leads, "lost_quorum": {
+            "peer_ids": peer_ids,
+            "kept_count": 2,
+            "kept": [{"account": "A", "name": "ORDERS", "last_seq": 7}],
+            "removed_count": 1,
+            "removed": [{"account": "A", "name": "SINGLE"}],
+        }});
+        offer(&serde_json::from_value(json!({"main-0": report})).unwrap())
+    }
+
+    #[test]
+    fn an_approval_covers_only_the_stores_that_the_leader_named() {
+        let approval = |peer_ids| offered(true, peer_ids).unwrap().approval;
+        assert_eq!(approval(&["a", "b"]), approval(&["a", "b"]));
+        assert_ne!(approval(&["a", "b"]), approval(&["a", "b", "c"]));
+        assert_eq!(offered(false, &["a"]), None);
+    }
+
+    #[test]
+    fn the_conditions_say_what_may_be_lost() {
+        let offer = offered(true, &["a", "b"]).unwrap();
+        let mut claims =
+            [STALLED, READY, AVAILABLE].map(|it| Claim::new(it, it != STALLED, "", ""));
+        correct(&offer, &mut claims);
+        assert_eq!(
+            claims.each_ref().map(|it| it.holds),
+            [true, false, true].map(Some)
+        );
+        for part in [
+            "(ORDERS, ...)",
+            "removes 1 stream(s)",
+            "(SINGLE)",
+            &offer.approval,
+        ] {
+            assert!(claims[0].message.contains(part), "{:?}", claims[0]);
+        }
+    }
+}
