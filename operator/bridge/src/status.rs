@@ -31,6 +31,16 @@ pub enum Reason {
     MessageRefused,
 }
 
+impl Reason {
+    const ALL: [Reason; 5] = [
+        Reason::SourceUnavailable,
+        Reason::SinkUnavailable,
+        Reason::DeadLetterUnavailable,
+        Reason::StateUnavailable,
+        Reason::MessageRefused,
+    ];
+}
+
 #[derive(Default)]
 pub struct Status(Mutex<Counts>);
 
@@ -187,10 +197,11 @@ impl Status {
             Opts::new("errors_total", "Failed attempts and refused messages."),
             &["reason"],
         )?;
-        for (reason, count) in &counts.errors {
+        // A series that began at 1 would have no rate.
+        for reason in Reason::ALL {
             errors
                 .with_label_values(&[format!("{reason:?}")])
-                .inc_by(*count);
+                .inc_by(counts.errors.get(&reason).copied().unwrap_or(0));
         }
         registry.register(Box::new(errors))?;
         TextEncoder::new().encode_to_string(&registry.gather())
