@@ -55,7 +55,7 @@ pub struct Cluster {
     pub(crate) formation: Mutex<Option<mpsc::Sender<Event>>>,
     /// Which cluster the store belongs to.
     pub(crate) lineage: watch::Sender<Lineage>,
-    /// On the meta leader: the streams that wait for their lost stores to be fenced.
+    /// On the meta leader: the streams without a quorum that cannot continue yet.
     pub(crate) losses: Mutex<Vec<lost_quorum::Loss>>,
     /// All that ends when JetStream stops; `None` from then on.
     pub(crate) tasks: Mutex<Option<JoinSet<()>>>,

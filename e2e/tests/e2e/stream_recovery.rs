@@ -78,6 +78,15 @@ async fn approve(cluster: &Cluster, offer: &Value) {
     .await;
 }
 
+async fn is_refused(cluster: &Cluster, peer_id: &Value, reason: &str) {
+    until("the fence is refused", async || {
+        let answer = cluster.system_request(2, FENCE, json!({"peer_ids": [peer_id]}));
+        let error = answer.await.expect_err("it is never accepted");
+        error.contains(reason).then_some(()).ok_or(error)
+    })
+    .await;
+}
+
 async fn is_replicated(cluster: &Cluster, messages: usize) {
     for broker in 0..3 {
         quorumz(cluster.broker(broker), "a replica is whole", |report| {
@@ -125,11 +134,17 @@ async fn streams_continue_once_their_lost_stores_are_fenced() {
     assert_eq!(lost["kept"][0]["last_seq"], 2 * MESSAGES);
     assert_eq!(lost["removed"], json!([{"account": "$G", "name": "PAIR"}]));
     Ledger::default().publish_all(&context, "safe", 1).await;
+    for stream in ["FILE", "MEMORY"] {
+        let info = e2e::cluster_info(&context, stream).await;
+        assert_eq!(
+            info.ok().and_then(|info| info.leader).unwrap_or_default(),
+            ""
+        );
+    }
 
     let member = quorumz(cluster.broker(2), "it answers", Value::is_object).await;
-    let refusal = cluster.system_request(2, FENCE, json!({"peer_ids": [member["peer"]]}));
-    let refusal = refusal.await.unwrap_err();
-    assert!(refusal.contains("no stream has lost"), "{refusal}");
+    is_refused(&cluster, &member["peer"], "no stream has lost").await;
+    is_refused(&cluster, &lost["peer_ids"][0], "no stream could continue").await;
     let approval = json!({"peer_ids": lost["peer_ids"]});
     let from_tenant = cluster.client().await;
     let from_tenant = from_tenant.request(FENCE, approval.to_string().into());
@@ -139,10 +154,12 @@ async fn streams_continue_once_their_lost_stores_are_fenced() {
     assert_eq!(offer(&cluster, 1).await, lost);
 
     approve(&cluster, &lost).await;
+    let is_fenced = |report: &Value| report["fenced_stores"] == lost["peer_ids"];
+    quorumz(cluster.broker(3), "the fence is known", is_fenced).await;
     // A crash in the middle needs no second approval.
     cluster
         .broker(2)
-        .logs("continuing as the only replica")
+        .logs("reopening it as the only replica")
         .await;
     cluster.kill(2).await;
     cluster.restart(2).await;

@@ -70,29 +70,36 @@ pub fn fence(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
 }
 
 fn lost_stores(cluster: &Cluster, body: &FenceRequest) -> Result<BTreeSet<NodeId>, ApiError> {
-    if body.peer_ids.is_empty() {
-        return Err(ApiError::BAD_REQUEST);
-    }
+    let refusal = |reason: &str| {
+        ApiError::cluster_no_peers(format_args!(
+            "{reason}; send the peer_ids of lost_quorum on the meta leader's /quorumz"
+        ))
+    };
     if cluster.env().level.get() < Level::V2 {
-        return Err(ApiError::cluster_rescue("fencing needs feature level 2"));
+        return Err(ApiError::cluster_no_peers("fencing needs feature level 2"));
     }
-    let mut lost = cluster.meta().read(|meta| meta.fenced_stores().clone());
-    lost.extend(
-        cluster
-            .losses
-            .lock()
-            .iter()
-            .flat_map(|loss| &loss.stream.gone),
-    );
+    let fenced = cluster.meta().read(|meta| meta.fenced_stores().clone());
+    let losses = cluster.losses.lock().clone();
+    let lost = losses.iter().flat_map(|loss| &loss.stream.gone);
+    let lost: BTreeSet<NodeId> = lost.chain(&fenced).copied().collect();
     let named = body.peer_ids.iter().map(|id| {
         let node = lost.iter().copied().find(|node| node.to_string() == *id);
-        node.filter(|node| !cluster.is_online(*node)).ok_or_else(|| {
-            ApiError::cluster_rescue(format_args!(
-                "no stream has lost its quorum with the store {id:?}; see lost_quorum on the meta leader's /quorumz"
-            ))
-        })
+        node.filter(|node| !cluster.is_online(*node))
+            .ok_or_else(|| {
+                refusal(&format!(
+                    "no stream has lost its quorum with the store {id:?}"
+                ))
+            })
     });
-    named.collect()
+    let named: BTreeSet<NodeId> = named.collect::<Result<_, _>>()?;
+    let after = &named | &fenced;
+    let is_repeated = !named.is_empty() && after == fenced;
+    match is_repeated || losses.iter().any(|loss| loss.stream.gone.is_subset(&after)) {
+        true => Ok(named),
+        false => Err(refusal(
+            "no stream could continue without only these stores",
+        )),
+    }
 }
 
 /// Has every replica and leadership leave a server, which then gets no new ones until it starts

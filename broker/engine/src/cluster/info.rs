@@ -14,11 +14,22 @@ pub fn raft_group_name(group: u64) -> String {
     format!("S-{group:x}")
 }
 
+fn is_quorum_online(cluster: &Cluster, group: &Group) -> bool {
+    group.voter_sets().iter().all(|voters| {
+        let online = voters.iter().filter(|node| cluster.is_online(**node));
+        online.count() * 2 > voters.len()
+    })
+}
+
 /// The servers behind a stream; `None` on a server that stands alone.
 pub fn cluster_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<ClusterInfo> {
     let name = cluster.cluster_name()?;
     let assignment = replica.assignment.read().clone();
-    let leader = replica.leader();
+    // An idle leader steps down only when its next command is refused.
+    let has_quorum = replica
+        .group()
+        .is_none_or(|group| is_quorum_online(cluster, group));
+    let leader = replica.leader().filter(|_| has_quorum);
     let known = replica.group().map(Group::replicas).unwrap_or_default();
     // A replica that does not vote yet has everything, but nothing can rely on it.
     let members = replica.group().map(Group::members).unwrap_or_default();
@@ -46,6 +57,7 @@ pub fn cluster_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<Clu
             .unwrap_or_default(),
         leader_since: replica
             .leadership()
+            .filter(|_| has_quorum)
             .map(|leadership| Timestamp(leadership.since_ns)),
         system_account: !cluster.system_account().is_empty(),
         traffic_account: cluster.system_account().to_owned(),

@@ -27,13 +27,17 @@ pub(crate) struct Loss {
     pub survivor: Option<(NodeId, LogEnd)>,
     /// Every quorum included the survivor. So it has every committed entry, and a store that returns cannot outvote it.
     is_complete: bool,
+    /// Remaining holders that have not answered. Until they do, one of them may have a newer log, or a quorum.
+    pub silent: BTreeSet<NodeId>,
 }
 
 impl Affected {
-    /// `None` if the stream can have a quorum, or if `ends` lacks one of its remaining holders.
+    /// `None` if the stream can have a quorum.
     pub(crate) fn assess(self, ends: &BTreeMap<(u64, NodeId), LogEnd>) -> Option<Loss> {
         let end_of = |node: &NodeId| Some((*node, ends.get(&(self.group, *node))?));
-        let ends: Vec<_> = self.remaining.iter().map(end_of).collect::<Option<_>>()?;
+        let silent = self.remaining.iter().filter(|node| end_of(node).is_none());
+        let silent: BTreeSet<NodeId> = silent.copied().collect();
+        let ends: Vec<_> = self.remaining.iter().filter_map(end_of).collect();
         let is_empty =
             |end: &LogEnd| end.index == 0 && end.voter_sets.iter().all(BTreeSet::is_empty);
         // The node ID decides ties, so that every meta leader chooses the same survivor.
@@ -60,6 +64,7 @@ impl Affected {
                 .or(newest)
                 .map(|(node, end)| (*node, (*end).clone())),
             is_complete: complete.is_some(),
+            silent,
         })
     }
 }
@@ -71,7 +76,7 @@ fn is_in_every_quorum(node: NodeId, end: &LogEnd) -> bool {
 
 impl Loss {
     pub(crate) fn is_recoverable(&self, fenced: &BTreeSet<NodeId>) -> bool {
-        self.is_complete || self.stream.gone.is_subset(fenced)
+        self.silent.is_empty() && (self.is_complete || self.stream.gone.is_subset(fenced))
     }
 }
 
@@ -135,9 +140,15 @@ mod tests {
     #[test]
     fn a_stream_that_may_still_elect_a_leader_is_left_alone() {
         let (stale, current) = (end(2, 5, &[&[1, 7, 8]]), end(2, 9, &[&[1, 2, 8]]));
-        assert!(assess(false, &[stale.clone(), current]).is_none());
-        assert!(assess(false, &[stale, None]).is_none());
+        assert!(assess(false, &[stale, current]).is_none());
         assert!(assess(true, &[end(0, 0, &[])]).is_none());
+    }
+
+    #[test]
+    fn a_silent_holder_is_waited_for() {
+        let loss = assess(false, &[end(2, 5, &[&[1, 7, 8]]), None]).unwrap();
+        assert_eq!(loss.silent, nodes(&[2]));
+        assert!(!loss.is_recoverable(&nodes(&[7, 8, 9])));
     }
 
     #[test]

@@ -24,6 +24,9 @@ pub struct QuorumReport {
     pub cluster_id: String,
     /// The clusters that forced recoveries replaced with this one.
     pub fenced: Vec<String>,
+    /// The peer IDs of former members that streams have continued without.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fenced_stores: Vec<String>,
     /// This server leads the meta group and hears a majority.
     pub leads: bool,
     /// The index of the last entry in its meta log.
@@ -52,6 +55,10 @@ pub struct LostQuorum {
     /// Streams that continue from their newest remaining replica, and streams that have none and are removed.
     pub kept_count: usize,
     pub removed_count: usize,
+    /// Streams that are in neither group until these servers have answered.
+    pub undecided_count: usize,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub waiting_for: BTreeSet<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub kept: Vec<StreamReport>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -92,6 +99,11 @@ impl Cluster {
             peer: self.env().node().to_string(),
             cluster_id: lineage.cluster.map(|id| id.to_string()).unwrap_or_default(),
             fenced: lineage.fenced.iter().map(ClusterId::to_string).collect(),
+            fenced_stores: lineage
+                .fenced_stores
+                .iter()
+                .map(NodeId::to_string)
+                .collect(),
             leads: group.as_ref().and_then(|group| group.hears_majority()) == Some(true),
             meta_index: group.as_ref().map_or(0, |group| {
                 group.progress().last_index.max(group.applied_index())
@@ -102,7 +114,9 @@ impl Cluster {
         };
         let streams: Vec<_> = self.meta().read(|meta| {
             let brief = |stream: &Assignment| {
-                let is_short = stream.replicas.len() < wanted_replicas(&stream.config);
+                let is_member = |node: &&NodeId| meta.servers().contains_key(node);
+                let is_short = stream.replicas.iter().filter(is_member).count()
+                    < wanted_replicas(&stream.config);
                 (
                     stream.key(),
                     stream.group,
@@ -140,6 +154,12 @@ impl Cluster {
         let losses = self.losses.lock();
         let mut report = LostQuorum::default();
         for loss in losses.iter() {
+            if !loss.silent.is_empty() {
+                report.undecided_count += 1;
+                let silent = loss.silent.iter().map(|node| self.server_name(*node));
+                report.waiting_for.extend(silent);
+                continue;
+            }
             let gone = loss.stream.gone.iter();
             report.peer_ids.extend(gone.map(NodeId::to_string));
             let end = loss.survivor.as_ref().map(|(_, end)| end);

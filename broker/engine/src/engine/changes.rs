@@ -329,8 +329,8 @@ async fn conform_members(cluster: &Arc<Cluster>, replica: &LocalStream, group: &
 fn not_yet(replica: &LocalStream, error: &ChangeError) -> bool {
     let (account, stream) = replica.key();
     match error {
-        // It takes as long as they are away, and the stream's info tells who they are.
-        ChangeError::Away(_) => {
+        // The stream's info tells who is away, and the loss of a quorum is logged by itself.
+        ChangeError::Away(_) | ChangeError::NotLeader { .. } | ChangeError::Closed => {
             tracing::debug!(account, stream, %error, "stream membership change is pending")
         }
         _ => tracing::warn!(account, stream, %error, "stream membership change failed; will retry"),

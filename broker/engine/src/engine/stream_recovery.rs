@@ -19,7 +19,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// Groups in one peer RPC.
 const GROUPS_PER_RPC: usize = 1000;
-const CONTINUING: &str = "its quorum is permanently lost; continuing as the only replica";
+const CONTINUING: &str = "its quorum is permanently lost; reopening it as the only replica";
 
 type VoterSets = Vec<BTreeSet<NodeId>>;
 
@@ -30,9 +30,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             true => round(&cluster).await,
             false => Vec::new(),
         };
-        let streams = waiting.len();
+        let count = |losses: &[Loss]| losses.iter().filter(|it| it.silent.is_empty()).count();
+        let streams = count(&waiting);
         let before = std::mem::replace(&mut *cluster.losses.lock(), waiting);
-        if streams > before.len() {
+        if streams > count(&before) {
             tracing::error!(
                 streams,
                 "streams have permanently lost their quorum; see lost_quorum on this server's /quorumz"
@@ -41,7 +42,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-/// Returns the losses that need an approval.
+/// Returns the losses that wait for an approval or an answer.
 async fn round(cluster: &Arc<Cluster>) -> Vec<Loss> {
     let fenced = cluster.meta().read(|meta| meta.fenced_stores().clone());
     let affected = affected(cluster);

@@ -27,8 +27,10 @@ pub struct LostQuorum {
 
 pub fn offer(reports: &Reports) -> Option<StreamRecoveryStatus> {
     let leader = reports.values().find(|report| report.leads)?;
-    let lost = leader.lost_quorum.as_ref()?;
-    let mut approval = hash(&(&lost.peer_ids, lost.removed_count));
+    // Without stores, every stream still waits for a broker that is down, and other conditions say so.
+    let lost = leader.lost_quorum.as_ref();
+    let lost = lost.filter(|lost| !lost.peer_ids.is_empty())?;
+    let mut approval = hash(&(&lost.peer_ids, lost.kept_count, lost.removed_count));
     approval.truncate(APPROVAL_DIGITS);
     Some(StreamRecoveryStatus {
         approval: format!("recover-streams-{approval}"),
@@ -102,6 +104,7 @@ mod tests {
         assert_eq!(approval(&["a", "b"]), approval(&["a", "b"]));
         assert_ne!(approval(&["a", "b"]), approval(&["a", "b", "c"]));
         assert_eq!(offered(false, &["a"]), None);
+        assert_eq!(offered(true, &[]), None);
     }
 
     #[test]
