@@ -298,6 +298,6 @@ mod tests {
             });
             assert!(reached, "{}", verb.name());
         }
-        assert_eq!(Verb::ALL.len(), 38);
+        assert_eq!(Verb::ALL.len(), 39);
     }
 }
