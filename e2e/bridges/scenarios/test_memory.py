@@ -1,8 +1,9 @@
-"""A backlog of large messages does not grow the bridge, neither while the sink is down nor while it catches up."""
+"""A backlog does not grow the bridge, neither while the sink is down nor while it catches up."""
 
 import pytest
 
 from rig.bridge import MAX_RSS_MIB
+from rig.place import WINDOW, Record
 from rig.process import until
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, Rig
 
@@ -21,5 +22,19 @@ def test_memory(rig: Rig, direction: str) -> None:
     until("the bridge has failed repeatedly", lambda: bridge.metric("errors_total") >= 3)
     flow.sink.server.start()
     flow.finish(exactly_once=direction in EXACTLY_ONCE, count=4)
+    print(f"peak RSS: {bridge.peak_mib():.0f} MiB")
+    assert bridge.peak_mib() < MAX_RSS_MIB
+
+
+@pytest.mark.parametrize(("count", "headers"), [(200_000, 1), (40_000, 50)])
+@pytest.mark.parametrize("direction", sorted(EXACTLY_ONCE))
+def test_memory_with_small_messages(rig: Rig, direction: str, count: int, headers: int) -> None:
+    """Each message and each header takes more memory than its text."""
+    flow = rig.flow(direction)
+    fields = {f"h{number}": b"1" for number in range(headers)}
+    for _ in range(count // (10 * WINDOW)):
+        flow.source.write([Record(b"x", fields, b"k%d" % (number % 32)) for number in range(10 * WINDOW)])
+    bridge = rig.connect(flow)
+    until("all have moved", lambda: bridge.status()["delivered"] == count)
     print(f"peak RSS: {bridge.peak_mib():.0f} MiB")
     assert bridge.peak_mib() < MAX_RSS_MIB

@@ -35,7 +35,7 @@ impl Buffer {
         if queue.bytes >= MAX_BYTES {
             return false;
         }
-        queue.bytes += message.size() + MESSAGE_OVERHEAD;
+        queue.bytes += message.weight() + MESSAGE_OVERHEAD;
         queue.messages.push_back(message);
         self.arrived.notify_one();
         true
@@ -56,7 +56,7 @@ impl Buffer {
         while !batch.is_full()
             && let Some(message) = queue.messages.pop_front()
         {
-            queue.bytes -= message.size() + MESSAGE_OVERHEAD;
+            queue.bytes -= message.weight() + MESSAGE_OVERHEAD;
             batch.push(message);
         }
         batch.messages

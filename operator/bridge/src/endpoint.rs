@@ -13,7 +13,7 @@ use crate::position::Positions;
 
 /// A batch ends at this many messages.
 pub const BATCH_MESSAGES: usize = 16_384;
-/// A batch ends with the message that reaches this size.
+/// A batch ends with the message that reaches this [`Message::weight`].
 pub const BATCH_BYTES: usize = 4 << 20;
 /// How long a source waits for a first message.
 pub const POLL: Duration = Duration::from_secs(1);
@@ -28,6 +28,12 @@ pub const DEFAULT_PREFETCH: u16 = 100;
 pub trait Source: Send {
     /// The next batch, with each log's messages together and in order. Empty after [`POLL`].
     async fn receive(&mut self) -> Result<Vec<Message>>;
+
+    /// Adds to the next batch while the sink works, and returns whether more may follow. It is cancelled when the sink
+    /// is done, and must lose nothing by that. The next [`Source::receive`] reports its error.
+    async fn read_ahead(&mut self, _next: &mut Batch) -> bool {
+        false
+    }
 
     /// Releases the oldest messages that were received and not yet acknowledged.
     async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()>;
@@ -110,8 +116,15 @@ pub struct Batch {
 
 impl Batch {
     pub fn push(&mut self, message: Message) {
-        self.bytes += message.size();
+        self.bytes += message.weight();
         self.messages.push(message);
+    }
+
+    /// Returns the messages, and starts again with the capacity of `spent`.
+    pub fn take(&mut self, mut spent: Vec<Message>) -> Vec<Message> {
+        spent.clear();
+        self.bytes = 0;
+        std::mem::replace(&mut self.messages, spent)
     }
 
     pub fn is_empty(&self) -> bool {

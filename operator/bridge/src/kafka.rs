@@ -164,6 +164,13 @@ struct Blocking<T: Send + Sync + 'static> {
     clients: Option<Arc<T>>,
 }
 
+impl<T: Send + Sync + 'static> Clone for Blocking<T> {
+    fn clone(&self) -> Self {
+        let clients = self.clients.clone();
+        Blocking { clients }
+    }
+}
+
 trait Clients: Send + Sync + 'static {
     /// Adds the cluster and the cause that librdkafka has reported.
     fn explain(&self, error: anyhow::Error) -> anyhow::Error;
@@ -176,11 +183,16 @@ impl<T: Clients> Blocking<T> {
         }
     }
 
+    /// For calls that do not block.
+    fn get(&self) -> Result<&Arc<T>> {
+        self.clients.as_ref().context("the client is closed")
+    }
+
     async fn run<R: Send + 'static>(
         &self,
         work: impl FnOnce(&T) -> Result<R> + Send + 'static,
     ) -> Result<R> {
-        let clients = self.clients.clone().context("the client is closed")?;
+        let clients = self.get()?.clone();
         let mut call = tokio::task::spawn_blocking(move || {
             work(&clients).map_err(|error| clients.explain(error))
         });

@@ -3,6 +3,7 @@
 //! Start with [`pipeline`]. Each system is an adapter of the traits in [`endpoint`].
 
 mod adapters;
+mod arena;
 mod buffer;
 mod destinations;
 mod endpoint;
@@ -162,7 +163,7 @@ async fn run(arguments: Arguments, manifest: Manifest) -> Result<()> {
 
     let (stop, stopping) = watch::channel(false);
     tokio::select! {
-        () = Pipeline::new(&adapters, mapping, &status, stopping).run() => {}
+        () = Pipeline::new(&adapters, &status, stopping).run(mapping) => {}
         () = async {
             signalled.await;
             stop.send_replace(true);

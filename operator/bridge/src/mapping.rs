@@ -1,5 +1,7 @@
 //! Gives each message its ID, and its subject, key and headers at the sink.
 
+use std::sync::Arc;
+
 use bridge_spec::template::{SAME_SUBJECT, Template};
 use bridge_spec::{BridgeId, HeaderRules, NatsSink, Pipeline};
 use bytes::Bytes;
@@ -43,18 +45,43 @@ impl SubjectRule {
     }
 }
 
+/// A topic, channel or routing key.
+enum Name {
+    Fixed(Arc<str>),
+    Rendered(Template),
+}
+
+impl Name {
+    fn parse(text: &str) -> Result<Name, String> {
+        let template = Template::parse(text)?;
+        Ok(match template.constant() {
+            Some(name) => Name::Fixed(name.into()),
+            None => Name::Rendered(template),
+        })
+    }
+
+    fn of(&self, message: &Message) -> Result<Arc<str>, String> {
+        match self {
+            Name::Fixed(name) => Ok(name.clone()),
+            Name::Rendered(template) => str::from_utf8(&template.render(message)?)
+                .map(Arc::from)
+                .map_err(|_| "the name at the sink is not UTF-8".to_owned()),
+        }
+    }
+}
+
 enum Target {
     Nats(SubjectRule),
     Kafka {
-        topic: Template,
+        topic: Name,
         key: Option<Template>,
     },
     /// A system without keys and tombstones.
-    Plain(Option<Template>),
+    Plain(Name),
 }
 
 pub struct Mapping {
-    bridge: String,
+    bridge: Arc<str>,
     target: Target,
     rules: HeaderRules,
     set: Vec<(Bytes, Template)>,
@@ -66,8 +93,6 @@ pub struct Mapping {
 impl Mapping {
     pub fn new(id: &BridgeId, spec: &Pipeline) -> Result<Mapping, String> {
         let sink = &spec.sink;
-        let or_subject =
-            |text: &Option<String>| Template::parse(text.as_deref().unwrap_or(SAME_SUBJECT));
         let target = if let Some(nats) = sink
             .stream
             .as_ref()
@@ -77,13 +102,16 @@ impl Mapping {
             Target::Nats(SubjectRule::new(nats)?)
         } else if let Some(kafka) = &sink.kafka {
             Target::Kafka {
-                topic: Template::parse(&kafka.topic)?,
+                topic: Name::parse(&kafka.topic)?,
                 key: kafka.key.as_deref().map(Template::parse).transpose()?,
             }
         } else {
             let channel = sink.redis_pub_sub.as_ref().map(|it| &it.channel);
             let routing_key = sink.rabbitmq.as_ref().map(|it| &it.routing_key);
-            Target::Plain(channel.or(routing_key).map(or_subject).transpose()?)
+            let name = channel
+                .or(routing_key)
+                .map(|text| text.as_deref().unwrap_or(SAME_SUBJECT));
+            Target::Plain(Name::parse(name.unwrap_or_default())?)
         };
         Mapping::with_target(id, spec, target)
     }
@@ -104,7 +132,7 @@ impl Mapping {
             .iter()
             .map(|(name, value)| Ok((copy(name), Template::parse(value)?)));
         Ok(Mapping {
-            bridge: id.to_string(),
+            bridge: id.to_string().into(),
             target,
             set: set.collect::<Result<_, String>>()?,
             rules,
@@ -115,13 +143,12 @@ impl Mapping {
 
     pub fn apply(&mut self, message: &mut Message) {
         self.next += 1;
-        message.id = match &message.position {
-            Some(position) => position.id(&self.bridge),
-            None if message.id.is_empty() => {
-                format!("{}:{}-{}", self.bridge, self.instance, self.next)
-            }
-            None => format!("{}:key={}", self.bridge, message.id),
-        };
+        message.bridge = self.bridge.clone();
+        if !message.local_id.is_empty() {
+            message.local_id.insert_str(0, "key=");
+        } else if message.position.is_none() {
+            message.local_id = format!("{}-{}", self.instance, self.next);
+        }
         match self.outgoing(message) {
             Ok(outgoing) => message.outgoing = outgoing,
             Err(detail) if message.is_pending() => message.refuse(Cause::Unmappable, detail),
@@ -130,11 +157,12 @@ impl Mapping {
     }
 
     pub fn outgoing(&self, message: &Message) -> Result<Outgoing, String> {
-        let text = |template: &Template| {
-            String::from_utf8(template.render(message)?)
-                .map_err(|_| "the name at the sink is not UTF-8".to_owned())
+        let added = if matches!(self.target, Target::Nats(_)) {
+            0
+        } else {
+            ADDED_HEADERS.len()
         };
-        let mut headers = Vec::with_capacity(message.headers.len() + ADDED_HEADERS.len());
+        let mut headers = Vec::with_capacity(message.headers.len() + added);
         headers.extend_from_slice(&message.headers);
         let mut outgoing = Outgoing {
             key: message.key.clone(),
@@ -142,10 +170,10 @@ impl Mapping {
             ..Outgoing::default()
         };
         match &self.target {
-            Target::Nats(rule) => outgoing.target = rule.subject(message)?,
+            Target::Nats(rule) => outgoing.target = rule.subject(message)?.into(),
             Target::Kafka { topic, key } => {
                 add_provenance(&mut outgoing.headers, message);
-                outgoing.target = text(topic)?;
+                outgoing.target = topic.of(message)?;
                 outgoing.key = Some(match key {
                     Some(key) => key.render(message)?.into(),
                     None => message.key.as_ref().unwrap_or(&message.subject).clone(),
@@ -153,7 +181,7 @@ impl Mapping {
             }
             Target::Plain(name) => {
                 add_provenance(&mut outgoing.headers, message);
-                outgoing.target = name.as_ref().map(text).transpose()?.unwrap_or_default();
+                outgoing.target = name.of(message)?;
                 outgoing
                     .headers
                     .extend(message.key.clone().map(|key| header(KEY_HEADER, key)));
@@ -224,7 +252,10 @@ fn add_provenance(headers: &mut Headers, message: &Message) {
     headers.push(header(subject, message.subject.clone()));
     if let Some(position) = &message.position {
         headers.push(header(stream, copy(&*position.log)));
-        headers.push(header(sequence, position.offset.to_string()));
+        headers.push(header(
+            sequence,
+            copy(itoa::Buffer::new().format(position.offset)),
+        ));
     }
 }
 
@@ -234,6 +265,7 @@ mod tests {
 
     use super::*;
     use crate::message::State;
+    use crate::position::Position;
 
     fn mapped(spec: serde_json::Value, mut message: Message) -> Message {
         let spec = serde_json::from_value(spec).unwrap();
@@ -262,7 +294,7 @@ mod tests {
             ..Message::default()
         };
         let outgoing = mapped(spec, message).outgoing;
-        assert_eq!(outgoing.target, "t.orders");
+        assert_eq!(&*outgoing.target, "t.orders");
         assert_eq!(outgoing.key.unwrap(), "orders.new");
         assert_eq!(
             outgoing.headers,
@@ -274,6 +306,32 @@ mod tests {
         );
     }
 
+    /// Streams and webhook receivers remember them.
+    #[test]
+    fn ids_keep_their_format() {
+        let spec = json!({"source": {}, "sink": {"nats": {"subject": "s"}}});
+        let id = |local_id: &str, position| {
+            let local_id = local_id.to_owned();
+            mapped(
+                spec.clone(),
+                Message {
+                    local_id,
+                    position,
+                    ..Message::default()
+                },
+            )
+            .id()
+        };
+        let position = Position {
+            log: "log".into(),
+            offset: 4,
+            time: -5,
+        };
+        assert_eq!(id("", Some(position)), "a_b:log:4:-5");
+        assert_eq!(id("order-1", None), "a_b:key=order-1");
+        assert_ne!(id("", None), id("", None));
+    }
+
     #[test]
     fn any_key_is_a_valid_key_in_a_bucket() {
         let spec = json!({"source": {}, "sink": {"nats": {"subject": "$KV.prices.{key}"}}});
@@ -282,7 +340,7 @@ mod tests {
             ..Message::default()
         };
         assert_eq!(
-            mapped(spec, message).outgoing.target,
+            &*mapped(spec, message).outgoing.target,
             "$KV.prices.user=3A1=20a=2Eb=3D=C3=A9"
         );
     }

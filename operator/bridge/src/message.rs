@@ -1,11 +1,13 @@
 //! A message on its way from a source to a sink.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bridge_spec::template::Values;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
+pub use crate::arena::copy;
 use crate::position::Position;
 
 /// Names and values as the source has them: any bytes, in order, with repeats.
@@ -28,10 +30,11 @@ pub struct Message {
     /// `None` is a tombstone.
     pub payload: Option<Bytes>,
     pub position: Option<Position>,
-    /// Where a person finds the message at the source.
-    pub origin: Option<String>,
-    /// The same on every attempt and, if the message has a position, in every instance.
-    pub id: String,
+    /// Writes [`Message::origin`] in the source's notation.
+    pub notation: Option<fn(&Message, &Position) -> String>,
+    /// The two parts of [`Message::id`]. A position takes the place of the second.
+    pub bridge: Arc<str>,
+    pub local_id: String,
     pub outgoing: Outgoing,
     pub state: State,
     /// A caller that waits for the final state. Its message is never dead-lettered.
@@ -42,7 +45,7 @@ pub struct Message {
 #[derive(Debug, Default)]
 pub struct Outgoing {
     /// The subject, topic, channel or routing key.
-    pub target: String,
+    pub target: Arc<str>,
     pub key: Option<Bytes>,
     pub headers: Headers,
 }
@@ -112,10 +115,32 @@ impl Message {
         self.subject.len() + optional(&self.key) + optional(&self.payload) + size_of(&self.headers)
     }
 
+    /// The same on every attempt and, if the message has a position, in every instance.
+    pub fn id(&self) -> String {
+        match &self.position {
+            Some(position) => position.id(&self.bridge),
+            None => [&*self.bridge, &self.local_id].join(":"),
+        }
+    }
+
+    pub fn log(&self) -> Option<&Arc<str>> {
+        self.position.as_ref().map(|position| &position.log)
+    }
+
+    /// Where a person finds the message at the source.
+    pub fn origin(&self) -> Option<String> {
+        Some(self.notation?(self, self.position.as_ref()?))
+    }
+
+    /// The size, and what each header takes in memory beside its text. Batches and buffers are limited by this.
+    pub fn weight(&self) -> usize {
+        self.size() + self.headers.len() * std::mem::size_of::<(Bytes, Bytes)>()
+    }
+
     /// Names the message in errors and dead letters.
     pub fn describe(&self) -> String {
         let subject = || String::from_utf8_lossy(&self.subject).into_owned();
-        self.origin.clone().unwrap_or_else(subject)
+        self.origin().unwrap_or_else(subject)
     }
 }
 
@@ -147,10 +172,6 @@ pub fn has_prefix(name: &[u8], prefixes: &[&str]) -> bool {
         name.get(..prefix.len())
             .is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
     })
-}
-
-pub fn copy(bytes: impl AsRef<[u8]>) -> Bytes {
-    Bytes::copy_from_slice(bytes.as_ref())
 }
 
 impl Values for Message {

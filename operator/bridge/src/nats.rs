@@ -1,6 +1,7 @@
 //! The NATS side of a bridge. It uses core NATS and the JetStream API as any client does.
 
 mod api;
+mod chain;
 mod checkpoint;
 mod connection;
 mod core;

@@ -1,5 +1,6 @@
 //! Moves batches from a source to a sink: ordering, deduplication, dead letters and retries.
 
+mod intake;
 #[cfg(test)]
 mod tests;
 
@@ -10,6 +11,7 @@ use bridge_spec::Phase;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use self::intake::Intake;
 use crate::endpoint::{Endpoints, RetryAfter, Sink, Source};
 use crate::mapping::Mapping;
 use crate::message::{Cause, Message, State, pending};
@@ -30,18 +32,16 @@ fn blame(reason: Reason) -> impl Fn(anyhow::Error) -> Fault {
 
 pub struct Pipeline<'a> {
     endpoints: &'a dyn Endpoints,
-    mapping: Mapping,
     status: &'a Status,
     stop: watch::Receiver<bool>,
     backoff: Duration,
 }
 
-/// An open source, the batch in hand and, unless it has just failed, an open sink.
+/// The batch in hand and, unless it has just failed, an open sink.
 ///
 /// A failed sink leaves the source open. Returning the batch would lose it at a pub/sub source, and count against the
 /// delivery limit of a queue.
 struct Session {
-    source: Box<dyn Source>,
     sink: Option<Box<dyn Sink>>,
     /// What the sink held when it failed.
     delivered: Positions,
@@ -58,14 +58,12 @@ struct Session {
 impl<'a> Pipeline<'a> {
     pub fn new(
         endpoints: &'a dyn Endpoints,
-        mapping: Mapping,
         status: &'a Status,
         stop: watch::Receiver<bool>,
     ) -> Pipeline<'a> {
         let backoff = MIN_BACKOFF;
         Pipeline {
             endpoints,
-            mapping,
             status,
             stop,
             backoff,
@@ -73,12 +71,12 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Returns after a stop, once what the sink has confirmed is acknowledged.
-    pub async fn run(mut self) {
+    pub async fn run(mut self, mut mapping: Mapping) {
         let endpoints = self.endpoints;
         while !self.is_stopping() {
             let result = match endpoints.acquire().await {
                 Ok(true) => tokio::select! {
-                    result = self.session() => result,
+                    result = self.session(&mut mapping) => result,
                     () = endpoints.hold() => Ok(()),
                 },
                 Ok(false) => {
@@ -95,7 +93,7 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    async fn session(&mut self) -> Result<(), Fault> {
+    async fn session(&mut self, mapping: &mut Mapping) -> Result<(), Fault> {
         let source_fault = blame(Reason::SourceUnavailable);
         let sink = self
             .endpoints
@@ -111,8 +109,8 @@ impl<'a> Pipeline<'a> {
             Some(_) => None,
             None => self.endpoints.progress().await,
         };
+        let mut intake = Intake::new(source);
         let mut session = Session {
-            source,
             progress,
             sink: Some(sink),
             delivered: Positions::default(),
@@ -126,7 +124,7 @@ impl<'a> Pipeline<'a> {
             let probing = Instant::now() >= session.next_probe;
             if probing {
                 self.status
-                    .set_lag(session.source.probe().await.map_err(&source_fault)?);
+                    .set_lag(intake.source.probe().await.map_err(&source_fault)?);
                 session.next_probe = Instant::now() + PROBE_INTERVAL;
             }
             if Instant::now() < retry_at {
@@ -136,19 +134,21 @@ impl<'a> Pipeline<'a> {
             }
             let started = Instant::now();
             if session.acknowledged == session.batch.len() {
-                session.batch.clear();
                 session.acknowledged = 0;
-                session.batch = session.source.receive().await.map_err(&source_fault)?;
-                session
-                    .batch
-                    .iter_mut()
-                    .for_each(|message| self.mapping.apply(message));
+                intake
+                    .receive(&mut session.batch, mapping)
+                    .await
+                    .map_err(&source_fault)?;
             }
             let received = started.elapsed();
-            let result = self.deliver(&mut session, probing).await;
+            let result = tokio::select! {
+                biased;
+                result = self.deliver(&mut session, probing) => result,
+                never = intake.read_ahead(mapping) => match never {},
+            };
             let delivered = started.elapsed();
             let progressed = self
-                .acknowledge(&mut session)
+                .acknowledge(&mut session, &mut *intake.source)
                 .await
                 .map_err(&source_fault)?;
             tracing::debug!(?received, ?delivered, acknowledged = ?started.elapsed(), "{} of {} messages", session.acknowledged, session.batch.len());
@@ -246,7 +246,11 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Acknowledges the settled messages at the start of the batch. Returns whether there were any.
-    async fn acknowledge(&self, session: &mut Session) -> anyhow::Result<bool> {
+    async fn acknowledge(
+        &self,
+        session: &mut Session,
+        source: &mut dyn Source,
+    ) -> anyhow::Result<bool> {
         let rest = &mut session.batch[session.acknowledged..];
         let is_settled = |message: &&Message| match message.state {
             State::Pending => false,
@@ -262,7 +266,7 @@ impl<'a> Pipeline<'a> {
                 }
                 self.endpoints.record_progress(progress).await;
             }
-            session.source.acknowledge(&mut rest[..count]).await?;
+            source.acknowledge(&mut rest[..count]).await?;
             session.acknowledged += count;
         }
         Ok(count > 0)

@@ -40,12 +40,16 @@ impl Positions {
 
     /// Records the next message of a log. Returns false if it was covered.
     pub fn advance(&mut self, position: &Position) -> bool {
-        if self.covers(position) {
-            return false;
+        let entry = self.0.get_mut(&position.log);
+        let Some((offset, time)) = entry else {
+            self.include(position);
+            return true;
+        };
+        let is_new = position.offset > *offset || position.time > *time;
+        if is_new {
+            (*offset, *time) = (position.offset, position.time.max(*time));
         }
-        let entry = self.0.entry(position.log.clone()).or_default();
-        *entry = (position.offset, entry.1.max(position.time));
-        true
+        is_new
     }
 
     /// Records a message that was found in the sink, in any order.
@@ -79,7 +83,14 @@ impl FromIterator<Position> for Positions {
 impl Position {
     /// The message ID of a bridge for the message at this position.
     pub fn id(&self, bridge: &str) -> String {
-        format!("{bridge}:{}:{}:{}", self.log, self.offset, self.time)
+        let (mut offset, mut time) = (itoa::Buffer::new(), itoa::Buffer::new());
+        [
+            bridge,
+            &self.log,
+            offset.format(self.offset),
+            time.format(self.time),
+        ]
+        .join(":")
     }
 
     /// Reads [`Position::id`].

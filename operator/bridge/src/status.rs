@@ -84,17 +84,13 @@ impl Status {
                 _ => {}
             }
         }
-        let log = |message: &Message| {
-            message
-                .position
-                .as_ref()
-                .map(|position| position.log.clone())
-        };
-        for run in settled.chunk_by(|a, b| log(a) == log(b)) {
+        for run in settled.chunk_by(|a, b| a.log() == b.log()) {
             if let Some(last) = run.last()
-                && let Some(log) = log(last)
+                && let Some(log) = last.log()
             {
-                counts.origins.insert(log, one_line(&last.describe()));
+                counts
+                    .origins
+                    .insert(log.clone(), one_line(&last.describe()));
             }
         }
     }

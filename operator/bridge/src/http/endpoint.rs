@@ -247,7 +247,7 @@ impl Inner {
             headers,
             // A copy, because a queued slice would keep the connection's read buffer.
             payload: Some(copy(payload)),
-            id: nats::headers::encode_value(id).into_owned(),
+            local_id: nats::headers::encode_value(id).into_owned(),
             ..Message::default()
         };
         Ok((message, permit))
@@ -297,7 +297,7 @@ async fn request(Shared(inner): Shared<Arc<Inner>>, request: Request) -> Result<
         .timeout(Some(*limit));
     let reply = connection
         .client
-        .send_request(message.outgoing.target, request)
+        .send_request(message.outgoing.target.to_string(), request)
         .await
         .map_err(|error| {
             let status = match error.kind() {

@@ -101,7 +101,7 @@ impl Webhook {
         };
         // A dot would be ambiguous in the signed text.
         let (id, body) = (
-            encode_name(message.id.replace(':', "-").as_bytes()).replace('.', "_"),
+            encode_name(message.id().replace(':', "-").as_bytes()).replace('.', "_"),
             message.body(),
         );
         let timestamp = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();

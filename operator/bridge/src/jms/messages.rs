@@ -167,7 +167,7 @@ pub fn write(
         delivery_annotations: None,
         message_annotations: Some(MessageAnnotations(annotations)),
         properties: Some(Properties {
-            message_id: Some(MessageId::String(format!("ID:{}", message.id))),
+            message_id: Some(MessageId::String(format!("ID:{}", message.id()))),
             correlation_id: find_header(headers, CORRELATION_ID)
                 .map(|id| MessageId::String(encode_value(id).into_owned())),
             content_type: content_type.map(|value| value.into_owned().into()),

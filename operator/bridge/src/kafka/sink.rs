@@ -1,13 +1,13 @@
 //! Writes records. From a stream, each window is a transaction that also commits its position, as the offset of a
 //! consumer group without members. A new producer fences the one before it.
 
+use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use async_trait::async_trait;
 use bridge_spec::Compression;
 use bridge_spec::template::Template;
-use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
@@ -16,7 +16,7 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use super::{Blocking, Clients, Cluster, Events};
 use crate::endpoint::{BATCH_MESSAGES, CONFIRM_TIMEOUT, PEER_TIMEOUT, Sink};
-use crate::message::{Cause, Headers, Message, pending};
+use crate::message::{Cause, Message, pending};
 use crate::position::{Position, Positions};
 
 const MAX_TOPIC_NAME: usize = 249;
@@ -42,12 +42,8 @@ struct Writer {
     cluster: Cluster,
 }
 
-struct Record {
-    topic: String,
-    key: Option<Bytes>,
-    headers: Headers,
-    payload: Option<Bytes>,
-}
+/// Records that were not written, by their index in the window.
+type Failed = Vec<(usize, KafkaError)>;
 
 impl Clients for Writer {
     fn explain(&self, error: anyhow::Error) -> anyhow::Error {
@@ -79,7 +75,8 @@ impl KafkaSink {
             // The Java client's, so that both put a key in the same partition.
             .set("partitioner", "murmur2_random")
             .set("compression.type", compression)
-            .set("linger.ms", "2")
+            // librdkafka spins while a partition has one record batch in flight and the next has lingered long enough.
+            .set("linger.ms", "10")
             .set("retry.backoff.ms", "10")
             .set("message.max.bytes", MAX_RECORD_BYTES)
             .set("message.timeout.ms", "15000")
@@ -115,6 +112,27 @@ impl KafkaSink {
             window: BATCH_MESSAGES,
             had_gap: false,
         })
+    }
+
+    async fn write(
+        &self,
+        messages: &[&mut Message],
+        commit: Option<(String, Position)>,
+    ) -> Result<Failed> {
+        if self.positions.is_some() {
+            self.writer
+                .run(|writer| Ok(writer.producer.begin_transaction()?))
+                .await?;
+        }
+        let (writer, count) = (self.writer.get()?, messages.len());
+        let failed = messages
+            .iter()
+            .enumerate()
+            .filter_map(|(index, message)| Some((index, writer.enqueue(index, message).err()?)))
+            .collect();
+        self.writer
+            .run(move |writer| writer.finish(count, failed, commit))
+            .await
     }
 
     /// Whether sending the record again cannot help. A missing topic can, unless the message chose it.
@@ -165,16 +183,32 @@ impl Writer {
             .max_by_key(|(_, position)| (position.time, position.offset)))
     }
 
-    /// Returns the records that failed. If there are any, the transaction is aborted.
-    fn write(
-        &self,
-        records: &[Record],
-        commit: Option<(String, Position)>,
-    ) -> Result<Vec<(usize, KafkaError)>> {
-        if self.group.is_some() {
-            self.producer.begin_transaction()?;
+    /// Copies a message into the producer's queue. It does not block.
+    fn enqueue(&self, index: usize, message: &Message) -> Result<(), KafkaError> {
+        let outgoing = &message.outgoing;
+        let mut headers = OwnedHeaders::new_with_capacity(outgoing.headers.len());
+        for (name, value) in &outgoing.headers {
+            headers = headers.insert(Header {
+                key: &str::from_utf8(name)
+                    .map_or_else(|_| String::from_utf8_lossy(name), Cow::from),
+                value: Some(&value[..]),
+            });
         }
-        let mut failed = self.produce(records)?;
+        let mut record = BaseRecord::<[u8], [u8], usize>::with_opaque_to(&outgoing.target, index)
+            .headers(headers);
+        record.key = outgoing.key.as_deref();
+        record.payload = message.payload.as_deref();
+        self.producer.send(record).map_err(|(error, _)| error)
+    }
+
+    /// Waits for the `count` records of a window and adds those that failed. If there are any, the transaction is aborted.
+    fn finish(
+        &self,
+        count: usize,
+        mut failed: Failed,
+        commit: Option<(String, Position)>,
+    ) -> Result<Failed> {
+        failed.extend(self.flush()?);
         let (Some(group), Some((anchor, position))) = (&self.group, commit) else {
             return Ok(failed);
         };
@@ -200,7 +234,7 @@ impl Writer {
         };
         if let Err(KafkaError::Transaction(cause)) = sent
             && failed.iter().all(|(_, error)| is_purged(error))
-            && (records.len() == 1 || !is_unknown_topic(cause.code()))
+            && (count == 1 || !is_unknown_topic(cause.code()))
         {
             failed
                 .iter_mut()
@@ -211,28 +245,7 @@ impl Writer {
         Ok(failed)
     }
 
-    fn produce(&self, records: &[Record]) -> Result<Vec<(usize, KafkaError)>> {
-        let mut failed = Vec::new();
-        for (index, record) in records.iter().enumerate() {
-            let mut headers = OwnedHeaders::new_with_capacity(record.headers.len());
-            for (name, value) in &record.headers {
-                headers = headers.insert(Header {
-                    key: &String::from_utf8_lossy(name),
-                    value: Some(&value[..]),
-                });
-            }
-            let mut outgoing =
-                BaseRecord::<[u8], [u8], usize>::with_opaque_to(&record.topic, index)
-                    .headers(headers);
-            outgoing.key = record.key.as_deref();
-            outgoing.payload = record.payload.as_deref();
-            failed.extend(
-                self.producer
-                    .send(outgoing)
-                    .err()
-                    .map(|(error, _)| (index, error)),
-            );
-        }
+    fn flush(&self) -> Result<Failed> {
         let deadline = Instant::now() + CONFIRM_TIMEOUT;
         while self.producer.in_flight_count() > 0 {
             ensure!(
@@ -242,8 +255,7 @@ impl Writer {
             );
             self.producer.poll(REPORT_POLL);
         }
-        failed.extend(self.producer.context().take_failed());
-        Ok(failed)
+        Ok(self.producer.context().take_failed())
     }
 }
 
@@ -281,17 +293,18 @@ impl Sink for KafkaSink {
                 .is_some_and(|held| !held.covers(last))
         });
         let mut sending: Vec<&mut Message> = pending(messages).collect();
-        for message in sending
-            .iter_mut()
-            .filter(|message| !is_topic_name(&message.outgoing.target))
-        {
-            let detail = format!("{:?} is not a topic name", message.outgoing.target);
-            message.refuse(Cause::Unmappable, detail);
+        for run in sending.chunk_by_mut(|a, b| a.outgoing.target == b.outgoing.target) {
+            let topic = &run[0].outgoing.target;
+            if !is_topic_name(topic) {
+                let detail = format!("{topic:?} is not a topic name");
+                run.iter_mut()
+                    .for_each(|message| message.refuse(Cause::Unmappable, &detail));
+            }
         }
         let anchor = self.anchor.clone().or_else(|| {
             sending
                 .first()
-                .map(|message| message.outgoing.target.clone())
+                .map(|message| message.outgoing.target.to_string())
         });
         let commit = anchor.zip(last);
         if sending.iter().any(|message| !message.is_pending())
@@ -299,18 +312,7 @@ impl Sink for KafkaSink {
         {
             return Ok(());
         }
-        let record = |message: &&mut Message| Record {
-            topic: message.outgoing.target.clone(),
-            key: message.outgoing.key.clone(),
-            headers: message.outgoing.headers.clone(),
-            payload: message.payload.clone(),
-        };
-        let (records, committing): (Vec<Record>, _) =
-            (sending.iter().map(record).collect(), commit.clone());
-        let failed = self
-            .writer
-            .run(move |writer| writer.write(&records, committing))
-            .await?;
+        let failed = self.write(&sending, commit.clone()).await?;
 
         let had_gap = std::mem::take(&mut self.had_gap);
         if failed.is_empty() || self.positions.is_none() {

@@ -13,6 +13,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bridge_spec::{BridgeId, Start, StartPosition};
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{BoxFuture, ready};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Headers};
@@ -26,12 +28,18 @@ use crate::position::Position;
 /// Fetched records that wait in librdkafka, and the size of one more fetch.
 const QUEUED_KIB: &str = "8192";
 const FETCH_BYTES: &str = "4194304";
+/// One window of a stream. The next poll runs beside it.
+const POLL_RECORDS: usize = 4096;
 /// Enough events to reach the errors behind a call that failed.
 const MAX_DRAINED_EVENTS: usize = 64;
 
 pub struct KafkaSource {
     reader: Blocking<Reader>,
     unacknowledged: usize,
+    /// Whether the last batch was full. Without a backlog, reading ahead would only split batches.
+    has_backlog: bool,
+    /// A poll whose records, or whose error, the pipeline has yet to get.
+    polling: Option<BoxFuture<'static, Result<Batch>>>,
 }
 
 struct Reader {
@@ -94,7 +102,22 @@ impl KafkaSource {
         Ok(KafkaSource {
             reader,
             unacknowledged: 0,
+            has_backlog: false,
+            polling: None,
         })
+    }
+
+    /// After a cancellation, the next call continues the same poll.
+    async fn poll(&mut self) -> Result<Batch> {
+        let polling = self.polling.get_or_insert_with(|| {
+            let reader = self.reader.clone();
+            async move { reader.run(Reader::poll).await }.boxed()
+        });
+        let result = polling.await;
+        self.polling = None;
+        self.has_backlog = result.as_ref().is_ok_and(is_full);
+        self.unacknowledged += result.as_ref().map_or(0, |batch| batch.messages.len());
+        result
     }
 }
 
@@ -173,10 +196,10 @@ impl Reader {
         Ok(offsets(&found))
     }
 
-    fn poll(&self) -> Result<Vec<Message>> {
+    fn poll(&self) -> Result<Batch> {
         let mut batch = Batch::default();
         let mut log: Option<(String, i32, Arc<str>)> = None;
-        while !batch.is_full() {
+        while !is_full(&batch) {
             let record = match self.consumer.poll(if batch.is_empty() {
                 POLL
             } else {
@@ -204,14 +227,9 @@ impl Reader {
             });
             batch.push(message(&record, name.clone()));
         }
-        batch.messages.sort_by_cached_key(|message| {
-            message
-                .position
-                .as_ref()
-                .map(|position| position.log.clone())
-        });
+        batch.messages.sort_by(|a, b| a.log().cmp(&b.log()));
         self.verify(&offsets_of(batch.messages.iter().rev(), 0)?)?;
-        Ok(batch.messages)
+        Ok(batch)
     }
 
     /// Fails if one of the partitions was deleted and recreated, since librdkafka would go on at its old offset. Kafka
@@ -276,6 +294,10 @@ impl Reader {
     }
 }
 
+fn is_full(batch: &Batch) -> bool {
+    batch.is_full() || batch.messages.len() >= POLL_RECORDS
+}
+
 type Offsets = BTreeMap<(String, i32), i64>;
 
 /// The partitions that have a real offset.
@@ -320,12 +342,10 @@ fn message(record: &BorrowedMessage<'_>, log: Arc<str>) -> Message {
         key: record.key().map(copy),
         partition: Some(record.partition()),
         payload: record.payload().map(copy),
-        origin: Some(format!(
-            "{}/{}:{}",
-            record.topic(),
-            record.partition(),
-            record.offset()
-        )),
+        notation: Some(|_, at| {
+            let partition = at.log.rsplit_once('@').unwrap_or_default().0;
+            format!("{partition}:{}", at.offset)
+        }),
         position: Some(Position {
             log,
             offset: record.offset().unsigned_abs().into(),
@@ -336,6 +356,7 @@ fn message(record: &BorrowedMessage<'_>, log: Arc<str>) -> Message {
     let Some(headers) = record.headers() else {
         return message;
     };
+    message.headers.reserve_exact(headers.count());
     for index in 0..headers.count() {
         // rdkafka panics at a name that is not UTF-8.
         match catch_unwind(AssertUnwindSafe(|| headers.get(index))) {
@@ -351,9 +372,17 @@ fn message(record: &BorrowedMessage<'_>, log: Arc<str>) -> Message {
 #[async_trait]
 impl Source for KafkaSource {
     async fn receive(&mut self) -> Result<Vec<Message>> {
-        let batch = self.reader.run(Reader::poll).await?;
-        self.unacknowledged += batch.len();
-        Ok(batch)
+        Ok(self.poll().await?.messages)
+    }
+
+    async fn read_ahead(&mut self, next: &mut Batch) -> bool {
+        if self.has_backlog && next.is_empty() {
+            match self.poll().await {
+                Ok(batch) => *next = batch,
+                Err(error) => self.polling = Some(ready(Err(error)).boxed()),
+            }
+        }
+        false
     }
 
     async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
@@ -363,7 +392,7 @@ impl Source for KafkaSource {
     }
 
     async fn probe(&mut self) -> Result<Option<u64>> {
-        let idle = self.unacknowledged == 0;
+        let idle = self.unacknowledged == 0 && self.polling.is_none();
         self.reader
             .run(move |reader| reader.lag(idle))
             .await

@@ -83,7 +83,7 @@ impl Sink for CoreSink {
                     break;
                 }
                 client
-                    .publish_with_headers(message.outgoing.target.clone(), headers, body)
+                    .publish_with_headers(message.outgoing.target.to_string(), headers, body)
                     .await?;
                 message.confirm();
             }

@@ -112,7 +112,7 @@ fn letters(
     message: &Message,
     limit: usize,
 ) -> Result<Vec<(HeaderMap, Bytes)>> {
-    let overhead = headers::wire_size(&cause) + message.id.len() + RESERVED_BYTES;
+    let overhead = headers::wire_size(&cause) + message.id().len() + RESERVED_BYTES;
     ensure!(
         overhead < limit,
         "its message size limit of {limit} bytes is too small"
@@ -140,7 +140,7 @@ fn letters(
         let mut headers = original.clone();
         let part = format!("{}/{count}", index + 1);
         // Not the message's own ID, which would count as delivered if the sink is the same stream.
-        headers.insert(MESSAGE_ID, format!("dead:{}:{part}", message.id));
+        headers.insert(MESSAGE_ID, format!("dead:{}:{part}", message.id()));
         if count > 1 {
             headers.insert("Weir-Dead-Letter-Part", part);
         }

@@ -82,7 +82,7 @@ pub fn encode(headers: &Headers, reserved: &[&str], escape: &str) -> HeaderMap {
             ""
         };
         map.append(
-            format!("{escape}{}", encode_name(name)),
+            [escape, &encode_name(name)].concat(),
             encode_value(value).into_owned(),
         );
     }
@@ -109,7 +109,7 @@ pub fn add_key_and_tombstone(map: &mut HeaderMap, message: &Message) {
 pub fn outgoing(message: &Message) -> HeaderMap {
     let mut map = encode_foreign(&message.outgoing.headers);
     add_key_and_tombstone(&mut map, message);
-    if let Some(origin) = &message.origin {
+    if let Some(origin) = message.origin() {
         map.insert(
             const { HeaderName::from_static(ORIGIN_HEADER) },
             encode_value(origin.as_bytes()).into_owned(),
@@ -134,10 +134,13 @@ pub fn wire_size(map: &HeaderMap) -> usize {
 
 /// Sorted by name, because the client does not keep the order.
 pub fn from_map(map: Option<&HeaderMap>) -> Headers {
-    let entries = map.into_iter().flat_map(HeaderMap::iter);
-    let mut headers: Headers = entries
-        .flat_map(|(name, values)| values.iter().map(move |value| (copy(name), copy(value))))
-        .collect();
+    let Some(map) = map else {
+        return Headers::new();
+    };
+    let mut headers = Headers::with_capacity(map.len());
+    for (name, values) in map.iter() {
+        headers.extend(values.iter().map(|value| (copy(name), copy(value))));
+    }
     headers.sort_by(|a, b| a.0.cmp(&b.0));
     headers
 }

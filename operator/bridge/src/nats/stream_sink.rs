@@ -13,6 +13,7 @@ use bridge_spec::BridgeId;
 use futures::{StreamExt, TryStreamExt};
 
 use super::api::{self, ApiError, PublishAck, StreamInfo, code};
+use super::chain::Chain;
 use super::checkpoint::{Checkpoint, InDoubt};
 use super::connection::{Connection, Nats};
 use super::headers;
@@ -168,81 +169,54 @@ impl StreamSink {
         }
     }
 
-    /// The headers of the leading messages that the stream can take. The first that it cannot take is refused.
-    fn prepare(&self, attempt: &mut [&mut Message], fenced: bool) -> Vec<HeaderMap> {
-        let limit = self.info.config.size_limit(&self.connection);
-        let mut prepared = Vec::with_capacity(attempt.len());
-        let mut previous = None;
-        for (message, expected) in attempt.iter_mut().zip(self.info.state.last_seq..) {
-            let id = message.id.clone();
-            let mut map = headers::outgoing(message);
-            map.insert(header::NATS_MESSAGE_ID, id.as_str());
-            match previous
-                .replace(id)
-                .filter(|_| self.ordered && !self.is_sequential())
-            {
-                Some(previous) => map.insert(header::NATS_EXPECTED_LAST_MESSAGE_ID, previous),
-                None => map.insert(header::NATS_EXPECTED_STREAM, self.stream.as_str()),
-            }
-            if fenced {
-                map.insert(header::NATS_EXPECTED_LAST_SEQUENCE, expected.to_string());
-            }
-            let size = headers::wire_size(&map) + message.body().len();
-            if size > limit {
-                message.refuse(
-                    Cause::TooLarge,
-                    format_args!("{size} bytes with headers; the limit is {limit}"),
-                );
-                break;
-            }
-            if !self.info.config.captures(&message.outgoing.target) {
-                let detail = format!(
-                    "stream {} does not capture {}",
-                    self.stream, message.outgoing.target
-                );
-                message.refuse(Cause::Refused, detail);
-                break;
-            }
-            prepared.push(map);
-        }
-        prepared
-    }
-
     /// Marks what the stream stores, and returns its first rejection. After an error the rest is in doubt.
+    ///
+    /// The attempt is truncated before a message that the stream cannot take.
     async fn publish(
         &mut self,
-        attempt: &mut [&mut Message],
-        prepared: Vec<HeaderMap>,
+        attempt: &mut Vec<&mut Message>,
+        mut chain: Chain,
     ) -> Result<Option<ApiError>> {
         let in_flight = if self.is_sequential() {
             1
         } else {
             attempt.len()
         };
-        let mut prepared = prepared.into_iter();
-        for together in attempt.chunks_mut(in_flight) {
-            if let Some(rejection) = self.exchange(together, &mut prepared).await? {
-                return Ok(Some(rejection));
+        let mut start = 0;
+        while start < attempt.len() {
+            let together = &mut attempt[start..][..in_flight];
+            let written = self.write(together, &mut chain).await?;
+            let rejection = self.collect(&mut together[..written]).await?;
+            start += written;
+            if written < in_flight {
+                attempt.truncate(start);
+            }
+            if rejection.is_some() {
+                return Ok(rejection);
             }
         }
         Ok(None)
     }
 
-    async fn exchange(
-        &mut self,
-        attempt: &mut [&mut Message],
-        prepared: impl Iterator<Item = HeaderMap>,
-    ) -> Result<Option<ApiError>> {
-        for (index, (message, headers)) in attempt.iter().zip(prepared).enumerate() {
-            let (subject, reply) = (
-                message.outgoing.target.clone(),
-                format!("{}.{index}", self.inbox),
-            );
+    /// Returns how many messages went out.
+    async fn write(&self, messages: &mut [&mut Message], chain: &mut Chain) -> Result<usize> {
+        for (index, message) in messages.iter_mut().enumerate() {
+            let Some(headers) = chain.link(message, &self.info.config) else {
+                return Ok(index);
+            };
+            let subject = message.outgoing.target.to_string();
+            let reply = [&self.inbox, itoa::Buffer::new().format(index)].join(".");
+            // This yields regularly, so the server works while the rest is prepared.
             self.connection
                 .client
                 .publish_with_reply_and_headers(subject, reply, headers, message.body())
                 .await?;
         }
+        Ok(messages.len())
+    }
+
+    /// Waits for the answer to each message.
+    async fn collect(&mut self, attempt: &mut [&mut Message]) -> Result<Option<ApiError>> {
         let mut rejections = Vec::new();
         for _ in 0..attempt.len() {
             let answer = tokio::time::timeout(api::TIMEOUT, self.acks.next())
@@ -295,33 +269,35 @@ impl StreamSink {
         let earlier = self.checkpoint.in_doubt.clone();
         if earlier.is_some() {
             // Within one log, a stored message proves its predecessors whichever attempt wrote it.
-            let log = |message: &&mut Message| {
-                message
-                    .position
-                    .as_ref()
-                    .map(|position| position.log.clone())
-            };
             attempt.truncate(
                 attempt
-                    .chunk_by(|a, b| log(a) == log(b))
+                    .chunk_by(|a, b| a.log() == b.log())
                     .next()
                     .map_or(0, <[_]>::len),
             );
         }
         let fenced = self.lease.is_some() && self.conflicts < MAX_CONFLICTS;
-        let prepared = self.prepare(&mut attempt, fenced);
-        attempt.truncate(prepared.len());
-        let Some(first) = attempt.first() else {
-            return Ok(());
-        };
         let base = self.info.state.last_seq;
         let end = base + attempt.len() as u64;
+        let chain = Chain::new(
+            &self.stream,
+            self.info.config.size_limit(&self.connection),
+            self.ordered && !self.is_sequential(),
+            fenced.then_some(base),
+        );
+        let Some(first) = attempt.first_mut() else {
+            return Ok(());
+        };
+        // The checkpoint needs a subject that the stream captures.
+        if chain.clone().link(first, &self.info.config).is_none() {
+            return Ok(());
+        }
         if let Some(lease) = &self.lease {
             let in_doubt = InDoubt {
                 stream_created: self.info.created,
                 base,
                 horizon: if fenced { end } else { end + UNFENCED_SLACK },
-                subject: first.outgoing.target.clone(),
+                subject: first.outgoing.target.to_string(),
                 runs: Vec::new(),
             };
             self.checkpoint.begin(
@@ -333,7 +309,7 @@ impl StreamSink {
             lease.save(self.checkpoint.clone()).await?;
         }
         let connection = self.connection.clone();
-        let rejection = connection.guard(self.publish(&mut attempt, prepared)).await;
+        let rejection = connection.guard(self.publish(&mut attempt, chain)).await;
         if rejection.is_ok() {
             self.checkpoint.in_doubt = earlier.map(|earlier| InDoubt {
                 runs: Vec::new(),
@@ -358,6 +334,7 @@ impl StreamSink {
         .clamp(MIN_WINDOW, MAX_WINDOW);
         match rejection {
             None if fenced && stored == attempt.len() => {
+                let end = base + stored as u64;
                 self.info.state.last_seq = end;
                 self.checkpoint.settle_through(end);
                 Ok(())

@@ -25,8 +25,10 @@ use crate::position::{Position, Positions};
 
 /// Redeliveries are only needed for acknowledgements that were lost.
 const ACK_WAIT_NANOSECONDS: u64 = 60_000_000_000;
-/// A batch in hand, one on its way, and one whose acknowledgements are.
+/// A batch in hand, the next one, and one whose acknowledgements are on their way.
 const MAX_ACK_PENDING: usize = 3 * BATCH_MESSAGES;
+/// The client holds a delivery in several times the memory of a message, so a batch arrives in parts.
+const PULL_MESSAGES: usize = BATCH_MESSAGES / 4;
 /// What a server counts for a message beside its headers and payload, at most.
 const ENVELOPE_BYTES: usize = 8192;
 
@@ -50,8 +52,6 @@ pub struct StreamSource {
     malformed: Option<Stored>,
     /// Reported after the messages that came before it.
     failure: Option<anyhow::Error>,
-    /// The length of the previous batch.
-    last_batch: usize,
     acks_all: bool,
     acknowledging: Option<JoinHandle<Result<()>>>,
 }
@@ -104,7 +104,6 @@ impl StreamSource {
             unacknowledged: VecDeque::new(),
             malformed: None,
             failure: None,
-            last_batch: 0,
             acknowledging: None,
             acks_all: config["ack_policy"] == "all",
         };
@@ -168,7 +167,7 @@ impl StreamSource {
 
     fn locate(&self, message: Message, sequence: u64, time: i64) -> Message {
         Message {
-            origin: Some(format!("{}:{sequence}", self.stream)),
+            notation: Some(|_, at| format!("{}:{}", at.log, at.offset)),
             position: Some(Position {
                 log: self.stream.clone(),
                 offset: sequence.into(),
@@ -180,19 +179,22 @@ impl StreamSource {
 
     async fn request(&mut self) -> Result<()> {
         let client = &self.connection.client;
-        self.pull = Pull {
+        let pull = Pull {
             number: self.pull.number + 1,
-            messages: BATCH_MESSAGES,
+            messages: PULL_MESSAGES,
             bytes: BATCH_BYTES.max(client.max_payload() + ENVELOPE_BYTES),
         };
-        let request = json!({"batch": self.pull.messages, "max_bytes": self.pull.bytes, "expires": POLL.as_nanos() as u64});
+        let request = json!({"batch": pull.messages, "max_bytes": pull.bytes, "expires": POLL.as_nanos() as u64});
         let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}", self.consumer);
-        let reply = format!("{}.{}", self.inbox, self.pull.number);
-        Ok(client
+        let reply = format!("{}.{}", self.inbox, pull.number);
+        client
             .publish_with_reply(subject, reply, request.to_string().into())
-            .await?)
+            .await?;
+        self.pull = pull;
+        Ok(())
     }
 
+    /// Waits for a delivery, and adds what has arrived. Cancelling it loses no message.
     async fn fill(&mut self, batch: &mut Batch) -> Result<()> {
         if self.pull.messages == 0 {
             self.request().await?;
@@ -200,12 +202,13 @@ impl StreamSource {
         let waiting = within(POLL + api::TIMEOUT, self.deliveries.next().map(anyhow::Ok));
         let first = self.connection.guard(waiting).await?;
         let mut next = Some(first.context("the connection to NATS was lost")?);
-        batch.messages.reserve(self.last_batch);
         while let Some(delivery) = next {
             self.take(delivery, batch).await?;
             if self.pull.messages == 0 {
-                // The next batch arrives while the sink works on this one.
                 return self.request().await;
+            }
+            if batch.is_full() {
+                break;
             }
             next = tokio::task::unconstrained(self.deliveries.next())
                 .now_or_never()
@@ -269,16 +272,14 @@ impl StreamSource {
 /// The stream sequence, consumer sequence and timestamp in the reply subject of a delivery.
 fn metadata(reply: &str) -> Option<[u64; 3]> {
     const SHORT_FORM_TOKENS: usize = 9;
-    let tokens = || reply.as_bytes().split(|byte| *byte == b'.');
-    let skipped = if tokens().count() == SHORT_FORM_TOKENS {
-        5
-    } else {
-        7
-    };
-    let mut numbers = tokens()
-        .skip(skipped)
-        .map(|token| str::from_utf8(token).ok()?.parse().ok());
-    Some([numbers.next()??, numbers.next()??, numbers.next()??])
+    let tokens = 1 + reply.bytes().filter(|byte| *byte == b'.').count();
+    let through_time = if tokens == SHORT_FORM_TOKENS { 8 } else { 10 };
+    let mut numbers = reply
+        .rsplit('.')
+        .skip(tokens.checked_sub(through_time)?)
+        .map(|token| token.parse().ok());
+    let (time, consumer_sequence) = (numbers.next()??, numbers.next()??);
+    Some([numbers.next()??, consumer_sequence, time])
 }
 
 /// Only policies that allow a reset to a later sequence.
@@ -358,11 +359,19 @@ impl Source for StreamSource {
         if self.failure.is_none() {
             self.failure = self.fill(&mut batch).await.err();
         }
-        self.last_batch = batch.messages.len();
         match self.failure.take_if(|_| batch.is_empty()) {
             Some(error) => Err(error.context(format!("stream {}", self.stream))),
             None => Ok(batch.messages),
         }
+    }
+
+    async fn read_ahead(&mut self, next: &mut Batch) -> bool {
+        // Without deliveries in hand, the sink is idle or has a malformed message, after which the consumer is reset.
+        if self.unacknowledged.is_empty() || self.failure.is_some() {
+            return false;
+        }
+        self.failure = self.fill(next).await.err();
+        true
     }
 
     async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
@@ -398,5 +407,22 @@ impl Source for StreamSource {
             .await;
         let info = info.with_context(|| format!("stream {}", self.stream))?;
         Ok(Some(info.num_pending + info.num_ack_pending))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_form_of_reply_subject_is_read() {
+        for reply in [
+            "$JS.ACK.S.C.1.20.3.400.5",
+            "$JS.ACK._.HASH.S.C.1.20.3.400.5",
+            "$JS.ACK.domain.HASH.S.C.1.20.3.400.5.random",
+        ] {
+            assert_eq!(metadata(reply), Some([20, 3, 400]), "{reply}");
+        }
+        assert_eq!(metadata("_INBOX.1.2.3"), None);
     }
 }

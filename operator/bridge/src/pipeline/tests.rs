@@ -5,12 +5,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use bridge_spec::BridgeId;
+use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::json;
 
 use super::*;
-use crate::endpoint::POLL;
+use crate::endpoint::{BATCH_BYTES, Batch, POLL};
 use crate::position::Position;
 
 const MESSAGES: u128 = 300;
@@ -19,6 +20,8 @@ struct World {
     random: StdRng,
     failure_rate: f64,
     has_dead_letters: bool,
+    reads_ahead: bool,
+    payload: Bytes,
     /// The sink refuses every message whose number is a multiple of this.
     refuses: Option<u128>,
     sink_is_down: bool,
@@ -26,6 +29,7 @@ struct World {
     /// The source's floor stays before this message, once.
     loses_acknowledgement_of: Option<u128>,
     progress: Positions,
+    read: u128,
     acknowledged: u128,
     sources_opened: u32,
     stored: Vec<u128>,
@@ -42,11 +46,14 @@ impl Shared {
             random: StdRng::seed_from_u64(seed),
             failure_rate,
             has_dead_letters: true,
+            reads_ahead: seed.is_multiple_of(2),
+            payload: Bytes::new(),
             refuses: Some(17),
             sink_is_down: false,
             sink_stores_positions: true,
             loses_acknowledgement_of: None,
             progress: Positions::default(),
+            read: 0,
             acknowledged: 0,
             sources_opened: 0,
             stored: Vec::new(),
@@ -77,7 +84,7 @@ impl Shared {
         let (_stop, stopping) = watch::channel(false);
         tokio::time::timeout(
             lifetime,
-            Pipeline::new(self, mapping, &status, stopping).run(),
+            Pipeline::new(self, &status, stopping).run(mapping),
         )
         .await
         .unwrap_err();
@@ -89,40 +96,60 @@ fn number(message: &Message) -> u128 {
     message.position.as_ref().unwrap().offset
 }
 
-struct Log(Shared, u128);
+struct Log {
+    world: Shared,
+    read: u128,
+    failure: Option<anyhow::Error>,
+}
+
+impl Log {
+    fn take(&mut self) -> impl Iterator<Item = Message> + use<> {
+        let mut world = self.world.get();
+        let first = self.read + 1;
+        self.read = MESSAGES.min(self.read + world.random.random_range(1..30));
+        world.read = self.read;
+        let payload = world.payload.clone();
+        (first..=self.read).map(move |offset| Message {
+            position: Some(Position {
+                log: "log".into(),
+                offset,
+                time: 0,
+            }),
+            payload: Some(payload.clone()),
+            ..Message::default()
+        })
+    }
+}
 
 #[async_trait]
 impl Source for Log {
     async fn receive(&mut self) -> Result<Vec<Message>> {
-        self.0.may_fail().await?;
-        if self.1 == MESSAGES {
-            let lost = self.0.get().loses_acknowledgement_of.take();
+        self.failure.take().map_or(Ok(()), Err)?;
+        self.world.may_fail().await?;
+        if self.read == MESSAGES {
+            let lost = self.world.get().loses_acknowledgement_of.take();
             if let Some(lost) = lost {
-                self.0.get().acknowledged = lost - 1;
+                self.world.get().acknowledged = lost - 1;
                 anyhow::bail!("failover");
             }
             sleep(POLL).await;
         }
-        let first = self.1 + 1;
-        self.1 = MESSAGES.min(self.1 + self.0.get().random.random_range(1..30));
-        let position = |offset| {
-            Some(Position {
-                log: "log".into(),
-                offset,
-                time: 0,
-            })
-        };
-        Ok((first..=self.1)
-            .map(|offset| Message {
-                position: position(offset),
-                ..Message::default()
-            })
-            .collect())
+        Ok(self.take().collect())
+    }
+
+    /// Can be cancelled after it has added messages.
+    async fn read_ahead(&mut self, next: &mut Batch) -> bool {
+        if !self.world.get().reads_ahead || self.failure.is_some() {
+            return false;
+        }
+        self.take().for_each(|message| next.push(message));
+        self.failure = self.world.may_fail().await.err();
+        true
     }
 
     async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
-        self.0.may_fail().await?;
-        let mut world = self.0.get();
+        self.world.may_fail().await?;
+        let mut world = self.world.get();
         for number in messages.iter().map(number) {
             assert!(
                 world.stored.contains(&number) || world.dead.contains(&number),
@@ -135,7 +162,7 @@ impl Source for Log {
     }
 
     async fn probe(&mut self) -> Result<Option<u64>> {
-        Ok(Some((MESSAGES - self.0.get().acknowledged) as u64))
+        Ok(Some((MESSAGES - self.world.get().acknowledged) as u64))
     }
 }
 
@@ -152,6 +179,10 @@ impl Sink for Transactions {
     }
 
     async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
+        assert!(
+            messages.iter().all(|it| &*it.outgoing.target == "s"),
+            "not mapped"
+        );
         self.0.may_fail().await?;
         {
             let mut world = self.0.get();
@@ -203,7 +234,11 @@ impl Endpoints for Shared {
     async fn source(&self, _: Option<&Positions>) -> Result<Box<dyn Source>> {
         let mut world = self.get();
         world.sources_opened += 1;
-        Ok(Box::new(Log(self.clone(), world.acknowledged)))
+        Ok(Box::new(Log {
+            world: self.clone(),
+            read: world.acknowledged,
+            failure: None,
+        }))
     }
 
     async fn progress(&self) -> Option<Positions> {
@@ -298,4 +333,15 @@ async fn a_sink_outage_keeps_the_batch_and_the_source() {
     );
     assert_eq!(report.last_error.unwrap().reason, "SinkUnavailable");
     assert_eq!(world.get().sources_opened, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sink_outage_reads_one_batch_ahead() {
+    let world = Shared::new(0, 0.0);
+    world.get().sink_is_down = true;
+    world.get().payload = vec![0; BATCH_BYTES / 50].into();
+    world.run_for(Duration::from_secs(600)).await;
+    // The batch in hand and the last read have fewer than 30 messages each.
+    let read = world.get().read;
+    assert!((51..110).contains(&read), "{read}");
 }

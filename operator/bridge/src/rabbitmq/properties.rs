@@ -73,9 +73,9 @@ pub fn write(message: &Message) -> Result<(ShortString, BasicProperties), String
     if size_of(headers) + headers.len() * FIELD_OVERHEAD > MAX_HEADER_BYTES {
         return Err(format!("its headers exceed {MAX_HEADER_BYTES} bytes"));
     }
-    let id = ShortString::try_new(&message.id).unwrap_or_else(|_| {
+    let id = ShortString::try_new(message.id()).unwrap_or_else(|_| {
         BASE64_URL_SAFE_NO_PAD
-            .encode(digest(&SHA256, message.id.as_bytes()))
+            .encode(digest(&SHA256, message.id().as_bytes()))
             .into()
     });
     let mut properties = BasicProperties::default()
@@ -112,7 +112,7 @@ pub fn write(message: &Message) -> Result<(ShortString, BasicProperties), String
         }
     }
     Ok((
-        short("the routing key", message.outgoing.target.clone())?,
+        short("the routing key", message.outgoing.target.to_string())?,
         properties.with_headers(table),
     ))
 }
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn headers_cannot_route_a_message() {
         let mut message = Message {
-            id: "i".repeat(300),
+            local_id: "i".repeat(300),
             ..Message::default()
         };
         let headers = [

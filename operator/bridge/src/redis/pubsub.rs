@@ -105,7 +105,7 @@ impl Sink for ChannelSink {
         for message in pending(messages) {
             pipeline
                 .cmd("PUBLISH")
-                .arg(&message.outgoing.target)
+                .arg(&*message.outgoing.target)
                 .arg(&message.body()[..])
                 .ignore();
             message.confirm();

@@ -132,7 +132,13 @@ impl StreamSource {
             (u128::from(millis.parse::<u64>()?) << 64) | u128::from(sequence.parse::<u64>()?);
         let mut message = Message {
             subject: copy(&self.key),
-            origin: Some(format!("{}:{id}", self.key)),
+            notation: Some(|message, at| {
+                format!(
+                    "{}:{}",
+                    String::from_utf8_lossy(&message.subject),
+                    entry_id(at)
+                )
+            }),
             position: Some(Position {
                 log: self.log.clone(),
                 offset,
@@ -168,6 +174,10 @@ impl StreamSource {
         }
         Ok(message)
     }
+}
+
+fn entry_id(position: &Position) -> String {
+    format!("{}-{}", position.offset >> 64, position.offset as u64)
 }
 
 fn json_object(fields: &Headers) -> Option<String> {
@@ -221,11 +231,7 @@ impl Source for StreamSource {
             .iter()
             .filter_map(|message| message.position.as_ref())
         {
-            command.arg(format!(
-                "{}-{}",
-                position.offset >> 64,
-                position.offset as u64
-            ));
+            command.arg(entry_id(position));
         }
         let mut connection = self.connection.clone();
         let next = tokio::spawn(async move { command.exec_async(&mut connection).await });
