@@ -3,7 +3,8 @@
 import pytest
 
 from rig.bridge import MAX_RSS_MIB
-from rig.place import WINDOW, Record
+from rig.kafka import Topic
+from rig.place import WINDOW, Record, Spec
 from rig.process import until
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, Rig
 
@@ -35,6 +36,21 @@ def test_memory_with_small_messages(rig: Rig, direction: str, count: int, header
     for _ in range(count // (10 * WINDOW)):
         flow.source.write([Record(b"x", fields, b"k%d" % (number % 32)) for number in range(10 * WINDOW)])
     bridge = rig.connect(flow)
+    until("all have moved", lambda: bridge.status()["delivered"] == count)
+    print(f"peak RSS: {bridge.peak_mib():.0f} MiB")
+    assert bridge.peak_mib() < MAX_RSS_MIB
+
+
+@pytest.mark.parametrize(
+    ("codec", "count", "size", "fields"),
+    [("lz4", 300_000, 500, {}), ("zstd", 300_000, 500, {}), ("zstd", 40_000, 10_000, {"fetchBytes": 4096})],
+)
+def test_memory_with_compressed_records(rig: Rig, codec: str, count: int, size: int, fields: Spec) -> None:
+    """A fetch is limited before it is decompressed."""
+    flow = rig.flow("kafka-in")
+    assert isinstance(flow.source, Topic)
+    flow.source.write([Record(b"%d" % number + bytes(size)) for number in range(count)], codec)
+    bridge = rig.bridge(*flow.ends(**fields))
     until("all have moved", lambda: bridge.status()["delivered"] == count)
     print(f"peak RSS: {bridge.peak_mib():.0f} MiB")
     assert bridge.peak_mib() < MAX_RSS_MIB

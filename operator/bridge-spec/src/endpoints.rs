@@ -166,6 +166,10 @@ pub struct KafkaSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub group: Option<String>,
+    /// Compressed bytes that one fetch asks of a broker. Raise it for a distant cluster, lower it to save memory. Default: 131072.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1024, max = 16777216))]
+    pub fetch_bytes: Option<i32>,
 }
 
 /// Records into Kafka topics.

@@ -296,6 +296,12 @@ impl Pipeline {
             found.require(any, "source.redisPubSub", "list channels or patterns");
         }
         found.range(
+            "source.kafka.fetchBytes",
+            source.kafka.as_ref().and_then(|it| it.fetch_bytes),
+            1024,
+            16 << 20,
+        );
+        found.range(
             "source.rabbitmq.prefetch",
             source.rabbitmq.as_ref().and_then(|it| it.prefetch),
             1,

@@ -820,6 +820,12 @@ spec:
                         maxItems: 64
                         minItems: 1
                         type: array
+                      fetchBytes:
+                        description: 'Compressed bytes that one fetch asks of a broker. Raise it for a distant cluster, lower it to save memory. Default: 131072.'
+                        format: int32
+                        maximum: 16777216.0
+                        minimum: 1024.0
+                        type: integer
                       group:
                         description: 'Consumer group, for this bridge alone. Default: `weir-bridge.NAMESPACE_NAME`.'
                         maxLength: 1024

@@ -25,9 +25,10 @@ use crate::endpoint::{Batch, PEER_TIMEOUT, POLL, Source};
 use crate::message::{Cause, Message, copy};
 use crate::position::Position;
 
-/// Fetched records that wait in librdkafka, and the size of one more fetch.
+/// librdkafka fetches while less than this waits in it.
 const QUEUED_KIB: &str = "8192";
-const FETCH_BYTES: &str = "4194304";
+/// librdkafka decompresses a whole fetch at once. A broker returns its first record batch whatever the size.
+const DEFAULT_FETCH_BYTES: i32 = 128 << 10;
 /// One window of a stream. The next poll runs beside it.
 const POLL_RECORDS: usize = 4096;
 /// Enough events to reach the errors behind a call that failed.
@@ -73,6 +74,7 @@ impl KafkaSource {
         start: Start,
         exclusive: bool,
     ) -> Result<KafkaSource> {
+        let fetch_bytes = spec.fetch_bytes.unwrap_or(DEFAULT_FETCH_BYTES).to_string();
         let mut config = cluster.config.clone();
         config
             .set("group.id", spec.group.clone().unwrap_or_else(|| id.group()))
@@ -84,7 +86,10 @@ impl KafkaSource {
             .set("heartbeat.interval.ms", "1000")
             .set("queued.max.messages.kbytes", QUEUED_KIB)
             .set("queued.min.messages", "16384")
-            .set("fetch.max.bytes", FETCH_BYTES)
+            .set("fetch.max.bytes", &fetch_bytes)
+            .set("max.partition.fetch.bytes", &fetch_bytes)
+            // It must not exceed the former, and does not limit what a consumer receives.
+            .set("message.max.bytes", &fetch_bytes)
             .set("fetch.wait.max.ms", "100")
             .set("fetch.queue.backoff.ms", "10");
         if exclusive {
