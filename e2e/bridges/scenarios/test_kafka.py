@@ -54,6 +54,23 @@ def test_compression(rig: Rig, codec: str) -> None:
     assert CODECS.index(codec) in first.stored_codecs() & second.stored_codecs()
 
 
+@pytest.mark.parametrize(("limit", "steps"), [(262_144, 1), (65_536, 2)])
+def test_a_small_topic_limit_costs_a_few_retries(rig: Rig, limit: int, steps: int) -> None:
+    """Kafka applies the limit to record batches."""
+    flow = Flow(rig.stream(), rig.own(rig.far.get(Kafka).place({"max.message.bytes": str(limit)})), size=1024)
+    flow.send(30_000)
+    bridge = rig.connect(flow)
+    flow.finish()
+    assert bridge.log.read_text().count("max.message.bytes") == steps
+
+
+def test_records_larger_than_a_fetch(rig: Rig) -> None:
+    flow = rig.flow("kafka-in")
+    flow.size = 100_000
+    rig.bridge(*flow.ends(fetchBytes=1024))
+    flow.finish()
+
+
 def test_aborted_transactions_stay_out(rig: Rig) -> None:
     topic = new_topic(rig)
     flow = Flow(topic, rig.stream())

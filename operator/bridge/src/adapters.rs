@@ -30,6 +30,7 @@ pub struct Adapters {
     /// Outlives the sources that fill it.
     buffer: Arc<Buffer>,
     endpoint: Option<http::Endpoint>,
+    kafka_batch_limit: kafka::BatchLimit,
     /// Stands in for the lease's record of a first start.
     started: AtomicBool,
 }
@@ -59,6 +60,7 @@ impl Adapters {
             status,
             buffer: Arc::default(),
             endpoint: None,
+            kafka_batch_limit: kafka::BatchLimit::default(),
             started: AtomicBool::new(false),
         }
     }
@@ -192,7 +194,8 @@ impl Endpoints for Adapters {
             Box::new(nats::CoreSink::open(&self.nats).await?)
         } else if let Some(spec) = &sink.kafka {
             let cluster = kafka::Cluster::new(id, &spec.server, secrets, self.allowed.clone())?;
-            Box::new(kafka::KafkaSink::open(cluster, spec, checkpoint_name).await?)
+            let batch_limit = self.kafka_batch_limit.clone();
+            Box::new(kafka::KafkaSink::open(cluster, spec, checkpoint_name, batch_limit).await?)
         } else if let Some(spec) = &sink.redis_stream {
             Box::new(
                 connect(

@@ -1,5 +1,6 @@
 //! Kafka, through librdkafka. Its calls block, so they run on tokio's blocking threads.
 
+mod batch_limit;
 mod sink;
 mod source;
 
@@ -15,6 +16,7 @@ use rdkafka::producer::{DeliveryResult, ProducerContext};
 use rdkafka::{ClientConfig, ClientContext};
 use tokio::sync::Semaphore;
 
+pub use self::batch_limit::BatchLimit;
 pub use self::sink::KafkaSink;
 pub use self::source::KafkaSource;
 use crate::destinations::AllowedDestinations;

@@ -224,7 +224,7 @@ impl<'a> Pipeline<'a> {
             }
             let error = || {
                 anyhow!(
-                    "{} is {}: {}",
+                    "cannot deliver {} ({}): {}",
                     message.describe(),
                     refusal.cause.as_str(),
                     refusal.detail

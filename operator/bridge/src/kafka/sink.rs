@@ -4,19 +4,20 @@
 use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use async_trait::async_trait;
 use bridge_spec::Compression;
 use bridge_spec::template::Template;
+use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use super::{Blocking, Clients, Cluster, Events};
+use super::{BatchLimit, Blocking, Clients, Cluster, Events};
 use crate::endpoint::{BATCH_MESSAGES, CONFIRM_TIMEOUT, PEER_TIMEOUT, Sink};
-use crate::message::{Cause, Message, pending};
+use crate::message::{Cause, Message, pending, size_of};
 use crate::position::{Position, Positions};
 
 const MAX_TOPIC_NAME: usize = 249;
@@ -31,6 +32,7 @@ pub struct KafkaSink {
     /// The topic whose first partition carries the position. A group can commit only to topics that exist.
     anchor: Option<String>,
     fixed_topic: Option<String>,
+    batch_limit: BatchLimit,
     window: usize,
     had_gap: bool,
 }
@@ -61,6 +63,7 @@ impl KafkaSink {
         cluster: Cluster,
         spec: &bridge_spec::KafkaSink,
         name: Option<String>,
+        batch_limit: BatchLimit,
     ) -> Result<KafkaSink> {
         let compression = match spec.compression.unwrap_or_default() {
             Compression::None => "none",
@@ -77,6 +80,7 @@ impl KafkaSink {
             .set("compression.type", compression)
             // librdkafka spins while a partition has one record batch in flight and the next has lingered long enough.
             .set("linger.ms", "10")
+            .set("batch.size", batch_limit.bytes().to_string())
             .set("retry.backoff.ms", "10")
             .set("message.max.bytes", MAX_RECORD_BYTES)
             .set("message.timeout.ms", "15000")
@@ -109,6 +113,7 @@ impl KafkaSink {
             positions: name.map(|_| position.into_iter().collect()),
             anchor,
             fixed_topic,
+            batch_limit,
             window: BATCH_MESSAGES,
             had_gap: false,
         })
@@ -259,6 +264,11 @@ impl Writer {
     }
 }
 
+fn record_size(message: &Message) -> usize {
+    let parts = [&message.outgoing.key, &message.payload];
+    size_of(&message.outgoing.headers) + parts.into_iter().flatten().map(Bytes::len).sum::<usize>()
+}
+
 fn is_unknown_topic(code: RDKafkaErrorCode) -> bool {
     matches!(
         code,
@@ -342,6 +352,17 @@ impl Sink for KafkaSink {
         } else if refused.is_empty() {
             let error = anyhow!(first_error.clone());
             return self.writer.run(|_| Err(error)).await;
+        }
+        let too_large: Vec<usize> = refused
+            .iter()
+            .filter(|(_, cause, _)| *cause == Cause::TooLarge)
+            .map(|(index, ..)| record_size(sending[*index]))
+            .collect();
+        // It takes a new producer, which only the pipeline may open: that fences the other instances.
+        if let Some(bytes) = self.batch_limit.learn(&too_large) {
+            bail!(
+                "a record batch exceeds the topic's max.message.bytes; continuing with batches of {bytes} bytes"
+            );
         }
         // A broker rejects a whole record batch for one record, but a missing topic is certain.
         let alone = refused.len() == 1;
