@@ -14,8 +14,10 @@ impl Level {
     pub const BASE: Level = Level(1);
     /// Adds error frames between peers and the versioned meta checkpoint.
     pub const V2: Level = Level(2);
+    /// Adds versioned assignments and recorded server removals.
+    pub const V3: Level = Level(3);
     /// The highest level that this build supports.
-    pub const NEWEST: Level = Level::V2;
+    pub const NEWEST: Level = Level::V3;
 }
 
 impl Default for Level {
