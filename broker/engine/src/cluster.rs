@@ -31,7 +31,7 @@ use tokio::task::JoinSet;
 
 use crate::env::Env;
 use crate::meta::ServerFacts;
-use crate::peer::{Lineage, Question};
+use crate::peer::{Lineage, rpc};
 use meta_group::MetaGroup;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -255,13 +255,13 @@ impl Cluster {
         if self.meta().is_leader() {
             self.remove_abandoned(account, name, group);
         } else if let Some(leader) = self.meta_leader() {
-            let question = Question::RestoreFailed {
+            let request = rpc::ReportRestoreFailed {
                 account,
                 name,
                 group,
             };
-            let peers = &self.env().peers;
-            peers.call(leader, question.encode(), RPC_TIMEOUT).await;
+            let peers = &*self.env().peers;
+            rpc::call(peers, leader, &request, RPC_TIMEOUT).await;
         }
     }
 }

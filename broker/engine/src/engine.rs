@@ -20,6 +20,7 @@ mod leaving;
 mod leftovers;
 mod mending;
 mod mqtt_store;
+mod peer_service;
 mod recovery;
 mod relocation;
 mod repacking;
@@ -38,9 +39,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use consensus::formation::Identity;
-use consensus::{GroupId, NodeId, Role};
+use consensus::{NodeId, Role};
 use parking_lot::RwLock;
 use storage::fs::FileSystem;
 use tokio::sync::{Notify, mpsc};
@@ -50,10 +50,9 @@ use crate::api::{self, Api};
 use crate::cluster::Cluster;
 use crate::cluster::meta_group::{Change, MetaGroup};
 use crate::env::{Env, Offer};
-use crate::leader::LocalStream;
 use crate::meta::{META_GROUP, ServerFacts};
-use crate::peer::{Lineage, Question, UnsupportedRpc};
-use crate::router::{publishes, pulls, waiting_pulls};
+use crate::peer::Lineage;
+use crate::router::waiting_pulls;
 
 pub use formation::Founding;
 pub use identity::load_identity;
@@ -155,137 +154,6 @@ impl Engine {
     /// Changes what this server offers to streams. The cluster hears of it within a moment.
     pub fn set_offer(&self, offer: Offer) {
         *self.env().offer.write() = offer;
-    }
-
-    /// Answers a question of another server.
-    pub async fn handle_peer(
-        &self,
-        from: NodeId,
-        question: Bytes,
-    ) -> Result<Bytes, UnsupportedRpc> {
-        if question.first() == Some(&dead_letters::target::REQUEST_KIND) {
-            let request = dead_letters::target::Request::decode(question);
-            let receipt = dead_letters::target::store(self, request.map_err(UnsupportedRpc::new)?);
-            return Ok(serde_json::to_vec(&receipt.await)
-                .unwrap_or_default()
-                .into());
-        }
-        Ok(self.answer_peer(from, Question::decode(&question)?).await)
-    }
-
-    async fn answer_peer(&self, from: NodeId, question: Question) -> Bytes {
-        let answer = match question {
-            Question::Formation { message } => {
-                formation::receive(self, from, &message);
-                return Bytes::new();
-            }
-            Question::Facts { node, facts } => {
-                self.put_facts(node, facts);
-                return Bytes::new();
-            }
-            Question::StreamInfos { account, names } => {
-                serde_json::to_vec(&api::local_stream_infos(self, &account, &names))
-            }
-            Question::Usage { account } => {
-                serde_json::to_vec(&self.accounts.account_report(self, &account))
-            }
-            Question::Moved {
-                account,
-                name,
-                group,
-                replicas,
-            } => {
-                self.finish_move(account, name, group, replicas);
-                return Bytes::new();
-            }
-            Question::RestoreFailed {
-                account,
-                name,
-                group,
-            } => {
-                self.remove_abandoned(account, name, group);
-                return Bytes::new();
-            }
-            Question::Publish {
-                group,
-                batch,
-                messages,
-            } => {
-                let replica = self.replica_of_group(group);
-                let accept =
-                    |replica: Arc<LocalStream>| publishes::accept(&replica, batch, &messages);
-                serde_json::to_vec(&replica.is_some_and(accept))
-            }
-            Question::Misses { node } => serde_json::to_vec(&!self.is_online(node)),
-            Question::Reliance { node } => serde_json::to_vec(&self.report_groups(node)),
-            Question::Pulls { group, requests } => {
-                let replica = self.replica_of_group(group);
-                serde_json::to_vec(
-                    &replica.is_some_and(|replica| pulls::take(&self.router, &replica, &requests)),
-                )
-            }
-            Question::Readers { told } => {
-                waiting_pulls::note(self, told);
-                return Bytes::new();
-            }
-            Question::ReadersDismissed { group } => {
-                if let Some(replica) = self.replica_of_group(group) {
-                    replica.remote_pulls.clear();
-                }
-                return Bytes::new();
-            }
-            Question::AllUsage { accounts } => {
-                self.shared.quotas.elsewhere.lock().insert(from, accounts);
-                return Bytes::new();
-            }
-            Question::Congested { account, subject } => {
-                serde_json::to_vec(&self.env().bus.backlog(&account, &subject).is_congested)
-            }
-            Question::UplinkDown { account } => {
-                serde_json::to_vec(&self.shared.uplinks.is_down(&account))
-            }
-            Question::Level => serde_json::to_vec(&upgrade::accepted(self.env())),
-            Question::Time => serde_json::to_vec(&self.env().clock.credible_ns()),
-            Question::MetaIndex => serde_json::to_vec(&catching_up::read_index(self)),
-            Question::Leaving => {
-                self.env().consensus.set_reachable(from, false);
-                return Bytes::new();
-            }
-            Question::Release { group } => {
-                serde_json::to_vec(&mending::release(self, GroupId(group), from).await)
-            }
-            Question::ConsumerLimits {
-                account,
-                stream,
-                limits,
-            } => serde_json::to_vec(&api::check_consumers_here(self, &account, &stream, &limits)),
-            Question::AwaitsBackup { group } => {
-                let replica = self.replica_of_group(group);
-                serde_json::to_vec(&replica.map(|replica| replica.awaits_backup()))
-            }
-            Question::Asker { reply, request } => {
-                serde_json::to_vec(&crate::api::audit::client_here(self, &reply, &request))
-            }
-            Question::Executed { request } => {
-                serde_json::to_vec(&self.router.has_executed(&request))
-            }
-            Question::Request { request } => serde_json::to_vec(&self.router.accept(&request)),
-            Question::LogEnds { groups, fenced } => {
-                serde_json::to_vec(&stream_recovery::log_ends(self, &groups, &fenced))
-            }
-            Question::ContinueAlone { groups } => {
-                stream_recovery::continue_alone(self, groups);
-                return Bytes::new();
-            }
-            Question::Message { group, seq } => {
-                let copy = match self.replica_of_group(group) {
-                    Some(replica) => crate::replica::repair::copy(&replica, seq).await,
-                    None => None,
-                };
-                serde_json::to_vec(&copy)
-            }
-        };
-        Bytes::from(answer.unwrap_or_default())
     }
 
     /// Tells that the connection to another server came or went.

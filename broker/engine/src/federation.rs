@@ -25,7 +25,7 @@ use crate::level::Level;
 use crate::meta::allowance::{self, TierUsage};
 use crate::meta::directory::{Directory, DirectoryChange};
 use crate::meta::{MetaCommand, MetaState};
-use wire::{Call, Envelope, Heartbeat};
+use wire::{Call, Envelope, Heartbeat, Method};
 
 /// Most other clusters, extending leafnodes included. Each one hears all others.
 pub const MEMBERS_MAX: usize = 64;
@@ -219,7 +219,8 @@ impl Federation {
     }
 
     /// Asks the meta leader of a cluster, which may be this one.
-    pub async fn call<T: DeserializeOwned>(&self, cluster: &str, call: Call) -> Option<T> {
+    pub async fn call<M: Method>(&self, cluster: &str, method: M) -> Option<M::Reply> {
+        let call: Call = method.into();
         let timeout = call.timeout();
         let envelope = Envelope {
             from: self.name(),

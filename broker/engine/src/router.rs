@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use crate::bus::{Bus, SubscriptionId};
 use crate::cluster::Cluster;
 use crate::env::Env;
-use crate::peer::Question;
+use crate::peer::{Rpc, rpc};
 
 pub use job::{Job, Routing};
 pub use queue::RequestQueue;
@@ -69,13 +69,8 @@ impl Router {
 }
 
 /// Whether the leader took it; `None` if that is unknown.
-async fn offer(env: &Env, leader: NodeId, question: Question) -> Option<bool> {
-    serde_json::from_slice(
-        &env.peers
-            .call(leader, question.encode(), OFFER_TIMEOUT)
-            .await?,
-    )
-    .ok()
+async fn offer(env: &Env, leader: NodeId, request: impl Rpc<Reply = bool>) -> Option<bool> {
+    rpc::call(&*env.peers, leader, &request, OFFER_TIMEOUT).await
 }
 
 /// Pauses before another attempt; false if it is too late for one.

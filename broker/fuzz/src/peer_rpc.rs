@@ -5,7 +5,7 @@ use bytes::Bytes;
 use consensus::NodeId;
 use consensus::formation::Message;
 use engine::meta::{MetaCommand, MetaState};
-use engine::peer::Question;
+use engine::peer::Request;
 use engine::testing;
 
 const ERROR_BYTES_MAX: usize = 1024;
@@ -17,8 +17,8 @@ pub fn check(input: &[u8]) {
     if let Ok(command) = MetaCommand::decode(input) {
         MetaState::default().apply(command);
     }
-    match Question::decode(input) {
-        Ok(question) => handle(question.encode()),
+    match Request::decode(Bytes::copy_from_slice(input)) {
+        Ok(request) => handle(request.encode()),
         Err(error) => assert!(error.to_string().len() <= ERROR_BYTES_MAX),
     }
 }
@@ -31,6 +31,6 @@ fn handle(request: Bytes) {
         let (engine, _start) = testing::lone_server();
         let answer = engine.handle_peer(NodeId(2), request).await;
         let answer = answer.expect("what was decoded and encoded is understood");
-        assert!(answer.is_empty() || serde_json::from_slice::<serde_json::Value>(&answer).is_ok());
+        assert!(serde_json::from_slice::<serde_json::Value>(&answer).is_ok());
     });
 }

@@ -243,7 +243,6 @@ impl Transport for Peers {
 mod tests {
     use bytes::Buf as _;
     use engine::level::LevelRange;
-    use engine::peer::Question;
 
     use super::*;
 
@@ -267,7 +266,7 @@ mod tests {
         fn handle(&self, from: NodeId, request: Bytes) -> Reply {
             Box::pin(async move {
                 if request[1] == b'{' {
-                    Question::decode(&request[1..])?;
+                    engine::peer::Request::decode(request.slice(1..))?;
                 }
                 Ok(Bytes::from(format!("{} {:?}", from.0, &request[..])))
             })

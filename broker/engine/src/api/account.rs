@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::cluster::meta_plan::Plan;
 use crate::meta::Promised;
 use crate::meta::allowance::{Allowance, TierUsage, add, replicas_of, total};
-use crate::peer::{AccountReport, Question};
+use crate::peer::{AccountReport, rpc};
 
 /// How long other servers are waited for.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -103,18 +103,15 @@ async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
     let nodes: Vec<_> = api
         .meta()
         .read(|meta| meta.servers().keys().copied().collect());
-    let question = Question::Usage {
+    let request = rpc::AccountUsage {
         account: account.to_owned(),
-    }
-    .encode();
-    let peers = &api.env().peers;
+    };
+    let peers = &*api.env().peers;
     for node in nodes
         .into_iter()
         .filter(|node| *node != here && peers.is_online(*node))
     {
-        if let Some(answer) = peers.call(node, question.clone(), GATHER_TIMEOUT).await
-            && let Ok(theirs) = serde_json::from_slice::<AccountReport>(&answer)
-        {
+        if let Some(theirs) = rpc::call(peers, node, &request, GATHER_TIMEOUT).await {
             add(&mut report.usage, &theirs.usage);
             report.api_total += theirs.api_total;
             report.api_errors += theirs.api_errors;

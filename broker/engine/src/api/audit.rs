@@ -12,7 +12,7 @@ use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::meta::{Audit, ReplyTo};
-use crate::peer::{Question, RequestKey};
+use crate::peer::{RequestKey, rpc};
 use crate::replica::advisory;
 use crate::router::Job;
 
@@ -51,17 +51,14 @@ pub fn client_here(api: &Arc<Api>, reply: &str, request: &RequestKey) -> Value {
 async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {
     let peers: Vec<NodeId> = cluster.peers_up.lock().iter().copied().collect();
     let (reply, request) = (job.reply.clone(), job.key());
-    let question = Question::Asker { reply, request }.encode();
+    let query = rpc::DescribeRequester { reply, request };
     let (found, mut answers) = mpsc::channel(1);
     for peer in peers {
-        let call = cluster
-            .env()
-            .peers
-            .call(peer, question.clone(), CALL_TIMEOUT);
+        let call = rpc::call(&*cluster.env().peers, peer, &query, CALL_TIMEOUT);
         let found = found.clone();
         cluster.spawn(async move {
             let client = call.await;
-            let client = client.and_then(|answer| serde_json::from_slice::<Value>(&answer).ok());
+
             if let Some(client) = client.filter(|client| !client.is_null()) {
                 found.send(client).await.ok();
             }

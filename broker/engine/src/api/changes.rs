@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::cluster::meta_plan::Plan;
 use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, MetaCommand, Move, Origin};
-use crate::peer::Question;
+use crate::peer::rpc;
 
 /// How long another server may take to look at the consumers of a stream.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -64,11 +64,11 @@ async fn awaits_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) -> b
         return replica.awaits_backup();
     }
     let group = planned.group;
-    let question = Question::AwaitsBackup { group }.encode();
-    let peers = &cluster.env().peers;
+    let query = rpc::AwaitsBackup { group };
+    let peers = &*cluster.env().peers;
     for node in planned.holders().filter(|node| peers.is_online(*node)) {
-        let answer = peers.call(node, question.clone(), ASK_TIMEOUT).await;
-        if let Some(awaits) = answer.and_then(|answer| serde_json::from_slice(&answer).ok()) {
+        let answer = rpc::call(peers, node, &query, ASK_TIMEOUT).await;
+        if let Some(Some(awaits)) = answer {
             return awaits;
         }
     }
@@ -197,16 +197,15 @@ async fn check_consumers_of(
     if cluster.replica(account, name).is_some() {
         return check_consumers_here(cluster, account, name, limits);
     }
-    let question = Question::ConsumerLimits {
+    let query = rpc::CheckConsumerLimits {
         account: account.clone(),
         stream: name.clone(),
         limits: limits.clone(),
-    }
-    .encode();
-    let peers = &cluster.env().peers;
+    };
+    let peers = &*cluster.env().peers;
     for node in stream.holders().filter(|node| peers.is_online(*node)) {
-        let answer = peers.call(node, question.clone(), ASK_TIMEOUT).await;
-        if let Some(refusal) = answer.and_then(|answer| serde_json::from_slice(&answer).ok()) {
+        let answer = rpc::call(peers, node, &query, ASK_TIMEOUT).await;
+        if let Some(refusal) = answer {
             return refusal;
         }
     }

@@ -7,7 +7,7 @@ use jetstream::{ApiError, StreamConfig, level};
 
 use super::federated::no_such_place;
 use super::{Api, Outcome, offline, streams};
-use crate::federation::wire::{Arrival, Call, Prepared};
+use crate::federation::wire::{Arrival, Prepared};
 use crate::meta::directory::EntryState;
 use crate::meta::{Assignment, Departure, MetaCommand, Ownership, Phase};
 
@@ -106,9 +106,7 @@ pub(crate) async fn prepare(
         config: departure.config.clone(),
         created_ns: stream.created_ns,
     });
-    api.federation
-        .call(&departure.to, Call::Prepare(arrival))
-        .await
+    api.federation.call(&departure.to, arrival).await
 }
 
 /// Ends a move that cannot succeed. The stream stays here.

@@ -17,7 +17,7 @@ use crate::bus::Outgoing;
 use crate::cluster::placement;
 use crate::federation::claims::Reservation;
 use crate::federation::rules::{Claim, Refusal};
-use crate::federation::wire::{self, Call};
+use crate::federation::wire;
 use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, Ownership};
 
@@ -330,7 +330,7 @@ pub(super) async fn remove_cluster(api: &Api, job: &Job) -> Outcome {
     }
     for member in federation.reachable_members() {
         let cluster = cluster.clone();
-        match federation.call(&member, Call::Forget { cluster }).await {
+        match federation.call(&member, wire::Forget { cluster }).await {
             Some(true) => {}
             Some(false) => return refuse(&format!("is still connected to {member:?}")).into(),
             None => return unavailable(unreachable(&member)).into(),

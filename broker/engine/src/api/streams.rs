@@ -21,9 +21,9 @@ use super::{Job, Outcome, federated, offline};
 use crate::api::Api;
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
-use crate::federation::wire::Call;
+use crate::federation::wire::Infos;
 use crate::leader::LocalStream;
-use crate::peer::Question;
+use crate::peer::rpc;
 
 /// How long other servers are waited for when a list is put together.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -283,9 +283,7 @@ async fn gather_everywhere(api: &Arc<Api>, account: &str, names: &[String]) -> V
     remote.retain(|owner, _| api.federation.is_reachable(owner));
     let ask = async |(owner, names): (String, Vec<String>)| {
         let account = account.to_owned();
-        api.federation
-            .call::<Vec<Value>>(&owner, Call::Infos { account, names })
-            .await
+        api.federation.call(&owner, Infos { account, names }).await
     };
     let here = async {
         match local.is_empty() {
@@ -310,23 +308,18 @@ pub async fn gather_infos(cluster: &Arc<Cluster>, account: &str, names: &[String
             .filter(|node| *node != here)
             .collect()
     });
-    let question = Question::StreamInfos {
+    let query = rpc::StreamInfos {
         account: account.to_owned(),
         names: names.to_vec(),
-    }
-    .encode();
-    let peers = &cluster.env().peers;
+    };
+    let peers = &*cluster.env().peers;
     let calls: Vec<_> = others
         .into_iter()
         .filter(|node| peers.is_online(*node))
-        .map(|node| peers.call(node, question.clone(), GATHER_TIMEOUT))
+        .map(|node| rpc::call(peers, node, &query, GATHER_TIMEOUT))
         .collect();
     for call in calls {
-        if let Some(answer) = call.await
-            && let Ok(theirs) = serde_json::from_slice::<Vec<Value>>(&answer)
-        {
-            infos.extend(theirs);
-        }
+        infos.extend(call.await.into_iter().flatten());
     }
     infos.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
     infos.dedup_by(|a, b| name_of(a) == name_of(b));

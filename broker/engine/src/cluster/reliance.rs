@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use consensus::{Group, Members, NodeId, ReplicaStatus};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
 use crate::meta::{META_GROUP, MetaState};
-use crate::peer::Question;
+use crate::peer::{GroupReports, rpc};
 
 /// How long other servers are waited for.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -65,27 +65,6 @@ pub struct Blocker {
     pub reason: String,
 }
 
-/// What one server knows about the groups of another: those it leads, and its own broken replicas.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupReports {
-    /// Groups led by the reporting server that go on without the other.
-    holding: Vec<u64>,
-    /// Those that do not, with the reason.
-    relying: Vec<(u64, String)>,
-    /// Those that wait for the other and lose nothing meanwhile.
-    #[serde(default)]
-    paired: Vec<u64>,
-    /// Those in which the other's replica is not current.
-    behind: Vec<u64>,
-    /// Replicas of the reporting server that stopped after an error.
-    broken: Vec<u64>,
-    /// Groups that the reporting server leads, whoever is in them.
-    leads: usize,
-    /// The reporting server's disk has no room.
-    #[serde(default)]
-    is_full: bool,
-}
-
 impl Cluster {
     /// What relies on the server of this name, or on this one; `None` if the cluster has no such
     /// server.
@@ -123,22 +102,20 @@ impl Cluster {
 
     async fn gather_reports(&self, node: NodeId) -> BTreeMap<NodeId, GroupReports> {
         let here = self.env().node();
-        let peers = &self.env().peers;
+        let peers = &*self.env().peers;
         let others: Vec<NodeId> = self.meta().read(|meta| {
             let servers = meta.servers().keys().copied();
             servers.filter(|server| *server != here).collect()
         });
-        let question = Question::Reliance { node }.encode();
+        let request = rpc::ReportGroups { node };
         let mut calls = JoinSet::new();
         for server in others.into_iter().filter(|other| peers.is_online(*other)) {
-            let call = peers.call(server, question.clone(), GATHER_TIMEOUT);
+            let call = rpc::call(peers, server, &request, GATHER_TIMEOUT);
             calls.spawn(async move { (server, call.await) });
         }
         let mut reports = BTreeMap::from([(here, self.report_groups(node))]);
         while let Some(answered) = calls.join_next().await {
-            if let Ok((server, Some(answer))) = answered
-                && let Ok(report) = serde_json::from_slice(&answer)
-            {
+            if let Ok((server, Some(report))) = answered {
                 reports.insert(server, report);
             }
         }

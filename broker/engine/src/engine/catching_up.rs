@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::peer::Question;
+use crate::peer::rpc;
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -34,10 +34,9 @@ async fn ask(cluster: &Arc<Cluster>) -> Option<u64> {
     if leader == cluster.env().node() {
         return read_index(cluster);
     }
-    let question = Question::MetaIndex.encode();
-    let peers = &cluster.env().peers;
-    let answer = peers.call(leader, question, ASK_TIMEOUT).await?;
-    serde_json::from_slice(&answer).ok()?
+    let request = rpc::MetaReadIndex {};
+    let peers = &*cluster.env().peers;
+    rpc::call(peers, leader, &request, ASK_TIMEOUT).await?
 }
 
 /// On the meta leader: the end of its log; `None` if it may have been replaced already.

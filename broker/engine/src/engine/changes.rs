@@ -21,7 +21,7 @@ use crate::cluster::succession;
 use crate::env::Env;
 use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaCommand, MetaEvent, ReplyTo, StreamKey};
-use crate::peer::Question;
+use crate::peer::rpc;
 use crate::replica::{Replica, is_volatile};
 use crate::router::Job;
 
@@ -355,14 +355,14 @@ async fn report_moved(cluster: &Arc<Cluster>, replica: &LocalStream) {
     if cluster.meta().is_leader() {
         cluster.finish_move(account, name, group, replicas);
     } else if let Some(leader) = cluster.meta_leader() {
-        let question = Question::Moved {
+        let query = rpc::ReportMoved {
             account,
             name,
             group,
             replicas,
         };
-        let peers = &cluster.env().peers;
-        peers.call(leader, question.encode(), REPORT_TIMEOUT).await;
+        let peers = &*cluster.env().peers;
+        rpc::call(peers, leader, &query, REPORT_TIMEOUT).await;
     }
 }
 

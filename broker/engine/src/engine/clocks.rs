@@ -17,7 +17,7 @@ use crate::clock::JUMP_MAX;
 use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::format::json_version;
-use crate::peer::Question;
+use crate::peer::rpc;
 
 const FORMAT: Format = Format::new("clock file", 1);
 const FILE: &str = "clock";
@@ -88,20 +88,15 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 /// What most other servers that can be reached vouch for: of their times the one in the middle.
 async fn ask(cluster: &Arc<Cluster>) -> Option<i64> {
     let peers: Vec<NodeId> = cluster.peers_up.lock().iter().copied().collect();
-    let question = Question::Time.encode();
+    let request = rpc::Time {};
     let mut calls = JoinSet::new();
     for peer in peers {
-        let peers = &cluster.env().peers;
-        calls.spawn(peers.call(peer, question.clone(), ASK_TIMEOUT));
+        let peers = &*cluster.env().peers;
+        calls.spawn(rpc::call(peers, peer, &request, ASK_TIMEOUT));
     }
     let mut times: Vec<i64> = Vec::new();
     while let Some(answered) = calls.join_next().await {
-        let answer = answered.ok().flatten().unwrap_or_default();
-        times.extend(
-            serde_json::from_slice::<Option<i64>>(&answer)
-                .ok()
-                .flatten(),
-        );
+        times.extend(answered.ok().flatten().flatten());
     }
     times.sort_unstable();
     times.get(times.len() / 2).copied()

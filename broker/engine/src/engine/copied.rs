@@ -17,7 +17,7 @@ use super::Engine;
 use super::catching_up::CatchingUp;
 use crate::api::Api;
 use crate::cluster::Cluster;
-use crate::federation::wire::Call;
+use crate::federation::wire::Refresh;
 use crate::leader::LocalStream;
 
 /// How often to look without a reason: what was due may have been missed while another server led.
@@ -88,8 +88,7 @@ async fn end_short_lived(api: &Arc<Api>) {
 /// Whether the directory has what every other cluster has now. A reader may be in any of them.
 async fn is_directory_current(api: &Api) -> bool {
     let federation = &api.federation;
-    !federation.is_active()
-        || federation.call(&federation.name(), Call::Refresh).await == Some(true)
+    !federation.is_active() || federation.call(&federation.name(), Refresh).await == Some(true)
 }
 
 async fn end_abandoned(cluster: &Arc<Api>) {

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cluster;
 use crate::leader::{Leadership, LocalStream};
-use target::{Receipt, Request};
+use crate::peer::{DeadLetterReceipt, rpc};
 
 /// Batches of one stream that are in flight at a time.
 const BATCHES_IN_FLIGHT_MAX: usize = 8;
@@ -135,7 +135,7 @@ impl Copier<'_> {
         self.finish(epoch, &[], &gone);
         if !seqs.is_empty() {
             let numbers = Vec::from_iter(batch.letters.iter().map(|(number, _)| *number));
-            let Receipt { through, error } = self.send(target, batch).await?;
+            let DeadLetterReceipt { through, error } = self.send(target, batch).await?;
             let stored = numbers.partition_point(|number| *number <= through);
             self.finish(epoch, &seqs[..stored], &[]);
             return error.map_or(Ok(()), Err);
@@ -154,7 +154,11 @@ impl Copier<'_> {
     }
 
     /// Offers the batch to the servers that hold the target, until its leader answers.
-    async fn send(&mut self, target: String, batch: DeadLetterBatch) -> Result<Receipt, String> {
+    async fn send(
+        &mut self,
+        target: String,
+        batch: DeadLetterBatch,
+    ) -> Result<DeadLetterReceipt, String> {
         let (env, origin) = (self.cluster.env(), self.replica.key());
         let mut holders = self.cluster.dead_letter_route(&origin, &target)?;
         let local = self.cluster.replica(&origin.0, &target);
@@ -162,7 +166,7 @@ impl Copier<'_> {
             .and_then(|local| local.leader())
             .or(self.target_leader);
         holders.sort_by_key(|node| Some(*node) != likely);
-        let request = Request {
+        let request = rpc::StoreDeadLetters {
             account: origin.0,
             target,
             batch,
@@ -172,8 +176,9 @@ impl Copier<'_> {
                 let stored = target::store(self.cluster, request.clone());
                 timeout(STORE_TIMEOUT, stored).await.ok().flatten()
             } else if env.peers.is_online(node) {
-                let answer = env.peers.call(node, request.encode(), STORE_TIMEOUT).await;
-                answer.and_then(|answer| serde_json::from_slice(&answer).ok()?)
+                rpc::call(&*env.peers, node, &request, STORE_TIMEOUT)
+                    .await
+                    .flatten()
             } else {
                 None
             };

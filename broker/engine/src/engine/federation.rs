@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{Engine, usage};
 use crate::api::{self, Api};
 use crate::bus::{Handler, Incoming, Outgoing, SubscriptionId};
-use crate::federation::wire::{self, Call, Difference, Envelope, Heartbeat, json};
+use crate::federation::wire::{self, Call, Difference, Envelope, Heartbeat, Method, json};
 use crate::federation::{MEMBERS_MAX, Membership, rules};
 use crate::level::Level;
 use crate::meta::allowance::TierUsage;
@@ -263,23 +263,29 @@ async fn answer(api: &Arc<Api>, Envelope { from, votes, call }: Envelope) -> Opt
     if api.env().level.get() < Level::V2 || !federation.confirm_leader().await {
         return None;
     }
-    Some(match call {
-        Call::Sync(theirs) => json(&Difference {
+    Some(match &call {
+        Call::Sync(call) => call.reply(Difference {
             votes: federation.votes(),
-            ..rules::difference(&federation.listing(), &theirs)
+            ..rules::difference(&federation.listing(), &call.0)
         }),
-        Call::Claim(claim) => json(&federation.grant(&from, votes, &claim).await?),
-        Call::Infos { account, names } => json(&api::gather_infos(api, &account, &names).await),
-        Call::Forget { cluster } if federation.is_reachable(&cluster) => json(&false),
-        Call::Forget { cluster } => json(&federation.forget(&cluster).await.then_some(true)?),
-        Call::Refresh => json(&federation.sync_all().await),
-        Call::Prepare(arrival) => json(&moves::prepare(api, from, *arrival).await?),
-        Call::Activate {
-            key,
-            id,
-            created_ns,
-        } => json(&moves::activate(api, &key, id, created_ns).await?),
-        Call::Abort { key, id } => json(&moves::abort(api, &key, id).await.then_some(true)?),
-        Call::Conclude { key, id, failure } => json(&moves::conclude(api, &key, id, failure).await),
+        Call::Claim(claim) => claim.reply(federation.grant(&from, votes, claim).await?),
+        Call::Infos(call) => call.reply(api::gather_infos(api, &call.account, &call.names).await),
+        Call::Forget(call) if federation.is_reachable(&call.cluster) => call.reply(false),
+        Call::Forget(call) => call.reply(federation.forget(&call.cluster).await.then_some(true)?),
+        Call::Refresh => wire::Refresh.reply(federation.sync_all().await),
+        Call::Prepare(arrival) => {
+            arrival.reply(moves::prepare(api, from, (**arrival).clone()).await?)
+        }
+        Call::Activate(call) => {
+            call.reply(moves::activate(api, &call.key, call.id, call.created_ns).await?)
+        }
+        Call::Abort(call) => call.reply(
+            moves::abort(api, &call.key, call.id)
+                .await
+                .then_some(true)?,
+        ),
+        Call::Conclude(call) => {
+            call.reply(moves::conclude(api, &call.key, call.id, call.failure.clone()).await)
+        }
     })
 }

@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::cluster::membership::{replace_everywhere, tell};
 use crate::cluster::meta_group::Change;
 use crate::meta::MetaCommand;
-use crate::peer::{Lineage, Question};
+use crate::peer::{Lineage, rpc};
 
 /// Time between two looks at what is missing.
 const TICK: Duration = Duration::from_millis(250);
@@ -216,14 +216,10 @@ impl Driver {
     }
 
     fn send(&self, to: NodeId, message: &Message) {
-        let question = Question::Formation {
+        let request = rpc::Formation {
             message: message.encode().to_vec(),
         };
-        let call = self
-            .engine
-            .env()
-            .peers
-            .call(to, question.encode(), SEND_TIMEOUT);
+        let call = rpc::call(&*self.engine.env().peers, to, &request, SEND_TIMEOUT);
         self.engine.spawn(async move {
             call.await;
         });
@@ -285,8 +281,8 @@ impl Driver {
         if self.engine.meta().is_leader() {
             self.engine.put_facts(here, facts);
         } else if let Some(leader) = self.engine.meta_leader() {
-            let question = Question::Facts { node: here, facts }.encode();
-            let call = self.engine.env().peers.call(leader, question, SEND_TIMEOUT);
+            let request = rpc::ReportFacts { node: here, facts };
+            let call = rpc::call(&*self.engine.env().peers, leader, &request, SEND_TIMEOUT);
             self.engine.spawn(async move {
                 call.await;
             });

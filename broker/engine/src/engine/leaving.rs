@@ -11,7 +11,7 @@ use super::Engine;
 use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::succession;
 use crate::env::Env;
-use crate::peer::Question;
+use crate::peer::rpc;
 
 /// Groups that are handed over at the same time.
 const HAND_OVERS_AT_ONCE: usize = 64;
@@ -101,12 +101,12 @@ impl Engine {
     /// for each other to take their leaderships.
     async fn say_leaving(&self) {
         let peers: Vec<NodeId> = self.peers_up.lock().iter().copied().collect();
-        let question = Question::Leaving.encode();
+        let request = rpc::Leaving {};
         let calls: Vec<_> = peers
             .into_iter()
             .map(|peer| {
-                let peers = &self.env().peers;
-                peers.call(peer, question.clone(), LEAVING_TIMEOUT)
+                let peers = &*self.env().peers;
+                rpc::call(peers, peer, &request, LEAVING_TIMEOUT)
             })
             .collect();
         for call in calls {

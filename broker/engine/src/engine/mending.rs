@@ -16,7 +16,7 @@ use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
 use crate::leader::LocalStream;
 use crate::meta::{Assignment, META_GROUP, StreamKey};
-use crate::peer::Question;
+use crate::peer::rpc;
 use crate::replica::repair;
 use crate::replica::{self, Replica};
 
@@ -249,15 +249,14 @@ async fn rebuild(cluster: &Arc<Cluster>, assignment: Assignment) -> Result<Arc<R
 /// Has whichever connected server leads a group take this server's replica out of it.
 async fn ask_release(cluster: &Arc<Cluster>, group: GroupId) -> Option<Release> {
     let peers: Vec<NodeId> = cluster.peers_up.lock().iter().copied().collect();
-    let question = Question::Release { group: group.0 }.encode();
-    let peer_calls = &cluster.env().peers;
+    let request = rpc::ReleaseReplica { group: group.0 };
+    let peer_calls = &*cluster.env().peers;
     let calls: Vec<_> = peers
         .into_iter()
-        .map(|peer| peer_calls.call(peer, question.clone(), RELEASE_TIMEOUT))
+        .map(|peer| rpc::call(peer_calls, peer, &request, RELEASE_TIMEOUT))
         .collect();
     for call in calls {
-        let answer = call.await.unwrap_or_default();
-        if let Ok(Some(release)) = serde_json::from_slice::<Option<Release>>(&answer) {
+        if let Some(Some(release)) = call.await {
             return Some(release);
         }
     }

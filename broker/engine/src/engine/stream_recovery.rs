@@ -13,7 +13,7 @@ use futures::future::join_all;
 use crate::cluster::Cluster;
 use crate::cluster::lost_quorum::{Affected, Loss};
 use crate::meta::MetaCommand;
-use crate::peer::{LogEnd, Question};
+use crate::peer::{LogEnd, rpc};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -114,17 +114,14 @@ async fn ask(
             ends.extend(log_ends(cluster, groups, fenced));
             continue;
         }
-        let question = Question::LogEnds {
+        let request = rpc::LogEnds {
             groups: groups.to_vec(),
             fenced: fenced.clone(),
         };
-        let answer = cluster
-            .env()
-            .peers
-            .call(node, question.encode(), RPC_TIMEOUT);
-        match serde_json::from_slice::<Vec<_>>(&answer.await.unwrap_or_default()) {
-            Ok(answer) => ends.extend(answer),
-            Err(_) => break,
+        let answer = rpc::call(&*cluster.env().peers, node, &request, RPC_TIMEOUT);
+        match answer.await {
+            Some(answer) => ends.extend(answer),
+            None => break,
         }
     }
     let ends = ends.into_iter();
@@ -137,8 +134,8 @@ async fn tell(cluster: &Cluster, node: NodeId, groups: Vec<(u64, VoterSets)>) {
     }
     for groups in groups.chunks(GROUPS_PER_RPC) {
         let groups = groups.to_vec();
-        let question = Question::ContinueAlone { groups }.encode();
-        cluster.env().peers.call(node, question, RPC_TIMEOUT).await;
+        let request = rpc::ForceSingleVoter { groups };
+        rpc::call(&*cluster.env().peers, node, &request, RPC_TIMEOUT).await;
     }
 }
 
@@ -161,7 +158,7 @@ fn remove(cluster: &Cluster, stream: Affected) {
     plan.propose(&command).ok();
 }
 
-/// Answers [`Question::LogEnds`]. A fenced store could otherwise still extend one of the logs that are compared.
+/// Answers [`rpc::LogEnds`]. A fenced store could otherwise still extend one of the logs that are compared.
 pub(super) fn log_ends(
     cluster: &Cluster,
     groups: &[u64],

@@ -8,7 +8,7 @@ use consensus::NodeId;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
-use crate::peer::Question;
+use crate::peer::rpc;
 
 /// Time for the others to notice, too, before each time they are asked.
 const SETTLE: Duration = Duration::from_millis(60);
@@ -44,24 +44,22 @@ async fn is_missed_by_most(cluster: &Arc<Cluster>, lost: NodeId) -> bool {
     if !servers.contains(&lost) || !servers.contains(&here) {
         return false;
     }
-    let question = Question::Misses { node: lost }.encode();
-    let peers = &cluster.env().peers;
+    let request = rpc::IsUnreachable { node: lost };
+    let peers = &*cluster.env().peers;
     let mut calls = JoinSet::new();
     for server in servers
         .iter()
         .filter(|server| **server != here && **server != lost)
     {
         if peers.is_online(*server) {
-            calls.spawn(peers.call(*server, question.clone(), ASK_TIMEOUT));
+            calls.spawn(rpc::call(peers, *server, &request, ASK_TIMEOUT));
         }
     }
     let mut missed = 1;
     while missed * 2 <= servers.len()
         && let Some(answered) = calls.join_next().await
     {
-        if let Ok(Some(answer)) = answered
-            && serde_json::from_slice::<bool>(&answer).unwrap_or(false)
-        {
+        if let Ok(Some(true)) = answered {
             missed += 1;
         }
     }

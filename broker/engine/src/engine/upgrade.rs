@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::level::Level;
 use crate::meta::{MetaCommand, MetaState};
-use crate::peer::Question;
+use crate::peer::rpc;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -116,6 +116,6 @@ async fn ask(env: &Arc<Env>, node: NodeId) -> Level {
     if node == env.node() {
         return accepted(env);
     }
-    let answer = env.peers.call(node, Question::Level.encode(), RPC_TIMEOUT);
-    serde_json::from_slice(&answer.await.unwrap_or_default()).unwrap_or(Level::BASE)
+    let answer = rpc::call(&*env.peers, node, &rpc::AcceptedLevel {}, RPC_TIMEOUT);
+    answer.await.unwrap_or(Level::BASE)
 }

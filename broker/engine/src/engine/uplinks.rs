@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 
 use super::Engine;
 use crate::cluster::succession;
-use crate::peer::Question;
+use crate::peer::rpc;
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Leaderships handed over in one go.
@@ -39,9 +39,9 @@ pub(super) async fn may_lead(engine: &Engine, node: NodeId, account: &str) -> bo
         return true;
     }
     let account = account.to_owned();
-    let question = Question::UplinkDown { account }.encode();
-    let answer = engine.env().peers.call(node, question, ASK_TIMEOUT).await;
-    answer.is_some_and(|answer| answer == "false")
+    let request = rpc::IsUplinkDown { account };
+    let answer = rpc::call(&*engine.env().peers, node, &request, ASK_TIMEOUT).await;
+    answer == Some(false)
 }
 
 /// Hands over what this server leads in accounts whose remote is down.

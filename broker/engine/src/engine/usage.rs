@@ -16,7 +16,7 @@ use crate::env::Env;
 use crate::env::OFFERED_PERCENT;
 use crate::leader::LocalStream;
 use crate::meta::allowance::{self, TierUsage, replicas_of};
-use crate::peer::Question;
+use crate::peer::rpc;
 use crate::replica::quota::{Quota, Share};
 
 /// Time between two reports to the other servers, when there is news and when there is none.
@@ -81,18 +81,14 @@ impl Watch {
         if since.is_some_and(|since| since < wait) || !cluster.env().is_clustered() {
             return;
         }
-        let question = Question::AllUsage {
+        let request = rpc::ReportUsage {
             accounts: usage.clone(),
-        }
-        .encode();
+        };
         self.told = usage;
         self.told_at = Some(Instant::now());
         let peers: Vec<_> = cluster.peers_up.lock().iter().copied().collect();
         for peer in peers {
-            let call = cluster
-                .env()
-                .peers
-                .call(peer, question.clone(), REPORT_TIMEOUT);
+            let call = rpc::call(&*cluster.env().peers, peer, &request, REPORT_TIMEOUT);
             cluster.spawn(async move {
                 call.await;
             });
@@ -273,6 +269,7 @@ mod tests {
     use super::*;
     use crate::meta::MetaCommand;
     use crate::meta::allowance::Usage;
+    use crate::peer::Rpc;
     use crate::testing;
 
     #[tokio::test]
@@ -293,7 +290,7 @@ mod tests {
             ..Usage::default()
         };
         let usage = BTreeMap::from([(testing::ACCOUNT.to_owned(), TierUsage::from([(1, stream)]))]);
-        let report = Question::AllUsage {
+        let report = rpc::ReportUsage {
             accounts: usage.clone(),
         };
         engine

@@ -9,7 +9,6 @@ use jetstream::StreamConfig;
 
 use super::Federation;
 use super::rules::{self, Claim, Refusal, Verdict};
-use super::wire::Call;
 use crate::meta::directory::{DirectoryChange, overlap};
 
 /// Time between two looks whether the change that used a claim is applied.
@@ -77,7 +76,7 @@ impl Federation {
                 .collect()
         });
         let ask = async |(member, votes): (String, bool)| match self.is_reachable(&member) {
-            true => (votes, self.call(&member, Call::Claim(claim.clone())).await),
+            true => (votes, self.call(&member, claim.clone()).await),
             false => (votes, None),
         };
         let verdicts = join_all(members.into_iter().map(ask)).await;

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::wire::{Call, Difference, Heartbeat};
+use super::wire::{Difference, Heartbeat, Pull};
 use super::{CALL_TIMEOUT, Federation, rules};
 use crate::meta::StreamKey;
 use crate::meta::directory::{DirectoryChange, Listing};
@@ -100,7 +100,7 @@ impl Federation {
             let member = directory.members().get(cluster);
             member.map(|member| rules::digests(&member.streams))
         });
-        let call = Call::Sync(digests.unwrap_or_default());
+        let call = Pull(digests.unwrap_or_default());
         let difference: Difference = self.call(cluster, call).await?;
         let _deciding = self.deciding.lock().await;
         // Another leader's grants are not in `granted`.

@@ -7,10 +7,12 @@ use bytes::Bytes;
 use consensus::NodeId;
 use jetstream::config::stored;
 use jetstream::{ApiError, StreamConfig};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::CALL_TIMEOUT;
-use super::rules::{Claim, Digests, checksum};
+use super::rules::{Claim, Digests, Verdict, checksum};
 use crate::meta::StreamKey;
 use crate::meta::allowance::TierUsage;
 use crate::meta::directory::Listing;
@@ -60,43 +62,107 @@ pub struct Envelope {
     pub call: Call,
 }
 
-/// A request to a meta leader, and the type of its reply.
+/// A request to the meta leader of a cluster.
+pub trait Method: Into<Call> {
+    type Reply: Serialize + DeserializeOwned;
+
+    /// Encodes the handler's reply.
+    fn reply(&self, reply: Self::Reply) -> Bytes {
+        json(&reply)
+    }
+}
+
+/// Asks for the buckets of the callee's listing that differ from these digests.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Pull(pub Digests);
+
+/// Asks for the infos of these streams.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Infos {
+    pub account: String,
+    pub names: Vec<String>,
+}
+
+/// Removes a cluster that is permanently lost. True once it is gone.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Forget {
+    pub cluster: String,
+}
+
+/// Within one cluster: updates the listings of all members. True if all answered.
+pub struct Refresh;
+
+/// From the source of a move: serves the copy. False if there is none.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Activate {
+    pub key: StreamKey,
+    pub id: u64,
+    pub created_ns: i64,
+}
+
+/// From the source of a move: deletes the copy. True once it is gone.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Abort {
+    pub key: StreamKey,
+    pub id: u64,
+}
+
+/// From the leader of a leaving stream: the copy is complete, or has failed. True if that was recorded.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Conclude {
+    pub key: StreamKey,
+    pub id: u64,
+    pub failure: Option<String>,
+}
+
+/// Any [`Method`], as it is encoded.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Call {
-    /// The parts of its listing that differ from these: [`Difference`].
-    Sync(Digests),
-    /// [`super::rules::Verdict`].
+    Sync(Pull),
     Claim(Claim),
-    /// The infos of these streams: an array.
-    Infos { account: String, names: Vec<String> },
-    /// Remove a cluster that is lost for good: whether it is gone.
-    Forget { cluster: String },
-    /// From its own cluster: whether the listings of all members could be brought up to date.
+    Infos(Infos),
+    Forget(Forget),
     Refresh,
-    /// From the source of a move: create the copy. [`Prepared`].
+    /// From the source of a move: creates the copy.
     Prepare(Box<Arrival>),
-    /// From the source: serve the copy. False if there is none.
-    Activate {
-        key: StreamKey,
-        id: u64,
-        created_ns: i64,
-    },
-    /// From the source: delete the copy. True.
-    Abort { key: StreamKey, id: u64 },
-    /// From the leader of a leaving stream: the copy is complete, or cannot be. Whether that was recorded.
-    Conclude {
-        key: StreamKey,
-        id: u64,
-        failure: Option<String>,
-    },
+    Activate(Activate),
+    Abort(Abort),
+    Conclude(Conclude),
+}
+
+macro_rules! methods {
+    ($($request:ty => $call:expr, $reply:ty;)*) => {$(
+        impl From<$request> for Call {
+            fn from(request: $request) -> Call {
+                let wrap: fn($request) -> Call = $call;
+                wrap(request)
+            }
+        }
+
+        impl Method for $request {
+            type Reply = $reply;
+        }
+    )*};
+}
+
+methods! {
+    Pull => Call::Sync, Difference;
+    Claim => Call::Claim, Verdict;
+    Infos => Call::Infos, Vec<Value>;
+    Forget => Call::Forget, bool;
+    Refresh => |_| Call::Refresh, bool;
+    Box<Arrival> => Call::Prepare, Prepared;
+    Activate => Call::Activate, bool;
+    Abort => Call::Abort, bool;
+    Conclude => Call::Conclude, bool;
 }
 
 impl Call {
     /// Longer for those that make calls of their own.
     pub(super) fn timeout(&self) -> Duration {
         match self {
-            Call::Infos { .. } | Call::Refresh | Call::Prepare(_) => 2 * CALL_TIMEOUT,
+            Call::Infos(_) | Call::Refresh | Call::Prepare(_) => 2 * CALL_TIMEOUT,
             _ => CALL_TIMEOUT,
         }
     }

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 
 use crate::env::Env;
-use crate::peer::Question;
+use crate::peer::rpc;
 
 const PROBE_BYTES: usize = 1024 * 1024;
 /// What may be sent while a probe is unanswered.
@@ -51,24 +51,19 @@ impl Pacer {
     }
 
     fn probe(&self, env: &Env, account: &str, subject: String) {
-        let question = Question::Congested {
+        let request = rpc::IsCongested {
             account: account.to_owned(),
             subject: subject.clone(),
-        }
-        .encode();
+        };
         let answers = join_all(
             env.peers
                 .online()
                 .into_iter()
-                .map(|node| env.peers.call(node, question.clone(), PROBE_TIMEOUT)),
+                .map(|node| rpc::call(&*env.peers, node, &request, PROBE_TIMEOUT)),
         );
         let window = self.0.clone();
         tokio::spawn(async move {
-            let is_congested = answers
-                .await
-                .into_iter()
-                .flatten()
-                .any(|answer| answer == "true");
+            let is_congested = answers.await.contains(&Some(true));
             let mut window = window.lock();
             window.is_probing = false;
             if is_congested {

@@ -9,7 +9,7 @@ use consensus::MachineError;
 use messages::StoredMessage;
 use tokio::task::JoinSet;
 
-use crate::peer::{MessageCopy, Question};
+use crate::peer::{MessageCopy, rpc};
 use crate::replica::Replica;
 
 /// How long one replica is waited for.
@@ -104,17 +104,13 @@ pub async fn repair(replica: &Replica, seq: u64) -> bool {
         let assignment = replica.assignment.read();
         (assignment.group, assignment.replicas.clone())
     };
-    let question = Question::Message { group, seq }.encode();
+    let query = rpc::FetchMessage { group, seq };
     for node in replicas
         .into_iter()
         .filter(|node| *node != replica.env.node())
     {
-        let call = replica
-            .env
-            .peers
-            .call(node, question.clone(), ANSWER_TIMEOUT);
-        let Some(answer) = call.await else { continue };
-        let Ok(Some(copy)) = serde_json::from_slice::<Option<MessageCopy>>(&answer) else {
+        let call = rpc::call(&*replica.env.peers, node, &query, ANSWER_TIMEOUT);
+        let Some(Some(copy)) = call.await else {
             continue;
         };
         if copy.seq == seq && replica.repair(message(copy)).is_ok() {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::lookup::stream_leader;
 use super::{offer, retry};
 use crate::leader::LocalStream;
-use crate::peer::{BatchId, Forwarded, Question};
+use crate::peer::{BatchId, Forwarded, rpc};
 
 /// How long the next leader is looked for.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -37,7 +37,7 @@ pub async fn forward(replica: &LocalStream, in_doubt: &mut Option<consensus::Nod
                 let answer = offer(
                     &replica.env,
                     leader,
-                    Question::Publish {
+                    rpc::ForwardPublishes {
                         group,
                         batch,
                         messages: messages.clone(),

@@ -19,7 +19,7 @@ use crate::leader::nobody_listens;
 
 use crate::leader::inbox::{Request, RequestKind};
 use crate::meta::Phase;
-use crate::peer::{Forwarded, Question};
+use crate::peer::{Forwarded, rpc};
 
 /// Requests that wait for a leader; clients ask again for what comes on top.
 const WAITING_MAX: usize = 10_000;
@@ -210,5 +210,5 @@ async fn pass_on(replica: &LocalStream, requests: Vec<Forwarded>) -> bool {
     let leader = stream_leader(replica).filter(|leader| *leader != replica.env.node());
     let Some(leader) = leader else { return false };
     let group = replica.assignment.read().group;
-    offer(&replica.env, leader, Question::Pulls { group, requests }).await == Some(true)
+    offer(&replica.env, leader, rpc::ForwardPulls { group, requests }).await == Some(true)
 }

@@ -20,7 +20,7 @@ use super::lookup::{
 use super::parking::Permit;
 use super::{Job, Router, offer, reply, retry};
 use crate::bus::Outgoing;
-use crate::peer::{ForwardedRequest, Question};
+use crate::peer::{ForwardedRequest, rpc};
 
 /// How long a request waits: a little less than clients do, so that nothing is done for those that gave up.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -155,7 +155,7 @@ impl Router {
             for leader in leaders {
                 let request =
                     ForwardedRequest::new(&job, deadline.saturating_duration_since(Instant::now()));
-                if offer(env, leader, Question::Request { request }).await == Some(true) {
+                if offer(env, leader, rpc::ForwardRequest { request }).await == Some(true) {
                     return;
                 }
             }
@@ -209,12 +209,12 @@ impl Router {
         let (elected, others) =
             recent_predecessors(cluster, &job.account, request, job.routing.arrived)?;
         let ask = |node| {
-            let question = Question::Executed {
+            let query = rpc::WasExecuted {
                 request: ForwardedRequest::new(job, Duration::ZERO),
             };
             async move {
                 match cluster.hears(node) {
-                    true => offer(&cluster.env, node, question).await,
+                    true => offer(&cluster.env, node, query).await,
                     false => None,
                 }
             }

@@ -10,12 +10,12 @@ use std::time::Duration;
 use consensus::NodeId;
 use jetstream::consumer::status;
 
-use super::offer;
+use super::OFFER_TIMEOUT;
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
 use crate::leader::Leadership;
 use crate::leader::LocalStream;
-use crate::peer::{Question, WaitingPulls};
+use crate::peer::{Rpc, WaitingPulls, rpc};
 
 /// Time between two messages to the other replicas about who waits.
 const TELL_EVERY: Duration = Duration::from_millis(250);
@@ -41,7 +41,7 @@ pub async fn run(cluster: Arc<Cluster>) {
         tokio::time::sleep(TELL_EVERY).await;
         for (node, told) in news(&cluster) {
             for part in parts(told) {
-                tell(&cluster, node, Question::Readers { told: part });
+                tell(&cluster, node, rpc::ReportPulls { told: part });
             }
         }
     }
@@ -88,10 +88,10 @@ fn parts(told: Vec<WaitingPulls>) -> Vec<Vec<WaitingPulls>> {
     parts
 }
 
-fn tell(cluster: &Arc<Cluster>, node: NodeId, question: Question) {
-    let env = cluster.env().clone();
+fn tell(cluster: &Cluster, node: NodeId, request: impl Rpc<Reply = ()> + 'static) {
+    let call = rpc::call(&*cluster.env.peers, node, &request, OFFER_TIMEOUT);
     cluster.spawn(async move {
-        offer(&env, node, question).await;
+        call.await;
     });
 }
 
@@ -99,7 +99,7 @@ fn tell(cluster: &Arc<Cluster>, node: NodeId, question: Question) {
 pub fn dismissed(cluster: &Arc<Cluster>, replica: &LocalStream) {
     let (group, others) = others(replica);
     for node in others {
-        tell(cluster, node, Question::ReadersDismissed { group });
+        tell(cluster, node, rpc::PullsDismissed { group });
     }
 }
 

@@ -1,59 +1,19 @@
 //! The leader of a dead-letter stream takes a batch, from this server or from a peer.
 
-use bytes::Bytes;
-use jetstream::codec::{Damaged, Reader, Writer};
 use jetstream::command::{Action, DeadLetterBatch};
 use jetstream::{Answer, ApiError};
-use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
 use crate::level::Level;
+use crate::peer::DeadLetterReceipt;
+use crate::peer::rpc::StoreDeadLetters;
 use crate::replica::Replica;
 
-/// First byte of a [`Request`]. Other peer RPCs are JSON, which would inflate the payloads.
-pub(crate) const REQUEST_KIND: u8 = 1;
-
-/// The peer RPC. Its answer is a [`Receipt`] as JSON, or null. Needs feature level 2.
-#[derive(Clone)]
-pub(crate) struct Request {
-    pub account: String,
-    pub target: String,
-    pub batch: DeadLetterBatch,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Receipt {
-    /// The letters up to this number are committed.
-    pub through: u64,
-    /// Why the next one is not.
-    pub error: Option<String>,
-}
-
-impl Request {
-    pub fn encode(&self) -> Bytes {
-        let mut out = Writer::default();
-        out.u8(REQUEST_KIND);
-        out.str(&self.account);
-        out.str(&self.target);
-        self.batch.write(&mut out);
-        out.finish()
-    }
-
-    pub fn decode(encoded: Bytes) -> Result<Request, Damaged> {
-        let (limit, mut input) = (encoded.len(), Reader::new(encoded));
-        input.u8("request kind")?;
-        let request = Request {
-            account: input.string(limit, "account")?,
-            target: input.string(limit, "stream name")?,
-            batch: DeadLetterBatch::read(&mut input)?,
-        };
-        input.finish("end of dead letters")?;
-        Ok(request)
-    }
-}
-
 /// `None` if this server does not lead the target, or does not learn the outcome.
-pub(crate) async fn store(cluster: &Cluster, request: Request) -> Option<Receipt> {
+pub(crate) async fn store(
+    cluster: &Cluster,
+    request: StoreDeadLetters,
+) -> Option<DeadLetterReceipt> {
     let replica = cluster.replica(&request.account, &request.target)?;
     if replica.leadership().is_none() || replica.env.level.get() < Level::V2 {
         return None;
@@ -72,7 +32,7 @@ pub(crate) async fn store(cluster: &Cluster, request: Request) -> Option<Receipt
         Err(error) => (0, Some(error)),
     };
     let error = refused.map(|error| error.description.into_owned());
-    Some(Receipt { through, error })
+    Some(DeadLetterReceipt { through, error })
 }
 
 /// The limits of the server and the account, as for a publish.

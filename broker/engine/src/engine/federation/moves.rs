@@ -11,7 +11,7 @@ use jetstream::ApiError;
 
 use crate::api::{Api, assignment, departures, federated};
 use crate::federation::rules::{Claim, Refusal};
-use crate::federation::wire::{Arrival, Call, Prepared};
+use crate::federation::wire::{Abort, Activate, Arrival, Prepared};
 use crate::meta::{Assignment, MetaCommand, MetaState, Ownership, Phase, StreamKey};
 
 const LOOK: Duration = Duration::from_millis(50);
@@ -72,12 +72,12 @@ async fn advance(api: &Api, stream: &Assignment) {
             }
         }
         Phase::Cancelled => {
-            if federation.call(to, Call::Abort { key, id }).await == Some(true) {
+            if federation.call(to, Abort { key, id }).await == Some(true) {
                 departures::set_ownership(api, stream, None).await;
             }
         }
         Phase::Committed => {
-            let activate = Call::Activate {
+            let activate = Activate {
                 key: key.clone(),
                 id,
                 created_ns: stream.created_ns,

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::RETRY;
 use super::wire::{Part, Progress, Reply, WINDOW, encode_action};
 use crate::api::Api;
-use crate::federation::wire::{Call, transfer_subject};
+use crate::federation::wire::{Conclude, transfer_subject};
 use crate::leader::LocalStream;
 use crate::meta::Departure;
 
@@ -99,12 +99,12 @@ async fn complete(api: &Api, replica: &LocalStream, departure: &Departure) -> Re
 /// Tells the meta leader until the change of ownership ends this task.
 async fn conclude(api: &Api, replica: &LocalStream, to: &Departure, failure: Option<String>) {
     loop {
-        let call = Call::Conclude {
+        let call = Conclude {
             key: replica.key(),
             id: to.id,
             failure: failure.clone(),
         };
-        (api.federation.call::<bool>(&api.federation.name(), call)).await;
+        (api.federation.call(&api.federation.name(), call)).await;
         sleep(RETRY).await;
     }
 }

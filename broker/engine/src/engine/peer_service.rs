@@ -1,0 +1,115 @@
+//! Dispatches the RPCs of other servers to their handlers.
+
+use bytes::Bytes;
+use consensus::{GroupId, NodeId};
+
+use super::{Engine, catching_up, dead_letters, formation, mending, stream_recovery, upgrade};
+use crate::api;
+use crate::peer::{Request, Rpc, UnsupportedRpc};
+use crate::replica::repair;
+use crate::router::{publishes, pulls, waiting_pulls};
+
+impl Engine {
+    /// Handles a peer RPC and returns the encoded reply.
+    pub async fn handle_peer(&self, from: NodeId, request: Bytes) -> Result<Bytes, UnsupportedRpc> {
+        let api = &self.shared.api;
+        let cluster = &self.cluster();
+        let env = &cluster.env;
+        let local = |group| cluster.replica_of_group(group);
+        Ok(match &Request::decode(request)? {
+            Request::Formation(rpc) => {
+                formation::receive(cluster, from, &rpc.message);
+                rpc.reply(())
+            }
+            Request::ReportFacts(rpc) => {
+                cluster.put_facts(rpc.node, rpc.facts.clone());
+                rpc.reply(())
+            }
+            Request::Leaving(rpc) => {
+                env.consensus.set_reachable(from, false);
+                rpc.reply(())
+            }
+            Request::IsUnreachable(rpc) => rpc.reply(!cluster.is_online(rpc.node)),
+            Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
+            Request::Time(rpc) => rpc.reply(env.clock.credible_ns()),
+            Request::MetaReadIndex(rpc) => rpc.reply(catching_up::read_index(cluster)),
+            Request::ReportGroups(rpc) => rpc.reply(cluster.report_groups(rpc.node)),
+
+            Request::StreamInfos(rpc) => {
+                rpc.reply(api::local_stream_infos(cluster, &rpc.account, &rpc.names))
+            }
+            Request::AccountUsage(rpc) => {
+                rpc.reply(api.accounts.account_report(cluster, &rpc.account))
+            }
+            Request::ReportUsage(rpc) => {
+                let mut elsewhere = self.shared.quotas.elsewhere.lock();
+                elsewhere.insert(from, rpc.accounts.clone());
+                rpc.reply(())
+            }
+            Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
+                cluster,
+                &rpc.account,
+                &rpc.stream,
+                &rpc.limits,
+            )),
+            Request::AwaitsBackup(rpc) => {
+                rpc.reply(local(rpc.group).map(|local| local.awaits_backup()))
+            }
+            Request::ReportMoved(rpc) => {
+                let (account, name) = (rpc.account.clone(), rpc.name.clone());
+                cluster.finish_move(account, name, rpc.group, rpc.replicas.clone());
+                rpc.reply(())
+            }
+            Request::ReportRestoreFailed(rpc) => {
+                cluster.remove_abandoned(rpc.account.clone(), rpc.name.clone(), rpc.group);
+                rpc.reply(())
+            }
+
+            Request::ForwardPublishes(rpc) => rpc.reply(
+                local(rpc.group)
+                    .is_some_and(|local| publishes::accept(&local, rpc.batch, &rpc.messages)),
+            ),
+            Request::ForwardPulls(rpc) => rpc.reply(
+                local(rpc.group)
+                    .is_some_and(|local| pulls::take(&api.router, &local, &rpc.requests)),
+            ),
+            Request::ForwardRequest(rpc) => rpc.reply(api.router.accept(&rpc.request)),
+            Request::WasExecuted(rpc) => rpc.reply(api.router.has_executed(&rpc.request)),
+            Request::ReportPulls(rpc) => {
+                waiting_pulls::note(cluster, rpc.told.clone());
+                rpc.reply(())
+            }
+            Request::PullsDismissed(rpc) => {
+                if let Some(local) = local(rpc.group) {
+                    local.remote_pulls.clear();
+                }
+                rpc.reply(())
+            }
+            Request::DescribeRequester(rpc) => {
+                rpc.reply(api::audit::client_here(api, &rpc.reply, &rpc.request))
+            }
+            Request::IsCongested(rpc) => {
+                rpc.reply(env.bus.backlog(&rpc.account, &rpc.subject).is_congested)
+            }
+            Request::IsUplinkDown(rpc) => rpc.reply(self.shared.uplinks.is_down(&rpc.account)),
+            Request::StoreDeadLetters(rpc) => {
+                rpc.reply(dead_letters::target::store(cluster, rpc.clone()).await)
+            }
+
+            Request::ReleaseReplica(rpc) => {
+                rpc.reply(mending::release(cluster, GroupId(rpc.group), from).await)
+            }
+            Request::FetchMessage(rpc) => rpc.reply(match local(rpc.group) {
+                Some(local) => repair::copy(&local, rpc.seq).await,
+                None => None,
+            }),
+            Request::LogEnds(rpc) => {
+                rpc.reply(stream_recovery::log_ends(cluster, &rpc.groups, &rpc.fenced))
+            }
+            Request::ForceSingleVoter(rpc) => {
+                stream_recovery::continue_alone(cluster, rpc.groups.clone());
+                rpc.reply(())
+            }
+        })
+    }
+}

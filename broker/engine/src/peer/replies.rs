@@ -1,0 +1,68 @@
+//! The structured replies of [peer RPCs](super::rpc).
+
+use std::collections::BTreeSet;
+
+use consensus::NodeId;
+use serde::{Deserialize, Serialize};
+
+use crate::meta::allowance::TierUsage;
+
+/// A stored message on its way to a server whose copy is damaged.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct MessageCopy {
+    pub seq: u64,
+    pub time_ns: i64,
+    pub subject: Vec<u8>,
+    pub headers: Vec<u8>,
+    pub payload: Vec<u8>,
+}
+
+/// How far one replica of a stream got.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEnd {
+    pub term: u64,
+    pub index: u64,
+    pub voter_sets: Vec<BTreeSet<NodeId>>,
+    /// The last message that it has applied.
+    pub last_seq: u64,
+    pub last_time_ns: i64,
+}
+
+/// One account's usage and API request counts on one server.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct AccountReport {
+    pub usage: TierUsage,
+    /// Requests of the API, and those of them that were refused.
+    pub api_total: u64,
+    pub api_errors: u64,
+}
+
+/// The outcome of storing a batch of dead letters.
+#[derive(Serialize, Deserialize)]
+pub struct DeadLetterReceipt {
+    /// The letters up to this number are committed.
+    pub through: u64,
+    /// Why the next one is not.
+    pub error: Option<String>,
+}
+
+/// One server's report on a subject server: the groups that the reporter leads, and its own failed replicas.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupReports {
+    /// Groups that keep a quorum of current replicas without the subject.
+    pub holding: Vec<u64>,
+    /// Groups that do not, with the reason.
+    pub relying: Vec<(u64, String)>,
+    /// Groups of two current replicas, which pause without the subject and lose nothing.
+    #[serde(default)]
+    pub paired: Vec<u64>,
+    /// Groups in which the subject's replica is not current.
+    pub behind: Vec<u64>,
+    /// The reporter's replicas that are out of service.
+    pub broken: Vec<u64>,
+    /// The number of groups that the reporter leads, with or without the subject.
+    pub leads: usize,
+    /// The reporter's disk is full.
+    #[serde(default)]
+    pub is_full: bool,
+}
