@@ -35,6 +35,7 @@ use serde::Serialize;
 use crate::bus::{Handler, Outgoing, SubscriptionId};
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::meta_group::MetaGroup;
 use crate::env::Env;
 use crate::federation::Federation;
 use crate::leader::ConsumerLock;
@@ -52,8 +53,8 @@ pub(crate) use workers::start as serve_requests;
 
 /// What the handlers of requests work with. Those that need only the cluster take that.
 pub struct Api {
-    cluster: Arc<Cluster>,
-    pub accounts: Accounts,
+    pub cluster: Arc<Cluster>,
+    pub accounts: Arc<Accounts>,
     pub router: Arc<Router>,
     pub(crate) federation: Arc<Federation>,
     /// Permits to send a backup.
@@ -68,18 +69,10 @@ impl Api {
             router: Router::new(cluster.clone()),
             federation: Federation::new(cluster.clone()),
             cluster,
-            accounts: Accounts::default(),
+            accounts: Arc::default(),
             backups: Arc::new(Semaphore::new(backup::AT_ONCE)),
             refusals: Arc::new(Semaphore::new(offline::MAX_WAITING)),
         })
-    }
-}
-
-impl std::ops::Deref for Api {
-    type Target = Arc<Cluster>;
-
-    fn deref(&self) -> &Arc<Cluster> {
-        &self.cluster
     }
 }
 
@@ -210,22 +203,22 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     let Some(request) = ApiRequest::parse(&subject) else {
         return;
     };
-    job.is_audited = audit::is_wanted(api.env(), &job.account);
-    job.is_tolerated = api.env().options.tolerates_unknown_fields;
+    job.is_audited = audit::is_wanted(&api.cluster.env, &job.account);
+    job.is_tolerated = api.cluster.env.options.tolerates_unknown_fields;
     let is_told =
         job.is_audited || matches!(request.verb, Verb::StreamSnapshot | Verb::StreamRestore);
-    if is_told && may_answer(api, &job, &request) {
-        job.client = audit::client(api, &job).await;
+    if is_told && may_answer(&api.cluster, &job, &request) {
+        job.client = audit::client(&api.cluster, &job).await;
     }
-    let outcome = if is_rescue(api, &job, &request) {
+    let outcome = if is_rescue(&api.cluster.env, &job, &request) {
         // Whoever asks this has a cluster that can do nothing else.
-        rescue::rescue(api, &job).await
-    } else if api.is_unavailable() {
+        rescue::rescue(&api.cluster, &job).await
+    } else if api.cluster.is_unavailable() {
         Outcome::Refused(ApiError::CLUSTER_NOT_AVAIL)
-    } else if !api.is_ready() {
+    } else if !api.cluster.is_ready() {
         Outcome::Silent
     } else if api::demands_higher_level(&job.headers) {
-        refuse_level(api)
+        refuse_level(&api.cluster.meta)
     } else {
         match api.router.admit(&mut job, &request).await {
             Admission::InDoubt => ApiError::CLUSTER_NOT_AVAIL.into(),
@@ -280,13 +273,14 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
         headers: headers.into(),
         ..Outgoing::new(job.reply.clone(), response)
     };
-    api.env()
+    api.cluster
+        .env
         .bus
         .publish(&job.account, std::slice::from_ref(&message));
     drop(consumer_lock);
     if job.is_audited && !is_read {
         audit::tell(
-            api.env(),
+            &api.cluster.env,
             &job.account,
             &job.audit(),
             &job.client,
@@ -294,33 +288,31 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
         );
     }
     if let Some(work) = work {
-        api.spawn(work);
+        api.cluster.tasks.spawn(work);
     }
 }
 
 /// Whether this server is one that answers requests about the stream, or about all streams.
 fn may_answer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> bool {
-    let replica = cluster.replica(&job.account, request.stream);
-    let is_alone = !cluster.env().is_clustered();
-    is_alone || cluster.meta().is_leader() || replica.is_some_and(|replica| replica.is_leader())
+    let replica = cluster.registry.get(&job.account, request.stream);
+    let is_alone = !cluster.env.is_clustered();
+    is_alone || cluster.meta.is_leader() || replica.is_some_and(|replica| replica.is_leader())
 }
 
 /// One server speaks for all, whoever would answer the request.
-fn refuse_level(cluster: &Arc<Cluster>) -> Outcome {
-    match cluster.meta().is_leader() {
+fn refuse_level(meta: &MetaGroup) -> Outcome {
+    match meta.is_leader() {
         true => Outcome::Refused(ApiError::REQUIRED_API_LEVEL),
         false => Outcome::Silent,
     }
 }
 
-fn is_rescue(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> bool {
-    request.verb == Verb::MetaRescue
-        && job.account == cluster.system_account()
-        && cluster.env().is_clustered()
+fn is_rescue(env: &Arc<Env>, job: &Job, request: &ApiRequest<'_>) -> bool {
+    request.verb == Verb::MetaRescue && job.account == env.system_account() && env.is_clustered()
 }
 
 async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    let of_system = job.account == api.system_account();
+    let of_system = job.account == api.cluster.env.system_account();
     let is_allowed = match of_system {
         true => request.verb.is_system_only(),
         false => !request.verb.is_system_only() && api.accounts.allowance(&job.account).is_some(),
@@ -329,7 +321,8 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
         let answers = match of_system {
             true => job.connection != 0,
             false => {
-                api.meta().is_leader() && !api.accounts.is_imported(&job.account, &job.subject)
+                api.cluster.meta.is_leader()
+                    && !api.accounts.is_imported(&job.account, &job.subject)
             }
         };
         return match answers {
@@ -356,33 +349,33 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
 
 async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     use Verb::*;
-    if request.verb.needs_cluster() && !api.env().is_clustered() {
+    if request.verb.needs_cluster() && !api.cluster.env.is_clustered() {
         return ApiError::CLUSTER_REQUIRED.into();
     }
     match request.verb {
         AccountInfo => account::info(api, job).await,
         StreamCreate => {
-            assignment::wait_for_servers(api).await;
+            assignment::wait_for_servers(&api.cluster).await;
             changes::create(api, job, request).await
         }
         StreamUpdate => changes::update(api, job, request).await,
-        StreamDelete => changes::delete(api, job, request),
+        StreamDelete => changes::delete(&api.cluster.meta, job, request),
         StreamRestore => {
-            assignment::wait_for_servers(api).await;
+            assignment::wait_for_servers(&api.cluster).await;
             backups::restore(api, job, request).await
         }
         StreamNames => streams::names(api, job).await,
         StreamList => streams::list(api, job).await,
-        MetaLeaderStepDown => leaders::meta_step_down(api, job).await,
+        MetaLeaderStepDown => leaders::meta_step_down(&api.cluster, job).await,
         MetaClusterRemove => federated::remove_cluster(api, job).await,
-        ServerRemove => servers::remove(api, job).await,
-        ServerEvacuate => servers::evacuate(api, job),
-        ServerFence => servers::fence(api, job),
-        AccountPurge => servers::purge_account(api, request),
+        ServerRemove => servers::remove(&api.cluster, job).await,
+        ServerEvacuate => servers::evacuate(&api.cluster, job),
+        ServerFence => servers::fence(&api.cluster, job),
+        AccountPurge => servers::purge_account(&api.cluster.meta, request),
         AccountStreamMove => moves::move_stream(api, job, request),
         AccountStreamCancelMove => moves::cancel_move(api, request.rest, request).await,
         StreamCancelMove => moves::cancel_move(api, &job.account, request).await,
-        StreamPeerRemove | StreamPeerEvacuate => moves::remove_peer(api, job, request),
+        StreamPeerRemove | StreamPeerEvacuate => moves::remove_peer(&api.cluster, job, request),
         verb if verb.is_system_only() => Outcome::Refused(ApiError::BAD_REQUEST),
         _ => match of_stream(api, job, request) {
             Ok(replica) => dispatch_to_stream(api, &replica, job, request).await,
@@ -409,7 +402,7 @@ async fn dispatch_to_stream(
     match request.verb {
         StreamInfo => {
             crate::blocking::run(job.payload.len() > "{}".len() && replica.is_large(), || {
-                streams::info(api, replica, job)
+                streams::info(&api.cluster, replica, job)
             })
         }
         StreamSnapshot => backups::snapshot(api, replica, job),
@@ -417,20 +410,20 @@ async fn dispatch_to_stream(
         StreamMsgGet => messages::get(replica, job).await,
         StreamMsgDelete => messages::delete(replica, job).await,
         StreamLeaderStepDown | ConsumerLeaderStepDown => {
-            leaders::step_down(api, replica, job, request).await
+            leaders::step_down(&api.cluster, replica, job, request).await
         }
         ConsumerPeerRemove | ConsumerPeerEvacuate => {
-            moves::remove_consumer_peer(api, replica, job, request)
+            moves::remove_consumer_peer(&api.cluster, replica, job, request)
         }
         ConsumerCreate | ConsumerDurableCreate => {
             consumers::create(api, replica, job, request).await
         }
         ConsumerNames => consumers::names(replica, job),
-        ConsumerList => consumers::list(api, replica, job),
-        ConsumerInfo => consumers::info(api, replica, job, request),
+        ConsumerList => consumers::list(&api.cluster, replica, job),
+        ConsumerInfo => consumers::info(&api.cluster, replica, job, request),
         ConsumerDelete => consumers::delete(replica, job, request).await,
         ConsumerPause => consumers::pause(replica, job, request).await,
-        ConsumerReset => consumers::reset(api, replica, job, request),
+        ConsumerReset => consumers::reset(&api.cluster, replica, job, request),
         ConsumerUnpin => consumers::unpin(replica, job, request),
         _ => Outcome::Refused(ApiError::stream_general_error(
             "not supported by this version",
@@ -461,7 +454,7 @@ fn of_stream(
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<Arc<LocalStream>, Outcome> {
-    if let Some(replica) = api.replica(&job.account, request.stream) {
+    if let Some(replica) = api.cluster.registry.get(&job.account, request.stream) {
         if replica.is_leader() {
             if let Some(reason) = suspension(&replica, request.verb) {
                 return Err(ApiError::stream_offline_reason(reason).into());
@@ -476,14 +469,15 @@ fn of_stream(
         return Err(Outcome::Silent);
     }
     let exists = api
+        .cluster
         .meta
         .read(|meta| meta.stream(&job.account, request.stream).is_some());
-    if let Some(reason) = offline::reason(api, job, request.stream) {
+    if let Some(reason) = offline::reason(&api.cluster, job, request.stream) {
         return Err(offline::refusal(request.verb, &reason).into());
     }
     match exists {
         true => Err(offline::refuse_absent(api, job, request)),
-        false if api.meta.is_leader() => Err(ApiError::STREAM_NOT_FOUND.into()),
+        false if api.cluster.meta.is_leader() => Err(ApiError::STREAM_NOT_FOUND.into()),
         false => Err(Outcome::Silent),
     }
 }

@@ -24,15 +24,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::formation::Event;
-use consensus::{BoxFuture, Group, NodeId, Role};
+use consensus::{Group, NodeId, Role};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 
 use crate::env::Env;
 use crate::meta::ServerFacts;
 use crate::peer::{Lineage, rpc};
+use crate::tasks::Tasks;
 use meta_group::MetaGroup;
+pub(crate) use registry::Registry;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -40,8 +41,7 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Cluster {
     pub(crate) env: Arc<Env>,
     pub(crate) meta: Arc<MetaGroup>,
-    registry: RwLock<registry::Registry>,
-    pub(crate) offline: offline::OfflineReplicas,
+    pub(crate) registry: Registry,
     /// Set once the server is part of its cluster and the meta group runs.
     pub(crate) ready: watch::Sender<bool>,
     /// `None` on a standalone server.
@@ -57,8 +57,7 @@ pub struct Cluster {
     pub(crate) lineage: watch::Sender<Lineage>,
     /// On the meta leader: the streams without a quorum that cannot continue yet.
     pub(crate) losses: Mutex<Vec<lost_quorum::Loss>>,
-    /// All that ends when JetStream stops; `None` from then on.
-    pub(crate) tasks: Mutex<Option<JoinSet<()>>>,
+    pub(crate) tasks: Tasks,
 }
 
 impl Cluster {
@@ -68,15 +67,14 @@ impl Cluster {
             standalone_name: RwLock::default(),
             env,
             meta,
-            registry: RwLock::default(),
-            offline: offline::OfflineReplicas::default(),
+            registry: Registry::default(),
             ready: watch::Sender::new(false),
             peers_up: Mutex::default(),
             leaderless: leaderless::Leaderless::default(),
             formation: Mutex::default(),
             lineage: watch::Sender::default(),
             losses: Mutex::default(),
-            tasks: Mutex::new(Some(JoinSet::new())),
+            tasks: Tasks::default(),
         })
     }
 
@@ -121,14 +119,6 @@ impl Cluster {
         self.standalone_name.read().clone()
     }
 
-    pub fn env(&self) -> &Arc<Env> {
-        &self.env
-    }
-
-    pub fn meta(&self) -> &Arc<MetaGroup> {
-        &self.meta
-    }
-
     /// The name of a server of the cluster.
     pub fn server_name(&self, node: NodeId) -> String {
         if node == self.env.node() {
@@ -138,17 +128,6 @@ impl Cluster {
             .meta
             .read(|meta| meta.servers().get(&node).map(|s| s.name.clone()));
         known.unwrap_or_else(|| node.to_string())
-    }
-
-    /// Drops the task if JetStream has stopped: one that is being aborted may still start others.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        // Boxed, or the runtime's part of a task would be compiled for each kind of task.
-        let task: BoxFuture<'static, ()> = Box::pin(task);
-        if let Some(tasks) = &mut *self.tasks.lock() {
-            // Those that have ended would be kept otherwise.
-            while tasks.try_join_next().is_some() {}
-            tasks.spawn(task);
-        }
     }
 
     /// On the meta leader: writes down what a server says of itself, if it is new. One that was removed is not
@@ -223,8 +202,8 @@ impl Cluster {
 
     /// Whether this server is being emptied.
     pub fn is_evacuating(&self) -> bool {
-        let here = self.env().node();
-        self.meta().read(|meta| meta.is_evacuating(here))
+        let here = self.env.node();
+        self.meta.read(|meta| meta.is_evacuating(here))
     }
 
     /// Whether a group has a leader that can commit, as far as this server knows: none that is gone, nor
@@ -237,22 +216,17 @@ impl Cluster {
 
     /// Whether a route to the server is up.
     pub fn is_online(&self, node: NodeId) -> bool {
-        self.env().peers.is_online(node)
-    }
-
-    /// The system account, empty if the server has none.
-    pub fn system_account(&self) -> &str {
-        self.env().system_account()
+        self.env.peers.is_online(node)
     }
 
     /// Whether this server's disk has no room for what it should write.
     pub(crate) fn is_full(&self) -> bool {
-        self.env().wal.is_full() || self.replicas().iter().any(|replica| replica.is_full())
+        self.env.wal.is_full() || self.registry.all().iter().any(|replica| replica.is_full())
     }
 
     /// Tells the meta leader that the stream cannot be restored.
     pub(crate) async fn abandon_restore(&self, account: String, name: String, group: u64) {
-        if self.meta().is_leader() {
+        if self.meta.is_leader() {
             self.remove_abandoned(account, name, group);
         } else if let Some(leader) = self.meta_leader() {
             let request = rpc::ReportRestoreFailed {
@@ -260,7 +234,7 @@ impl Cluster {
                 name,
                 group,
             };
-            let peers = &*self.env().peers;
+            let peers = &*self.env.peers;
             rpc::call(peers, leader, &request, RPC_TIMEOUT).await;
         }
     }

@@ -34,6 +34,7 @@ mod transfer;
 mod upgrade;
 mod uplinks;
 mod usage;
+mod view;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -72,28 +73,16 @@ pub fn check_store(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<()>
 /// JetStream on this server. Cheap to clone.
 #[derive(Clone)]
 pub struct Engine {
-    pub(crate) shared: Arc<Shared>,
-}
-
-/// What only the controllers of this layer use.
-pub(crate) struct Shared {
-    pub api: Arc<Api>,
-    /// Tags that this server carries now.
-    tags: RwLock<Vec<String>>,
-    /// Whether the meta group's replica was damaged and joins anew.
-    rejoins: AtomicBool,
-    pub quotas: usage::Quotas,
-    /// Streams were changed or removed.
-    streams_changed: Notify,
-    uplinks: uplinks::Uplinks,
-}
-
-impl std::ops::Deref for Engine {
-    type Target = Arc<Api>;
-
-    fn deref(&self) -> &Arc<Api> {
-        &self.shared.api
-    }
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) api: Arc<Api>,
+    quotas: Arc<usage::Quotas>,
+    uplinks: Arc<uplinks::Uplinks>,
+    /// This server's placement tags, which a reload may change.
+    tags: Arc<RwLock<Vec<String>>>,
+    /// Whether the meta group's replica was corrupt and is rejoining.
+    rejoins: Arc<AtomicBool>,
+    /// Streams were updated or removed.
+    streams_changed: Arc<Notify>,
 }
 
 impl Engine {
@@ -103,41 +92,51 @@ impl Engine {
         clocks::resume(&env);
         let dir = env.options.store_dir.join(META_DIR);
         let (meta, changes) = MetaGroup::open(env.fs.clone(), &dir)?;
-        let shared = Arc::new(Shared {
-            tags: RwLock::new(env.options.tags.clone()),
-            api: Api::new(Cluster::new(env, meta)),
-            rejoins: AtomicBool::new(false),
-            quotas: usage::Quotas::default(),
-            streams_changed: Notify::new(),
-            uplinks: uplinks::Uplinks::default(),
-        });
-        let engine = Engine { shared };
-        upgrade::activate(&engine);
+        let tags = Arc::new(RwLock::new(env.options.tags.clone()));
+        let cluster = Cluster::new(env, meta);
+        upgrade::activate(&cluster);
+        let api = Api::new(cluster.clone());
+        let engine = Engine {
+            quotas: usage::Quotas::new(
+                cluster.clone(),
+                api.accounts.clone(),
+                api.federation.clone(),
+            ),
+            cluster,
+            api,
+            tags,
+            uplinks: Arc::default(),
+            rejoins: Arc::default(),
+            streams_changed: Arc::default(),
+        };
         Ok((engine, Start { changes }))
     }
 
     /// Starts JetStream on a server that stands alone, with everything it stored.
     pub async fn start_alone(&self, start: Start) -> Result<(), consensus::OpenError> {
-        api::serve_requests(self);
-        alone::leave_others(&self.env, META_GROUP, self.meta.clone()).await?;
+        api::serve_requests(&self.api);
+        alone::leave_others(&self.cluster.env, META_GROUP, self.cluster.meta.clone()).await?;
         let group = self
+            .cluster
             .env
             .consensus
-            .local(META_GROUP, self.meta.clone())
+            .local(META_GROUP, self.cluster.meta.clone())
             .await?;
-        self.meta.attach(group);
+        self.cluster.meta.attach(group);
         self.run_meta(start.changes).await;
-        self.spawn(alone::forget_others(self.cluster()));
+        self.cluster
+            .tasks
+            .spawn(alone::forget_others(self.cluster.clone()));
         Ok(())
     }
 
     /// Starts JetStream on a server of a cluster. It is ready once the cluster is formed.
     pub fn start_clustered(&self, start: Start, founding: Founding, identity: Identity) {
-        api::serve_requests(self);
+        api::serve_requests(&self.api);
         alone::revoke(self.env());
-        self.lineage.send_replace(Lineage::of(&identity));
-        *self.formation.lock() = Some(founding.events.clone());
-        self.spawn(formation::run(
+        self.cluster.lineage.send_replace(Lineage::of(&identity));
+        *self.cluster.formation.lock() = Some(founding.events.clone());
+        self.cluster.tasks.spawn(formation::run(
             self.clone(),
             founding,
             identity,
@@ -148,7 +147,12 @@ impl Engine {
     /// Changes the tags of this server while it runs. The cluster hears of it within a moment, and
     /// streams that may not be here any more move away.
     pub fn set_tags(&self, tags: Vec<String>) {
-        *self.shared.tags.write() = tags;
+        *self.tags.write() = tags;
+    }
+
+    /// Renames the cluster. Does nothing on a standalone server.
+    pub fn set_cluster_name(&self, name: &str) {
+        self.cluster.set_cluster_name(name);
     }
 
     /// Changes what this server offers to streams. The cluster hears of it within a moment.
@@ -158,7 +162,7 @@ impl Engine {
 
     /// Tells that the connection to another server came or went.
     pub fn peer_changed(&self, node: NodeId, is_up: bool) {
-        let mut peers_up = self.peers_up.lock();
+        let mut peers_up = self.cluster.peers_up.lock();
         match is_up {
             true => peers_up.insert(node),
             false => peers_up.remove(&node),
@@ -166,12 +170,14 @@ impl Engine {
         drop(peers_up);
         if !is_up {
             // Others lead its streams now, and count them.
-            self.shared.quotas.elsewhere.lock().remove(&node);
+            self.quotas.elsewhere.lock().remove(&node);
         }
         self.env().consensus.set_reachable(node, is_up);
-        formation::peer_changed(self, node, is_up);
+        formation::peer_changed(&self.cluster, node, is_up);
         if !is_up {
-            self.spawn(takeover::server_lost(self.cluster(), node));
+            self.cluster
+                .tasks
+                .spawn(takeover::server_lost(self.cluster.clone(), node));
         }
     }
 
@@ -185,7 +191,7 @@ impl Engine {
         let mut roles = self.meta().role_changes();
         loop {
             if matches!(*roles.borrow_and_update(), Role::Leader { .. }) {
-                crate::cluster::advisory::domain_leader_elected(self);
+                crate::cluster::advisory::domain_leader_elected(&self.cluster);
             }
             if roles.changed().await.is_err() {
                 return;
@@ -195,36 +201,54 @@ impl Engine {
 
     /// Opens what the meta state assigns to this server, then follows its changes.
     pub(crate) async fn run_meta(&self, mut changes: mpsc::UnboundedReceiver<Change>) {
-        self.announce_fenced_stores();
-        clocks::compare(self).await;
+        self.cluster.announce_fenced_stores();
+        clocks::compare(&self.cluster).await;
         // What was reported so far is in the state that is looked at now.
         while changes.try_recv().is_ok() {}
         changes::reconcile(self).await;
-        usage::settle_offer(self);
-        self.ready.send_replace(true);
+        usage::settle_offer(&self.cluster);
+        self.cluster.ready.send_replace(true);
         let engine = self.clone();
-        self.spawn(async move {
+        self.cluster.tasks.spawn(async move {
             while let Some(change) = changes.recv().await {
                 changes::follow(&engine, change).await;
                 // Many streams may come at once, and each opens its files.
                 yield_now().await;
             }
         });
-        self.spawn(housekeeping::run(self.clone()));
-        self.spawn(clocks::run(self.cluster()));
+        self.cluster
+            .tasks
+            .spawn(housekeeping::run(self.api.clone(), self.quotas.clone()));
+        self.cluster.tasks.spawn(clocks::run(self.cluster.clone()));
         let engine = self.clone();
-        self.spawn(async move { engine.tell_when_leading().await });
-        self.spawn(relocation::run(self.clone()));
-        self.spawn(mending::run(self.clone()));
-        self.spawn(repacking::run(self.cluster()));
+        self.cluster
+            .tasks
+            .spawn(async move { engine.tell_when_leading().await });
+        self.cluster
+            .tasks
+            .spawn(relocation::run(self.cluster.clone(), self.uplinks.clone()));
+        self.cluster.tasks.spawn(mending::run(self.clone()));
+        self.cluster
+            .tasks
+            .spawn(repacking::run(self.cluster.clone()));
         if self.env().is_clustered() {
-            self.spawn(waiting_pulls::run(self.cluster()));
-            self.spawn(stream_recovery::run(self.cluster()));
+            self.cluster
+                .tasks
+                .spawn(waiting_pulls::run(self.cluster.clone()));
+            self.cluster
+                .tasks
+                .spawn(stream_recovery::run(self.cluster.clone()));
         }
-        self.spawn(archiving::run(self.cluster()));
-        self.spawn(copied::run(self.clone()));
-        self.spawn(checkpoints::run(self.cluster()));
-        self.spawn(upgrade::run(self.cluster()));
+        self.cluster
+            .tasks
+            .spawn(archiving::run(self.cluster.clone()));
+        self.cluster
+            .tasks
+            .spawn(copied::run(self.api.clone(), self.streams_changed.clone()));
+        self.cluster
+            .tasks
+            .spawn(checkpoints::run(self.cluster.clone()));
+        self.cluster.tasks.spawn(upgrade::run(self.cluster.clone()));
     }
 }
 
@@ -236,21 +260,17 @@ pub struct Start {
 impl Engine {
     /// This server, as the meta group should know it.
     fn facts(&self) -> ServerFacts {
-        let (options, offer) = (&self.env.options, self.env.offer());
+        let (options, offer) = (&self.cluster.env.options, self.cluster.env.offer());
         ServerFacts {
             name: options.server_name.clone(),
-            tags: self.shared.tags.read().clone(),
+            tags: self.tags.read().clone(),
             max_file_bytes: offer.max_file_bytes,
             max_memory_bytes: offer.max_memory_bytes,
             start: options.start_id,
         }
     }
 
-    fn cluster(&self) -> Arc<Cluster> {
-        Arc::clone(self)
-    }
-
     fn rejoins(&self) -> bool {
-        self.shared.rejoins.load(Ordering::Relaxed)
+        self.rejoins.load(Ordering::Relaxed)
     }
 }

@@ -137,7 +137,7 @@ impl Federation {
 
     pub fn is_reachable(&self, cluster: &str) -> bool {
         let heard = self.peers.lock().get(cluster).and_then(|peer| peer.heard);
-        let env = self.cluster.env();
+        let env = &self.cluster.env;
         heard.is_some_and(|heard| heard.elapsed() < SILENCE_MAX)
             && (env.bus).has_interest(env.system_account(), &wire::calls_subject(cluster))
     }
@@ -177,13 +177,13 @@ impl Federation {
 
     /// Publishes in the system account. False if nobody listens.
     pub fn send(&self, message: Outgoing) -> bool {
-        let env = self.cluster.env();
+        let env = &self.cluster.env;
         env.bus.deliver(env.system_account(), &[message]).is_empty()
     }
 
     /// Listens for the replies to this server's requests.
     pub fn listen(&self) {
-        let env = self.cluster.env();
+        let env = &self.cluster.env;
         let replies = self.replies.get_or_init(|| {
             Arc::new(Replies {
                 prefix: wire::reply_prefix(env.options.start_id),
@@ -233,7 +233,7 @@ impl Federation {
 
     /// Whether this server leads the meta group, confirmed by a quorum just now.
     pub async fn confirm_leader(&self) -> bool {
-        let meta = self.cluster.meta();
+        let meta = &self.cluster.meta;
         match meta.group() {
             Some(group) => meta.is_leader() && group.confirm_leader().await,
             None => false,
@@ -242,7 +242,7 @@ impl Federation {
 
     /// Waits on the meta leader until what it proposed shows in the state.
     pub async fn applied(&self, shows: impl Fn(&MetaState) -> bool) -> bool {
-        let (meta, deadline) = (self.cluster.meta(), Instant::now() + APPLY_TIMEOUT);
+        let (meta, deadline) = (&self.cluster.meta, Instant::now() + APPLY_TIMEOUT);
         while !meta.read(&shows) {
             if !meta.is_leader() || Instant::now() >= deadline {
                 return false;
@@ -254,7 +254,7 @@ impl Federation {
 
     /// Makes a change of the directory durable. The caller holds `deciding`.
     async fn record(&self, change: DirectoryChange) -> bool {
-        let (env, meta) = (self.cluster.env(), self.cluster.meta());
+        let (env, meta) = (&self.cluster.env, &self.cluster.meta);
         if let DirectoryChange::Put { cluster, .. } = &change
             && !self.is_member(cluster)
             && self.members().len() >= MEMBERS_MAX

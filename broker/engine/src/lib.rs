@@ -32,6 +32,7 @@ pub mod peer;
 pub mod random;
 mod replica;
 mod router;
+mod tasks;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 

@@ -74,7 +74,7 @@ pub fn raftz(sources: &Sources, options: &RaftzOptions) -> Option<Raftz> {
         return None;
     }
     let account = match options.account.as_str() {
-        "" => engine.system_account(),
+        "" => engine.env().system_account(),
         account => account,
     };
     let is_wanted = |group: &RaftGroup| {
@@ -95,7 +95,7 @@ fn info(engine: &Engine, RaftGroup { group, .. }: &RaftGroup) -> GroupInfo {
     let progress = group.progress();
     let members = group.members();
     let leader = group.leader();
-    let system = engine.system_account();
+    let system = engine.env().system_account();
     GroupInfo {
         id: here.to_string(),
         state: match group.role() {

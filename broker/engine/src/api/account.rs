@@ -12,6 +12,8 @@ use jetstream::{ApiError, StreamConfig};
 use super::{Job, Outcome};
 use crate::api::Api;
 use crate::cluster::Cluster;
+use crate::cluster::accounts::Accounts;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::meta_plan::Plan;
 use crate::meta::Promised;
 use crate::meta::allowance::{Allowance, TierUsage, add, replicas_of, total};
@@ -21,7 +23,7 @@ use crate::peer::{AccountReport, rpc};
 const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub async fn info(api: &Arc<Api>, job: &Job) -> Outcome {
-    if !api.meta().is_leader() {
+    if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let Some(allowance) = api.accounts.allowance(&job.account) else {
@@ -34,8 +36,8 @@ pub async fn info(api: &Arc<Api>, job: &Job) -> Outcome {
     } = report(api, &job.account).await;
     let all = |_: u64| true;
     let mut info = AccountInfo {
-        total: tier(api, job, &usage, all),
-        domain: api.env().options.domain.clone(),
+        total: tier(&api.cluster.meta, job, &usage, all),
+        domain: api.cluster.env.options.domain.clone(),
         api: ApiStats {
             level: API_LEVEL,
             total: api_total,
@@ -49,7 +51,7 @@ pub async fn info(api: &Arc<Api>, job: &Job) -> Outcome {
         Allowance::Tiered(tiers) => {
             info.total.limits = NO_LIMITS_AT_ALL;
             let shown = tiers.iter().map(|(replicas, limits)| {
-                let mut tier = tier(api, job, &usage, |of| of == *replicas);
+                let mut tier = tier(&api.cluster.meta, job, &usage, |of| of == *replicas);
                 tier.limits = limits.clone();
                 (format!("R{replicas}"), tier)
             });
@@ -72,16 +74,11 @@ const NO_LIMITS_AT_ALL: AccountLimits = AccountLimits {
 };
 
 /// What the streams of some numbers of replicas use.
-fn tier(
-    cluster: &Arc<Cluster>,
-    job: &Job,
-    usage: &TierUsage,
-    is_meant: impl Fn(u64) -> bool,
-) -> Tier {
+fn tier(meta: &MetaGroup, job: &Job, usage: &TierUsage, is_meant: impl Fn(u64) -> bool) -> Tier {
     let mut used = usage.clone();
     used.retain(|replicas, _| is_meant(*replicas));
     let used = total(&used);
-    let promises = cluster.meta().plan().promises(&job.account);
+    let promises = meta.plan().promises(&job.account);
     let meant = promises.into_iter().filter(|(of, _)| is_meant(*of));
     let reserved: Promised = meant.map(|(_, promised)| promised).sum();
     let shown = |bytes| u64::try_from(bytes).unwrap_or(u64::MAX);
@@ -98,15 +95,16 @@ fn tier(
 
 /// What an account uses and has asked for in the whole cluster.
 async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
-    let mut report = api.accounts.account_report(api, account);
-    let here = api.env().node();
+    let mut report = api.accounts.account_report(&api.cluster, account);
+    let here = api.cluster.env.node();
     let nodes: Vec<_> = api
-        .meta()
+        .cluster
+        .meta
         .read(|meta| meta.servers().keys().copied().collect());
     let request = rpc::AccountUsage {
         account: account.to_owned(),
     };
-    let peers = &*api.env().peers;
+    let peers = &*api.cluster.env.peers;
     for node in nodes
         .into_iter()
         .filter(|node| *node != here && peers.is_online(*node))
@@ -122,24 +120,28 @@ async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
 }
 
 /// Whether the account may have any streams of this one's number of replicas.
-pub fn check_tier(api: &Arc<Api>, account: &str, config: &StreamConfig) -> Result<(), ApiError> {
-    match allowance_of(api, account).of(replicas_of(config)) {
+pub fn check_tier(
+    accounts: &Accounts,
+    account: &str,
+    config: &StreamConfig,
+) -> Result<(), ApiError> {
+    match allowance_of(accounts, account).of(replicas_of(config)) {
         Some(_) => Ok(()),
         None => Err(ApiError::NO_LIMITS),
     }
 }
 
 /// Whether the buffers of one more stream fit beside the state. In a cluster this server stands for all of them.
-fn has_memory_for_stream(api: &Api) -> bool {
+fn has_memory_for_stream(cluster: &Arc<Cluster>) -> bool {
     /// Measured on idle streams that were written to. Most of it is the Raft group.
     const REPLICATED_BYTES: u64 = 256 << 10;
     const STANDALONE_BYTES: u64 = 48 << 10;
-    let each = match api.env().is_clustered() {
+    let each = match cluster.env.is_clustered() {
         true => REPLICATED_BYTES,
         false => STANDALONE_BYTES,
     };
-    let state = &api.env().memory.state;
-    (api.replica_count() as u64 * each) < state.limit().saturating_sub(state.used())
+    let state = &cluster.env.memory.state;
+    (cluster.registry.count() as u64 * each) < state.limit().saturating_sub(state.used())
 }
 
 /// Whether the account may have this stream, new or in place of `old`.
@@ -150,7 +152,7 @@ pub fn check_room_for_stream(
     config: &StreamConfig,
     old: Option<&StreamConfig>,
 ) -> Result<(), ApiError> {
-    let allowance = allowance_of(api, account);
+    let allowance = allowance_of(&api.accounts, account);
     let replicas = replicas_of(config);
     let limits = allowance.of(replicas).ok_or(ApiError::NO_LIMITS)?;
     let mut promises = plan.promises(account);
@@ -164,7 +166,7 @@ pub fn check_room_for_stream(
     if old.is_none() && exceeds(others.streams as u128 + 1, limits.max_streams) {
         return Err(ApiError::MAXIMUM_STREAMS_LIMIT);
     }
-    if old.is_none() && !has_memory_for_stream(api) {
+    if old.is_none() && !has_memory_for_stream(&api.cluster) {
         return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
     }
     let old = old.filter(|old| allowance.counts_together(replicas_of(old), replicas));
@@ -179,13 +181,13 @@ pub fn check_room_for_stream(
         Storage::File => (
             others.file_bytes,
             limits.max_storage,
-            api.env().offer().max_file_bytes,
+            api.cluster.env.offer().max_file_bytes,
             ApiError::STORAGE_RESOURCES_EXCEEDED,
         ),
         Storage::Memory => (
             others.memory_bytes,
             limits.max_memory,
-            api.env().offer().max_memory_bytes,
+            api.cluster.env.offer().max_memory_bytes,
             ApiError::MEMORY_RESOURCES_EXCEEDED,
         ),
     };
@@ -193,7 +195,7 @@ pub fn check_room_for_stream(
     if exceeds(all, limit) {
         return Err(full);
     }
-    let alone = !api.env().is_clustered();
+    let alone = !api.cluster.env.is_clustered();
     if alone && all > u128::from(server_limit) {
         return Err(full);
     }
@@ -205,22 +207,22 @@ fn exceeds(value: u128, limit: i64) -> bool {
 }
 
 /// What an account may use; everything if it is not known.
-fn allowance_of(api: &Arc<Api>, account: &str) -> Allowance {
+fn allowance_of(accounts: &Accounts, account: &str) -> Allowance {
     let unlimited = || Allowance::Flat(AccountLimits::default());
-    api.accounts.allowance(account).unwrap_or_else(unlimited)
+    accounts.allowance(account).unwrap_or_else(unlimited)
 }
 
 /// The limits of an account for streams of this number of replicas; none if it is not known.
-pub fn limits_of(api: &Arc<Api>, account: &str, replicas: u64) -> AccountLimits {
-    let allowance = allowance_of(api, account);
+pub fn limits_of(accounts: &Accounts, account: &str, replicas: u64) -> AccountLimits {
+    let allowance = allowance_of(accounts, account);
     allowance.of(replicas).cloned().unwrap_or_default()
 }
 
 /// The limits that a stream's configuration is checked against.
 pub fn config_limits(api: &Arc<Api>, account: &str, replicas: u64) -> Limits {
-    let limits = limits_of(api, account, replicas);
+    let limits = limits_of(&api.accounts, account, replicas);
     Limits {
-        max_duplicate_window_ns: api.env().offer().ceilings.duplicate_window_ns,
+        max_duplicate_window_ns: api.cluster.env.offer().ceilings.duplicate_window_ns,
         max_bytes_required: limits.max_bytes_required,
         memory_max_stream_bytes: limits.memory_max_stream_bytes.max(0),
         store_max_stream_bytes: limits.storage_max_stream_bytes.max(0),

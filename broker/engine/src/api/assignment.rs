@@ -17,8 +17,8 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Right after a cluster is founded its servers have not all said what they can hold, and a stream
 /// that asks for several would be refused.
 pub async fn wait_for_servers(cluster: &Arc<Cluster>) {
-    let decides = cluster.env().is_clustered() && cluster.meta().is_leader();
-    let Some(group) = cluster.meta().group().filter(|_| decides) else {
+    let decides = cluster.env.is_clustered() && cluster.meta.is_leader();
+    let Some(group) = cluster.meta.group().filter(|_| decides) else {
         return;
     };
     let all_known = async {
@@ -33,7 +33,7 @@ fn are_known(cluster: &Arc<Cluster>, group: &Group) -> bool {
     let voters = group.members().voters;
     let mut online = voters.iter().filter(|node| cluster.is_online(**node));
     cluster
-        .meta()
+        .meta
         .read(|meta| online.all(|node| meta.servers().contains_key(node)))
 }
 
@@ -43,7 +43,7 @@ pub fn assign(
     account: &str,
     config: StreamConfig,
 ) -> Result<Assignment, ApiError> {
-    let env = cluster.env();
+    let env = &cluster.env;
     let replicas = match env.is_clustered() {
         true => Candidates::new(cluster).place_asked(&config, &[]),
         false => Ok(vec![env.node()]),
@@ -69,7 +69,7 @@ pub fn place(
     config: &StreamConfig,
     keep: &[NodeId],
 ) -> Result<Vec<NodeId>, ApiError> {
-    let env = cluster.env();
+    let env = &cluster.env;
     if !env.is_clustered() {
         return Ok(vec![env.node()]);
     }
@@ -84,7 +84,7 @@ pub fn place_without(
     keep: &[NodeId],
     leaving: Option<NodeId>,
 ) -> Result<Vec<NodeId>, ApiError> {
-    let env = cluster.env();
+    let env = &cluster.env;
     if !env.is_clustered() {
         return Ok(vec![env.node()]);
     }

@@ -33,7 +33,7 @@ pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
     }
     let client = match job.connection {
         0 => client_elsewhere(cluster, job).await,
-        connection => cluster.env().bus.client(connection),
+        connection => cluster.env.bus.client(connection),
     };
     // What is known of another account's client is that account's to share.
     match client["acc"] == *job.account {
@@ -45,7 +45,9 @@ pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
 /// The client of this server that wants an answer there; null if none does.
 pub fn client_here(api: &Arc<Api>, reply: &str, request: &RequestKey) -> Value {
     let connection = api.router.queue.asker(reply, request);
-    connection.map_or(Value::Null, |connection| api.env().bus.client(connection))
+    connection.map_or(Value::Null, |connection| {
+        api.cluster.env.bus.client(connection)
+    })
 }
 
 async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {
@@ -54,9 +56,9 @@ async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {
     let query = rpc::DescribeRequester { reply, request };
     let (found, mut answers) = mpsc::channel(1);
     for peer in peers {
-        let call = rpc::call(&*cluster.env().peers, peer, &query, CALL_TIMEOUT);
+        let call = rpc::call(&*cluster.env.peers, peer, &query, CALL_TIMEOUT);
         let found = found.clone();
-        cluster.spawn(async move {
+        cluster.tasks.spawn(async move {
             let client = call.await;
 
             if let Some(client) = client.filter(|client| !client.is_null()) {

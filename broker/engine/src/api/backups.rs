@@ -31,7 +31,7 @@ pub fn snapshot(api: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcom
     let Ok(slot) = api.backups.clone().try_acquire_owned() else {
         return ApiError::stream_snapshot("too many concurrent backups, try again later").into();
     };
-    let now_ns = api.env().now_ns();
+    let now_ns = api.cluster.env.now_ns();
     let (config, contents) = replica.read(|machine| {
         let mut contents = Contents::of(machine, !request.no_consumers, now_ns);
         if let Some(after_seq) = request.weir_after_seq {
@@ -44,9 +44,9 @@ pub fn snapshot(api: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcom
         state: contents.state.clone(),
     };
     let transfer = Transfer::new(now_ns, job.client.clone());
-    let (sending, replica) = (api.clone(), replica.clone());
+    let (sending, replica) = (api.cluster.clone(), replica.clone());
     let work = async move {
-        backup::send::send(Arc::clone(&*sending), replica, request, contents, transfer).await;
+        backup::send::send(sending, replica, request, contents, transfer).await;
         drop(slot);
     };
     Outcome::Begun {
@@ -56,11 +56,11 @@ pub fn snapshot(api: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcom
 }
 
 pub async fn restore(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !api.meta().is_leader() {
+    if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    changes::wait_for_backup(api, &job.account, request.stream).await;
-    let mut plan = api.meta().plan();
+    changes::wait_for_backup(&api.cluster, &job.account, request.stream).await;
+    let mut plan = api.cluster.meta.plan();
     match prepared(api, &plan, job, request) {
         Ok(stream) => {
             let command = MetaCommand::AddStream {
@@ -108,7 +108,7 @@ fn prepared(
     check_room(api, plan, &job.account, &config, body.state.bytes)?;
     Ok(Assignment {
         is_restored: true,
-        ..assignment::assign(api, &job.account, config)?
+        ..assignment::assign(&api.cluster, &job.account, config)?
     })
 }
 

@@ -16,6 +16,8 @@ use super::streams::gathered_info;
 use super::{Job, Outcome, account, assignment, offline};
 use crate::api::Api;
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::meta_plan::Plan;
 use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, MetaCommand, Move, Origin};
@@ -33,14 +35,14 @@ const UPDATE_TRIES: usize = 5;
 const RESTORING_MAX_NS: i64 = 4_500_000_000;
 
 pub async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !api.meta().is_leader() {
+    if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    wait_for_backup(api, &job.account, request.stream).await;
+    wait_for_backup(&api.cluster, &job.account, request.stream).await;
     match propose_new(api, job, request) {
         Ok(New::Proposed(outcome)) => outcome,
         Ok(New::Exists { created_ns }) => {
-            info_once_led(api, &job.account, request.stream, created_ns).await
+            info_once_led(&api.cluster, &job.account, request.stream, created_ns).await
         }
         Err(error) => error.into(),
     }
@@ -49,23 +51,23 @@ pub async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outc
 /// While a stream of this name waits for a backup: until it is complete, or given up because the client that sent
 /// the backup has gone.
 pub async fn wait_for_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) {
-    let until_ns = cluster.env().now_ns().saturating_add(RESTORING_MAX_NS);
-    while awaits_backup(cluster, account, stream).await && cluster.env().now_ns() < until_ns {
+    let until_ns = cluster.env.now_ns().saturating_add(RESTORING_MAX_NS);
+    while awaits_backup(cluster, account, stream).await && cluster.env.now_ns() < until_ns {
         tokio::time::sleep(BEGINNING_POLL).await;
     }
 }
 
 async fn awaits_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) -> bool {
-    let planned = cluster.meta().plan().stream(account, stream);
+    let planned = cluster.meta.plan().stream(account, stream);
     let Some(planned) = planned.filter(|planned| planned.is_restored) else {
         return false;
     };
-    if let Some(replica) = cluster.replica(account, stream) {
+    if let Some(replica) = cluster.registry.get(account, stream) {
         return replica.awaits_backup();
     }
     let group = planned.group;
     let query = rpc::AwaitsBackup { group };
-    let peers = &*cluster.env().peers;
+    let peers = &*cluster.env.peers;
     for node in planned.holders().filter(|node| peers.is_online(*node)) {
         let answer = rpc::call(peers, node, &query, ASK_TIMEOUT).await;
         if let Some(Some(awaits)) = answer {
@@ -86,8 +88,8 @@ enum New {
 
 fn propose_new(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Result<New, ApiError> {
     let (config, pedantic) = checked_config(job, request)?;
-    account::check_tier(api, &job.account, &config)?;
-    let mut plan = api.meta().plan();
+    account::check_tier(&api.accounts, &job.account, &config)?;
+    let mut plan = api.cluster.meta.plan();
     let context = context(api, &plan, &job.account, &config, pedantic);
     let config = validate_create(&config, &context)?;
     if let Some(existing) = plan.stream(&job.account, &config.name) {
@@ -98,7 +100,7 @@ fn propose_new(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Result<Ne
         };
     }
     account::check_room_for_stream(api, &plan, &job.account, &config, None)?;
-    let stream = assignment::assign(api, &job.account, config)?;
+    let stream = assignment::assign(&api.cluster, &job.account, config)?;
     let command = MetaCommand::AddStream {
         stream: Box::new(stream),
         reply: Some(job.reply_to()),
@@ -107,7 +109,7 @@ fn propose_new(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Result<Ne
 }
 
 pub async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !api.meta().is_leader() {
+    if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let mut checked = None;
@@ -115,7 +117,7 @@ pub async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outc
         match propose_update(api, job, request, checked.as_ref()) {
             Ok(Update::Proposed(outcome)) => return outcome,
             Ok(Update::LimitsConsumers(stream, limits)) => {
-                if let Some(refusal) = check_consumers_of(api, &stream, &limits).await {
+                if let Some(refusal) = check_consumers_of(&api.cluster, &stream, &limits).await {
                     return refusal.into();
                 }
                 checked = Some(limits);
@@ -141,16 +143,16 @@ fn propose_update(
     checked: Option<&ConsumerLimits>,
 ) -> Result<Update, ApiError> {
     let (config, pedantic) = checked_config(job, request)?;
-    let mut plan = api.meta().plan();
+    let mut plan = api.cluster.meta.plan();
     let old = plan.stream(&job.account, &config.name);
     let old = old.ok_or(ApiError::STREAM_NOT_FOUND)?;
-    if let Some(reason) = api.unsupported(&old.key()) {
+    if let Some(reason) = api.cluster.unsupported(&old.key()) {
         return Err(ApiError::stream_offline_reason(reason));
     }
     if old.is_changing_cluster() {
         return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
     }
-    if offline::is_absent(api, &old) {
+    if offline::is_absent(&api.cluster, &old) {
         return Err(ApiError::STREAM_OFFLINE);
     }
     let context = context(api, &plan, &job.account, &config, pedantic);
@@ -165,11 +167,11 @@ fn propose_update(
         config.placement != old.config.placement || config.num_replicas != old.config.num_replicas;
     let replicas = match moves {
         false => old.replicas.clone(),
-        true => assignment::place(api, &config, &old.replicas)?,
+        true => assignment::place(&api.cluster, &config, &old.replicas)?,
     };
     let origin = Origin::of(&old);
     let moving = moves.then(|| Move {
-        begun_ns: api.env().now_ns(),
+        begun_ns: api.cluster.env.now_ns(),
         leaving: Vec::new(),
         origin: Some(origin),
     });
@@ -194,15 +196,15 @@ async fn check_consumers_of(
     limits: &ConsumerLimits,
 ) -> Option<ApiError> {
     let (account, name) = (&stream.account, &stream.config.name);
-    if cluster.replica(account, name).is_some() {
-        return check_consumers_here(cluster, account, name, limits);
+    if cluster.registry.get(account, name).is_some() {
+        return check_consumers_here(&cluster.registry, account, name, limits);
     }
     let query = rpc::CheckConsumerLimits {
         account: account.clone(),
         stream: name.clone(),
         limits: limits.clone(),
     };
-    let peers = &*cluster.env().peers;
+    let peers = &*cluster.env.peers;
     for node in stream.holders().filter(|node| peers.is_online(*node)) {
         let answer = rpc::call(peers, node, &query, ASK_TIMEOUT).await;
         if let Some(refusal) = answer {
@@ -214,26 +216,26 @@ async fn check_consumers_of(
 
 /// Why consumers of a stream that has a replica here do not keep within limits.
 pub fn check_consumers_here(
-    cluster: &Arc<Cluster>,
+    registry: &Registry,
     account: &str,
     stream: &str,
     limits: &ConsumerLimits,
 ) -> Option<ApiError> {
-    cluster.replica(account, stream)?.read(|machine| {
+    registry.get(account, stream)?.read(|machine| {
         let consumers = machine.consumers().iter();
         let configs = consumers.map(|(name, consumer)| (name.as_str(), &consumer.config));
         check_consumers(limits, configs).err()
     })
 }
 
-pub fn delete(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !cluster.meta().is_leader() {
+pub fn delete(meta: &MetaGroup, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    if !meta.is_leader() {
         return Outcome::Silent;
     }
     if !jetstream::json::says_nothing(&job.payload) {
         return ApiError::NOT_EMPTY_REQUEST.into();
     }
-    let mut plan = cluster.meta().plan();
+    let mut plan = meta.plan();
     let (account, name) = (job.account.clone(), request.stream.to_owned());
     if plan.stream(&account, &name).is_none() {
         return ApiError::STREAM_NOT_FOUND.into();
@@ -268,7 +270,7 @@ async fn info_once_led(
 ) -> Outcome {
     loop {
         let outcome = gathered_info(cluster, account, name, Verb::StreamCreate).await;
-        let is_young = cluster.env().now_ns() < created_ns.saturating_add(BEGINNING_MAX_NS);
+        let is_young = cluster.env.now_ns() < created_ns.saturating_add(BEGINNING_MAX_NS);
         if !is_young || !matches!(outcome, Outcome::Refused(_)) {
             return outcome;
         }
@@ -300,7 +302,7 @@ pub fn context(
 ) -> Context {
     Context {
         limits: account::config_limits(api, account, replicas_of(config)),
-        clustered: api.env().is_clustered(),
+        clustered: api.cluster.env.is_clustered(),
         pedantic,
         streams: plan.neighbours(account, config),
     }

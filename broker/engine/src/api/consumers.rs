@@ -39,7 +39,7 @@ pub async fn create(
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
-    let body = match parse_create(api.env(), replica, job, request) {
+    let body = match parse_create(&api.cluster.env, replica, job, request) {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
@@ -80,7 +80,7 @@ async fn create_locked(
     match prepared {
         Prepared::Unchanged(name) => {
             crate::replica::advisory::consumer_still_paused(replica, &name);
-            respond_info(api, replica, request.verb, &name)
+            respond_info(&api.cluster, replica, request.verb, &name)
         }
         Prepared::Change { name, action } => {
             let is_new = matches!(action, Action::CreateConsumer { .. });
@@ -88,11 +88,11 @@ async fn create_locked(
                 Ok(Ok(_)) => {
                     if is_new {
                         crate::replica::advisory::consumer_created(replica, &name);
-                        crate::cluster::advisory::consumer_led(api, replica, &name);
+                        crate::cluster::advisory::consumer_led(&api.cluster, replica, &name);
                     } else {
                         crate::replica::advisory::consumer_still_paused(replica, &name);
                     }
-                    respond_info(api, replica, request.verb, &name)
+                    respond_info(&api.cluster, replica, request.verb, &name)
                 }
                 Ok(Err(error)) => error.into(),
                 Err(undecided) => undecided.into(),
@@ -114,7 +114,7 @@ async fn create_locked(
             leadership.with_settled_consumers(replica, |consumers| {
                 consumers.resume(replica, &name, &asked)
             });
-            respond_info(api, replica, request.verb, &name)
+            respond_info(&api.cluster, replica, request.verb, &name)
         }
     }
 }
@@ -216,7 +216,7 @@ fn prepare(
             });
         }
         // A server that stands alone compares with what it filled in for whoever named no time.
-        let is_taken_for_another = !api.env().is_clustered()
+        let is_taken_for_another = !api.cluster.env.is_clustered()
             && !existing.config.is_durable()
             && config.inactive_threshold_ns == 0
             && machine.config().consumer_limits.inactive_threshold_ns == 0;
@@ -311,15 +311,15 @@ pub fn limits(
     replicas: u64,
     pedantic: bool,
 ) -> CreateLimits {
-    let of_account = account::limits_of(api, &replica.account(), replicas);
-    let of_server = api.env().offer().ceilings;
+    let of_account = account::limits_of(&api.accounts, &replica.account(), replicas);
+    let of_server = api.cluster.env.offer().ceilings;
     CreateLimits {
         server_max_ack_pending: of_server.max_ack_pending,
         account_max_ack_pending: of_account.max_ack_pending.max(0),
         max_request_batch: of_server.max_request_batch,
         account_max_consumers: of_account.max_consumers.max(0),
         default_max_consumers: of_server.max_consumers,
-        clustered: api.env().is_clustered(),
+        clustered: api.cluster.env.is_clustered(),
         pedantic,
     }
 }
@@ -536,7 +536,7 @@ pub fn consumer_info(
     name: &str,
 ) -> Option<ConsumerInfo<ClusterInfo>> {
     let group = crate::cluster::info::cluster_info(cluster, replica);
-    let now_ns = cluster.env().now_ns();
+    let now_ns = cluster.env.now_ns();
     let describe = |delivery: Option<&Delivery>| {
         replica.read(|machine| {
             let consumer = machine.consumers().get(name)?;

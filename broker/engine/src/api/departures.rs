@@ -7,6 +7,7 @@ use jetstream::{ApiError, StreamConfig, level};
 
 use super::federated::no_such_place;
 use super::{Api, Outcome, offline, streams};
+use crate::federation::Federation;
 use crate::federation::wire::{Arrival, Prepared};
 use crate::meta::directory::EntryState;
 use crate::meta::{Assignment, Departure, MetaCommand, Ownership, Phase};
@@ -30,7 +31,7 @@ pub(super) async fn update(
         return error.into();
     }
     let names = [config.name.clone()];
-    let infos = streams::gather_infos(api, &old.account, &names).await;
+    let infos = streams::gather_infos(&api.cluster, &old.account, &names).await;
     let Some(mut info) = infos.into_iter().next() else {
         return ApiError::CLUSTER_NOT_AVAIL.into();
     };
@@ -63,15 +64,15 @@ async fn begin(
     if let Some(reason) = old.suspension().or_else(|| old.unsupported()) {
         return Err(ApiError::stream_offline_reason(reason));
     }
-    if offline::is_absent(api, old) {
+    if offline::is_absent(&api.cluster, old) {
         return Err(ApiError::STREAM_OFFLINE);
     }
     if !api.federation.is_member(target) || !api.federation.is_reachable(target) {
-        return Err(no_such_place(api, target));
+        return Err(no_such_place(&api.federation, target));
     }
-    check_settled(api, old).await?;
+    check_settled(&api.federation, old).await?;
     let departure = Departure {
-        id: api.env().random.draw(),
+        id: api.cluster.env.random.draw(),
         to: target.to_owned(),
         config: config.clone(),
         phase: Phase::Copying,
@@ -87,7 +88,9 @@ async fn begin(
         ..old.clone()
     };
     // Without an answer the move goes on: the controller asks again.
-    let prepared = prepare(api, &old, &departure).await.unwrap_or(Ok(()));
+    let prepared = prepare(&api.federation, &old, &departure)
+        .await
+        .unwrap_or(Ok(()));
     if let Err(error) = &prepared {
         abandon(api, &old, &error.description).await;
     }
@@ -96,7 +99,7 @@ async fn begin(
 
 /// Has the target create the copy. `None` if it does not say.
 pub(crate) async fn prepare(
-    api: &Api,
+    federation: &Arc<Federation>,
     stream: &Assignment,
     departure: &Departure,
 ) -> Option<Prepared> {
@@ -106,7 +109,7 @@ pub(crate) async fn prepare(
         config: departure.config.clone(),
         created_ns: stream.created_ns,
     });
-    api.federation.call(&departure.to, arrival).await
+    federation.call(&departure.to, arrival).await
 }
 
 /// Ends a move that cannot succeed. The stream stays here.
@@ -129,16 +132,21 @@ pub(super) async fn cancel(api: &Arc<Api>, stream: &Assignment, verb: Verb) -> O
         phase => phase == Some(Phase::Cancelled),
     };
     match is_cancelled {
-        true => streams::gathered_info(api, &stream.account, &stream.config.name, verb).await,
+        true => {
+            streams::gathered_info(&api.cluster, &stream.account, &stream.config.name, verb).await
+        }
         false => ApiError::STREAM_MOVE_IN_PROGRESS.into(),
     }
 }
 
 /// Refuses to delete or move a stream until its last move is over in both clusters. A source that found the copy
 /// missing would serve its own again.
-pub(super) async fn check_settled(api: &Api, stream: &Assignment) -> Result<(), ApiError> {
+pub(super) async fn check_settled(
+    federation: &Arc<Federation>,
+    stream: &Assignment,
+) -> Result<(), ApiError> {
     let source = || {
-        api.federation.directory(|directory| {
+        federation.directory(|directory| {
             let mut holders = directory.holders(&stream.account, &stream.config.name);
             let source = holders.find(|(_, entry)| {
                 entry.created_ns == stream.created_ns && entry.state <= EntryState::Leaving
@@ -147,7 +155,7 @@ pub(super) async fn check_settled(api: &Api, stream: &Assignment) -> Result<(), 
         })
     };
     if let Some(cluster) = source() {
-        api.federation.sync(&cluster).await;
+        federation.sync(&cluster).await;
     }
     let is_duplicate = matches!(stream.ownership, Some(Ownership::Conflict { .. }));
     match stream.departure().is_some() || source().is_some() && !is_duplicate {
@@ -164,7 +172,7 @@ pub(crate) async fn set_ownership(
 ) -> bool {
     let (account, name) = before.key();
     let is_proposed = {
-        let mut plan = api.meta().plan();
+        let mut plan = api.cluster.meta.plan();
         let command = MetaCommand::SetOwnership {
             account: account.clone(),
             name: name.clone(),

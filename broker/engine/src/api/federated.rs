@@ -14,7 +14,9 @@ use tokio::time::Instant;
 
 use super::{Api, Job, Outcome, assignment, changes, departures};
 use crate::bus::Outgoing;
+use crate::cluster::accounts::Accounts;
 use crate::cluster::placement;
+use crate::federation::Federation;
 use crate::federation::claims::Reservation;
 use crate::federation::rules::{Claim, Refusal};
 use crate::federation::wire;
@@ -35,8 +37,11 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
     if request.stream.is_empty() || request.verb.is_system_only() {
         return Continue(None);
     }
-    let local = api.assignment(&(job.account.clone(), request.stream.to_owned()));
-    if !api.meta().is_leader() {
+    let local = api
+        .cluster
+        .meta
+        .assignment(&(job.account.clone(), request.stream.to_owned()));
+    if !api.cluster.meta.is_leader() {
         return match local.is_some_and(|local| local.is_arriving()) {
             true => Break(Outcome::Silent),
             false => Continue(None),
@@ -44,13 +49,17 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
     }
     let federation = &api.federation;
     match (local, request.verb) {
-        (Some(local), _) if local.is_arriving() => arriving(api, job, request, &local).await,
+        (Some(local), _) if local.is_arriving() => {
+            arriving(&api.federation, job, request, &local).await
+        }
         (_, StreamCreate | StreamRestore) => create(api, job, request).await,
         (Some(local), StreamUpdate) => update(api, job, request, &local).await,
-        (Some(local), StreamDelete) => match departures::check_settled(api, &local).await {
-            Ok(()) => Continue(None),
-            Err(error) => Break(error.into()),
-        },
+        (Some(local), StreamDelete) => {
+            match departures::check_settled(&api.federation, &local).await {
+                Ok(()) => Continue(None),
+                Err(error) => Break(error.into()),
+            }
+        }
         (Some(local), StreamCancelMove) if local.departure().is_some() => {
             Break(departures::cancel(api, &local, request.verb).await)
         }
@@ -62,7 +71,7 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
                 federation.refresh_rivals(&claim).await;
             }
             match federation.owner(&job.account, request.stream) {
-                Some(owner) => Break(relay(api, job, &owner)),
+                Some(owner) => Break(relay(&api.federation, job, &owner)),
                 None => Continue(None),
             }
         }
@@ -77,14 +86,17 @@ pub(super) fn check_unjoined(
 ) -> Result<(), ApiError> {
     use Verb::*;
     if !matches!(request.verb, StreamCreate | StreamRestore | StreamUpdate)
-        || !api.meta().is_leader()
+        || !api.cluster.meta.is_leader()
     {
         return Ok(());
     }
     let Some(membership) = api.federation.membership() else {
         return Ok(());
     };
-    let old = api.assignment(&(job.account.clone(), request.stream.to_owned()));
+    let old = api
+        .cluster
+        .meta
+        .assignment(&(job.account.clone(), request.stream.to_owned()));
     if membership.awaits_hub && old.is_none() && request.verb != StreamUpdate {
         return Err(unavailable(
             "extension_hint is will_extend, and this leafnode has not joined its hub yet",
@@ -92,20 +104,24 @@ pub(super) fn check_unjoined(
     }
     if membership.has_gateway
         && let Some((asked, _)) = asked_config(job, request)
-        && let Some(cluster) = placed_elsewhere(api, &asked)
+        && let Some(cluster) = placed_elsewhere(&api.federation, &asked)
         && old.is_none_or(|old| old.config.placement != asked.placement)
     {
-        return Err(no_such_place(api, cluster));
+        return Err(no_such_place(&api.federation, cluster));
     }
     Ok(())
 }
 
 /// The source serves a stream until it activates the copy. A copy whose source is gone can be deleted.
-async fn arriving(api: &Api, job: &Job, request: &ApiRequest<'_>, local: &Assignment) -> Routed {
+async fn arriving(
+    federation: &Arc<Federation>,
+    job: &Job,
+    request: &ApiRequest<'_>,
+    local: &Assignment,
+) -> Routed {
     let Some(Ownership::Arriving { from, .. }) = &local.ownership else {
         return Continue(None);
     };
-    let federation = &api.federation;
     let is_orphan = request.verb == Verb::StreamDelete
         && (!federation.is_member(from)
             || federation.sync(from).await
@@ -115,16 +131,16 @@ async fn arriving(api: &Api, job: &Job, request: &ApiRequest<'_>, local: &Assign
                 }));
     match is_orphan {
         true => Continue(None),
-        false => Break(relay(api, job, from)),
+        false => Break(relay(federation, job, from)),
     }
 }
 
-fn relay(api: &Api, job: &Job, cluster: &str) -> Outcome {
+fn relay(federation: &Arc<Federation>, job: &Job, cluster: &str) -> Outcome {
     if job.routing.hops >= HOPS_MAX {
         return ApiError::CLUSTER_NOT_AVAIL.into();
     }
     let message = Outgoing::new(wire::relay_subject(cluster), job.encode_relayed());
-    match api.federation.is_reachable(cluster) && api.federation.send(message) {
+    match federation.is_reachable(cluster) && federation.send(message) {
         true => Outcome::Relayed,
         false => ApiError::stream_offline_reason(unreachable(cluster)).into(),
     }
@@ -144,9 +160,9 @@ fn claim_of(job: &Job, name: &str, subjects: Vec<String>, created_ns: Option<i64
 }
 
 /// The other cluster that a configuration asks for.
-fn placed_elsewhere<'a>(api: &Api, config: &'a StreamConfig) -> Option<&'a str> {
+fn placed_elsewhere<'a>(federation: &Arc<Federation>, config: &'a StreamConfig) -> Option<&'a str> {
     let cluster = config.placement.as_ref()?.cluster.as_str();
-    (!cluster.is_empty() && cluster != api.federation.name()).then_some(cluster)
+    (!cluster.is_empty() && cluster != federation.name()).then_some(cluster)
 }
 
 /// `None` if the request is malformed, which its handler reports.
@@ -167,29 +183,35 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
         return Continue(None);
     };
     let (federation, account) = (&api.federation, &job.account);
-    assignment::wait_for_servers(api).await;
-    changes::wait_for_backup(api, account, &asked.name).await;
+    assignment::wait_for_servers(&api.cluster).await;
+    changes::wait_for_backup(&api.cluster, account, &asked.name).await;
     let mut claim = claim_of(job, &asked.name, asked.subjects.clone(), None);
     let deadline = Instant::now() + CLAIM_PATIENCE;
     loop {
-        if api.meta().plan().stream(account, &asked.name).is_some() {
+        if api
+            .cluster
+            .meta
+            .plan()
+            .stream(account, &asked.name)
+            .is_some()
+        {
             return Continue(None);
         }
         federation.refresh_rivals(&claim).await;
         if let Some(owner) = federation.owner(account, &asked.name) {
-            return Break(relay(api, job, &owner));
+            return Break(relay(&api.federation, job, &owner));
         }
-        if let Some(cluster) = placed_elsewhere(api, &asked) {
+        if let Some(cluster) = placed_elsewhere(&api.federation, &asked) {
             return Break(match federation.is_reachable(cluster) {
-                true => relay(api, job, cluster),
-                false => no_such_place(api, cluster).into(),
+                true => relay(&api.federation, job, cluster),
+                false => no_such_place(&api.federation, cluster).into(),
             });
         }
-        match has_quota(api, account, &asked) {
+        match has_quota(&api.accounts, account, &asked) {
             true => _ = federation.sync_all().await,
-            false => refresh_origins(api, account, &asked).await,
+            false => refresh_origins(&api.federation, account, &asked).await,
         }
-        let context = changes::context(api, &api.meta().plan(), account, &asked, pedantic);
+        let context = changes::context(api, &api.cluster.meta.plan(), account, &asked, pedantic);
         match validate_create(&asked, &context) {
             Ok(config) => claim.subjects = config.subjects,
             Err(error) => return Break(error.into()),
@@ -201,8 +223,8 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
 }
 
 /// Whether the stream counts towards a limit, which must include what other clusters created or deleted this moment.
-fn has_quota(api: &Api, account: &str, config: &StreamConfig) -> bool {
-    let allowance = api.accounts.allowance(account);
+fn has_quota(accounts: &Accounts, account: &str, config: &StreamConfig) -> bool {
+    let allowance = accounts.allowance(account);
     let limits = allowance.as_ref().and_then(|it| it.of(replicas_of(config)));
     limits.is_some_and(|limits| {
         limits.max_streams > 0
@@ -211,8 +233,7 @@ fn has_quota(api: &Api, account: &str, config: &StreamConfig) -> bool {
 }
 
 /// A mirror inherits settings from its origin, which may be so new that only its claim is known.
-async fn refresh_origins(api: &Api, account: &str, config: &StreamConfig) {
-    let federation = &api.federation;
+async fn refresh_origins(federation: &Arc<Federation>, account: &str, config: &StreamConfig) {
     let is_claimed = |name: &str| {
         federation.directory(|directory| {
             let mut entries = directory.of(account);
@@ -225,13 +246,13 @@ async fn refresh_origins(api: &Api, account: &str, config: &StreamConfig) {
     }
 }
 
-pub(super) fn no_such_place(api: &Api, cluster: &str) -> ApiError {
+pub(super) fn no_such_place(federation: &Arc<Federation>, cluster: &str) -> ApiError {
     let refusal = placement::Refusal::Cluster;
-    match api.federation.is_member(cluster) {
+    match federation.is_member(cluster) {
         true => ApiError::cluster_no_peers(format_args!("{refusal}, {}", unreachable(cluster))),
         false => {
-            let mut known = api.federation.members();
-            known.push(api.federation.name());
+            let mut known = federation.members();
+            known.push(federation.name());
             known.sort_unstable();
             ApiError::cluster_no_peers(format_args!(
                 "{refusal}, cluster {cluster:?} is not in this JetStream system, which only Weir clusters can join; known: {}",
@@ -259,13 +280,19 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
     let deadline = Instant::now() + CLAIM_PATIENCE;
     loop {
         api.federation.refresh_rivals(&claim).await;
-        let context = changes::context(api, &api.meta().plan(), &job.account, &asked, pedantic);
+        let context = changes::context(
+            api,
+            &api.cluster.meta.plan(),
+            &job.account,
+            &asked,
+            pedantic,
+        );
         let config = match validate_update(&old.config, &asked, &context) {
             Ok(config) => config,
             Err(error) => return Break(error.into()),
         };
         // A standalone server accepts any placement, so a stream may name a cluster that never existed.
-        let target = placed_elsewhere(api, &asked).filter(|cluster| {
+        let target = placed_elsewhere(&api.federation, &asked).filter(|cluster| {
             api.federation.is_member(cluster) || config.placement != old.config.placement
         });
         if target.is_some() || old.departure().is_some() {
@@ -287,7 +314,7 @@ async fn try_claim(api: &Api, claim: &Claim, deadline: Instant) -> Option<Routed
         Ok(reservation) => Some(Continue(Some(reservation))),
         Err(Refusal::Deposed) => Some(Break(Outcome::Leaderless)),
         Err(Refusal::Rival(rival)) if Instant::now() < deadline => {
-            let pause = api.env().random.draw() % CLAIM_BACKOFF_MS;
+            let pause = api.cluster.env.random.draw() % CLAIM_BACKOFF_MS;
             tokio::time::sleep(Duration::from_millis(pause)).await;
             api.federation.sync(&rival).await;
             None
@@ -312,7 +339,7 @@ pub(super) async fn remove_cluster(api: &Api, job: &Job) -> Outcome {
     struct Request {
         cluster: String,
     }
-    if !api.meta().is_leader() {
+    if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let cluster = match job.read(jetstream::json::parse) {

@@ -41,10 +41,10 @@ pub async fn step_down(
 }
 
 pub async fn meta_step_down(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
-    if !cluster.meta().is_leader() {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    let Some(group) = cluster.meta().group() else {
+    let Some(group) = cluster.meta.group() else {
         return ApiError::CLUSTER_REQUIRED.into();
     };
     let body: StepDownRequest = match job.read_if_any() {
@@ -83,7 +83,7 @@ fn target(
     let here = cluster.cluster_name().unwrap_or_default();
     let elsewhere = !placement.cluster.is_empty() && placement.cluster != here;
     let suits = |node: NodeId| {
-        cluster.meta().read(|meta| {
+        cluster.meta.read(|meta| {
             let Some(server) = meta.servers().get(&node) else {
                 return false;
             };
@@ -94,7 +94,7 @@ fn target(
     let preferred = &placement.preferred;
     if !preferred.is_empty()
         && cluster
-            .meta()
+            .meta
             .read(|meta| meta.server_named(preferred).is_none())
     {
         let text = format!("preferred server {preferred:?} not known");

@@ -18,10 +18,10 @@ use crate::meta::{Assignment, MetaCommand, Origin};
 /// Takes a server out of one stream and puts another in its place. Removing and evacuating are the
 /// same here: the replica goes once the stream has another.
 pub fn remove_peer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !cluster.meta().is_leader() {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    let mut plan = cluster.meta().plan();
+    let mut plan = cluster.meta.plan();
     let peer = match named_peer(job) {
         Ok(body) => body.peer,
         Err(error) => return error.into(),
@@ -60,10 +60,10 @@ pub fn remove_consumer_peer(
 
 /// Moves one replica of a stream off a server, or all that lack the tags; for the system account.
 pub fn move_stream(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !api.meta().is_leader() {
+    if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    let mut plan = api.meta().plan();
+    let mut plan = api.cluster.meta.plan();
     let body: StreamMoveRequest = match job.read(jetstream::json::parse) {
         Ok(body) => body,
         Err(error) => return error.into(),
@@ -74,7 +74,7 @@ pub fn move_stream(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outco
     let Some(stream) = plan.stream(request.rest, request.stream) else {
         return ApiError::STREAM_NOT_FOUND.into();
     };
-    match moved(api, &stream, &body) {
+    match moved(&api.cluster, &stream, &body) {
         Ok(moved) => {
             let command = MetaCommand::UpdateStream {
                 stream: Box::new(moved),
@@ -99,7 +99,7 @@ fn moved(
         name => {
             let here = cluster.cluster_name();
             let is_here = body.cluster.is_empty() || Some(&body.cluster) == here.as_ref();
-            let node = cluster.meta().read(|meta| meta.server_named(name));
+            let node = cluster.meta.read(|meta| meta.server_named(name));
             let node = node.filter(|_| is_here);
             let node = node.ok_or(ApiError::CLUSTER_SERVER_NOT_MEMBER)?;
             if !stream.replicas.contains(&node) {
@@ -121,16 +121,16 @@ fn moved(
     }
     Ok(stream
         .clone()
-        .moved_to(replicas, cluster.env().now_ns(), Some(Origin::of(stream))))
+        .moved_to(replicas, cluster.env.now_ns(), Some(Origin::of(stream))))
 }
 
 /// Takes a move back that is under way. `account` is that of the stream.
 pub async fn cancel_move(api: &Arc<Api>, account: &str, request: &ApiRequest<'_>) -> Outcome {
-    if !api.meta().is_leader() {
+    if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     match take_back(api, account, request.stream) {
-        Ok(()) => streams::gathered_info(api, account, request.stream, request.verb).await,
+        Ok(()) => streams::gathered_info(&api.cluster, account, request.stream, request.verb).await,
         Err(error) => error.into(),
     }
 }
@@ -139,7 +139,7 @@ fn take_back(api: &Arc<Api>, account: &str, name: &str) -> Result<(), ApiError> 
     if !api.accounts.knows_account(account) {
         return Err(ApiError::NO_ACCOUNT);
     }
-    let mut plan = api.meta().plan();
+    let mut plan = api.cluster.meta.plan();
     let mut stream = plan
         .stream(account, name)
         .ok_or(ApiError::STREAM_NOT_FOUND)?;
@@ -167,7 +167,7 @@ pub fn without(
 ) -> Result<Assignment, ApiError> {
     let staying = others(stream, Some(leaving));
     let replicas = assignment::place_without(cluster, &stream.config, &staying, Some(leaving))?;
-    let now_ns = cluster.env().now_ns();
+    let now_ns = cluster.env.now_ns();
     Ok(stream.clone().moved_to(replicas, now_ns, None))
 }
 

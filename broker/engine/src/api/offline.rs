@@ -40,7 +40,7 @@ pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String>
             "its replicas are on other servers of the cluster that this server left".to_owned(),
         );
     }
-    let reason = cluster.offline.reason(&key)?;
+    let reason = cluster.registry.offline.reason(&key)?;
     let mut replicas = assignment.replicas.into_iter();
     let first = match reason.is_unsupported {
         true => replicas.find(|node| cluster.is_online(*node)),
@@ -57,15 +57,15 @@ pub fn is_absent(cluster: &Arc<Cluster>, stream: &Assignment) -> bool {
 /// The stream, if all servers that have it are away and this one is to tell.
 fn absent(cluster: &Arc<Cluster>, account: &str, stream: &str) -> Option<Assignment> {
     let stream = cluster
-        .meta()
+        .meta
         .read(|meta| meta.stream(account, stream).cloned())?;
-    let is_told = cluster.meta().is_leader() && is_absent(cluster, &stream);
+    let is_told = cluster.meta.is_leader() && is_absent(cluster, &stream);
     is_told.then_some(stream)
 }
 
 /// Answers a request that only servers could answer that are away.
 pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    let Some(stream) = absent(api, &job.account, request.stream) else {
+    let Some(stream) = absent(&api.cluster, &job.account, request.stream) else {
         return Outcome::Silent;
     };
     let error = match request.verb {
@@ -76,16 +76,16 @@ pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Out
         return error.into();
     };
     let (verb, reply, own) = (request.verb, job.reply_to(), api.clone());
-    api.spawn(async move {
+    api.cluster.tasks.spawn(async move {
         let _waits = waits;
         tokio::time::sleep(PATIENCE).await;
         let (account, name) = stream.key();
-        if absent(&own, &account, &name).is_none() {
+        if absent(&own.cluster, &account, &name).is_none() {
             return;
         }
         own.accounts.count_request(&account, true);
         let response = api::refuse(verb.response_name(), &error);
-        answer(own.env(), Some(reply), response);
+        answer(&own.cluster.env, Some(reply), response);
     });
     Outcome::Silent
 }
@@ -111,7 +111,7 @@ pub fn absent_info(cluster: &Arc<Cluster>, account: &str, stream: &str) -> Optio
         config,
         created: Timestamp(stream.created_ns),
         cluster: Some(info),
-        ts: Timestamp(cluster.env().now_ns()),
+        ts: Timestamp(cluster.env.now_ns()),
         ..StreamInfo::default()
     })
 }
@@ -175,7 +175,7 @@ mod tests {
             let job = testing::job(call);
             let request = ApiRequest::parse(&job.subject).expect("it is a call");
             assert!(matches!(
-                refuse_absent(&engine, &job, &request),
+                refuse_absent(&engine.api, &job, &request),
                 Outcome::Silent
             ));
             let answer = tokio::time::timeout(Duration::from_secs(30), told.recv()).await;
@@ -183,8 +183,8 @@ mod tests {
             let text = String::from_utf8_lossy(&answer.payload);
             assert!(text.contains(expected), "{text}");
         }
-        let info = absent_info(&engine, testing::ACCOUNT, "S").expect("nobody has it");
+        let info = absent_info(&engine.cluster, testing::ACCOUNT, "S").expect("nobody has it");
         assert!(info.cluster.expect("it has servers").replicas[0].offline);
-        assert!(absent_info(&engine, testing::ACCOUNT, "other").is_none());
+        assert!(absent_info(&engine.cluster, testing::ACCOUNT, "other").is_none());
     }
 }

@@ -13,10 +13,10 @@ use crate::cluster::membership::permit_standalone;
 
 /// Tells why this server does not go on in its cluster without a majority, and lets it go on alone.
 pub async fn rescue(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
-    let Some(group) = cluster.meta().group() else {
+    let Some(group) = cluster.meta.group() else {
         return Outcome::Silent;
     };
-    let options = &cluster.env().options;
+    let options = &cluster.env.options;
     let response = RescueResponse {
         error: refusal(cluster, job, &group).await,
         server: options.server_name.clone(),
@@ -36,7 +36,7 @@ async fn refusal(cluster: &Arc<Cluster>, job: &Job, group: &Group) -> ApiError {
     let voters = group.members().voters;
     // Who is left alone goes on knowing who led last.
     let has_leader = cluster.meta_leader().is_some();
-    if let Some(reason) = reason(&request, &voters, has_leader, cluster.env().node()) {
+    if let Some(reason) = reason(&request, &voters, has_leader, cluster.env.node()) {
         return ApiError::cluster_rescue(reason);
     }
     let missing = voters.iter().filter(|node| !cluster.is_online(**node));
@@ -46,7 +46,7 @@ async fn refusal(cluster: &Arc<Cluster>, job: &Job, group: &Group) -> ApiError {
             "a quorum is connected and will elect a leader without a rescue",
         );
     }
-    match permit_standalone(cluster.env()).await {
+    match permit_standalone(&cluster.env).await {
         Ok(()) => ApiError::cluster_rescue(advice(voters.len(), &missing)),
         Err(error) => ApiError::cluster_rescue(error),
     }

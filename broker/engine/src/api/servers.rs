@@ -11,26 +11,27 @@ use std::sync::Arc;
 use super::{Job, Outcome, moves};
 use crate::cluster::Cluster;
 use crate::cluster::candidates::Candidates;
+use crate::cluster::meta_group::MetaGroup;
 use crate::level::Level;
 use crate::meta::MetaCommand;
 
 /// Takes a server that is gone for good out of the cluster.
 pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
-    if !cluster.meta().is_leader() {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    let named = moves::named_peer(job).and_then(|body| member(cluster, &body));
+    let named = moves::named_peer(job).and_then(|body| member(&cluster.meta, &body));
     let node = match named {
         Ok(node) => node,
         Err(error) => return error.into(),
     };
-    if node == cluster.env().node() {
+    if node == cluster.env.node() {
         // Who leads cannot remove itself; whoever asks again reaches the next leader.
         crate::cluster::succession::hand_over_meta(cluster).await;
         return ApiError::CLUSTER_NOT_AVAIL.into();
     }
     crate::cluster::membership::removed(cluster, node);
-    let changed = cluster.meta().change_members(|voters| {
+    let changed = cluster.meta.change_members(|voters| {
         voters.remove(&node);
     });
     match changed.await {
@@ -42,7 +43,7 @@ pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     }
     crate::cluster::membership::replace_everywhere(cluster, node, None);
     let name = cluster.server_name(node);
-    match cluster.meta().propose(&MetaCommand::RemoveServer { node }) {
+    match cluster.meta.propose(&MetaCommand::RemoveServer { node }) {
         Ok(()) => {
             crate::cluster::advisory::server_removed(cluster, name, node);
             Outcome::respond(Verb::ServerRemove, &SUCCESS)
@@ -53,12 +54,12 @@ pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
 
 /// Gives up stores that streams without a quorum are waiting for. Those streams then continue without them.
 pub fn fence(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
-    if !cluster.meta().is_leader() {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let fenced = job.read(jetstream::json::parse).and_then(|body| {
         let nodes = lost_stores(cluster, &body)?;
-        let proposed = cluster.meta().propose(&MetaCommand::FenceStores { nodes });
+        let proposed = cluster.meta.propose(&MetaCommand::FenceStores { nodes });
         proposed.map_err(|_| ApiError::CLUSTER_NOT_AVAIL)?;
         tracing::warn!(peer_ids = body.peer_ids.join(","), "fencing lost stores");
         Ok(())
@@ -75,10 +76,10 @@ fn lost_stores(cluster: &Cluster, body: &FenceRequest) -> Result<BTreeSet<NodeId
             "{reason}; send the peer_ids of lost_quorum on the meta leader's /quorumz"
         ))
     };
-    if cluster.env().level.get() < Level::V2 {
+    if cluster.env.level.get() < Level::V2 {
         return Err(ApiError::cluster_no_peers("fencing needs feature level 2"));
     }
-    let fenced = cluster.meta().read(|meta| meta.fenced_stores().clone());
+    let fenced = cluster.meta.read(|meta| meta.fenced_stores().clone());
     let losses = cluster.losses.lock().clone();
     let lost = losses.iter().flat_map(|loss| &loss.stream.gone);
     let lost: BTreeSet<NodeId> = lost.chain(&fenced).copied().collect();
@@ -105,7 +106,7 @@ fn lost_stores(cluster: &Cluster, body: &FenceRequest) -> Result<BTreeSet<NodeId
 /// Has every replica and leadership leave a server, which then gets no new ones until it starts
 /// again or the evacuation is cancelled. Refused when the others cannot hold all of it.
 pub fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
-    if !cluster.meta().is_leader() {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     if jetstream::json::says_nothing(&job.payload) {
@@ -122,7 +123,7 @@ pub fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     if peer.peer.is_empty() && peer.peer_id.is_empty() {
         return ApiError::BAD_REQUEST.into();
     }
-    let node = match member(cluster, &peer) {
+    let node = match member(&cluster.meta, &peer) {
         Ok(node) => node,
         Err(error) => return error.into(),
     };
@@ -135,7 +136,7 @@ pub fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         node,
         evacuating: !body.cancel,
     };
-    match cluster.meta().propose(&command) {
+    match cluster.meta.propose(&command) {
         Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
         Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
     }
@@ -151,7 +152,7 @@ fn check_evacuation(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ApiError
         let text = format!("no server other than {name:?} is eligible for placement");
         return Err(ApiError::cluster_no_peers(text));
     }
-    let held: Vec<_> = cluster.meta().read(|meta| {
+    let held: Vec<_> = cluster.meta.read(|meta| {
         let held = meta
             .streams()
             .iter()
@@ -178,8 +179,8 @@ fn check_evacuation(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ApiError
 }
 
 /// Deletes all streams of an account.
-pub fn purge_account(cluster: &Arc<Cluster>, request: &ApiRequest<'_>) -> Outcome {
-    if !cluster.meta().is_leader() {
+pub fn purge_account(meta: &MetaGroup, request: &ApiRequest<'_>) -> Outcome {
+    if !meta.is_leader() {
         return Outcome::Silent;
     }
     let account = request.rest;
@@ -187,7 +188,7 @@ pub fn purge_account(cluster: &Arc<Cluster>, request: &ApiRequest<'_>) -> Outcom
         let text = "account name can not contain path separators";
         return ApiError::stream_general_error(text).into();
     }
-    let names: Vec<String> = cluster.meta().read(|meta| {
+    let names: Vec<String> = meta.read(|meta| {
         let streams = meta.streams().of(account);
         streams.map(|stream| stream.config.name.clone()).collect()
     });
@@ -197,7 +198,7 @@ pub fn purge_account(cluster: &Arc<Cluster>, request: &ApiRequest<'_>) -> Outcom
             name,
             reply: None,
         };
-        if cluster.meta().propose(&command).is_err() {
+        if meta.propose(&command).is_err() {
             return ApiError::CLUSTER_NOT_AVAIL.into();
         }
     }
@@ -205,8 +206,8 @@ pub fn purge_account(cluster: &Arc<Cluster>, request: &ApiRequest<'_>) -> Outcom
 }
 
 /// The server that a request names; its id counts more than its name.
-fn member(cluster: &Arc<Cluster>, body: &PeerRequest) -> Result<NodeId, ApiError> {
-    let node = cluster.meta().read(|meta| match body.peer_id.as_str() {
+fn member(meta: &MetaGroup, body: &PeerRequest) -> Result<NodeId, ApiError> {
+    let node = meta.read(|meta| match body.peer_id.as_str() {
         "" => meta.server_named(&body.peer),
         id => {
             let mut servers = meta.servers().keys().copied();

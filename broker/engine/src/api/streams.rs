@@ -32,15 +32,15 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 /// announced by an earlier leader.
 const AWAITED_NS: i64 = 10_000_000_000;
 
-pub async fn names(cluster: &Arc<Api>, job: &Job) -> Outcome {
-    if !cluster.meta().is_leader() {
+pub async fn names(api: &Arc<Api>, job: &Job) -> Outcome {
+    if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = names_matching(cluster, &job.account, &request.subject).await;
+    let names = names_matching(api, &job.account, &request.subject).await;
     let (paged, streams) = Paged::slice(&names, request.offset, NAMES_PAGE);
     Outcome::respond(
         Verb::StreamNames,
@@ -63,15 +63,15 @@ struct List {
     offline: BTreeMap<String, String>,
 }
 
-pub async fn list(cluster: &Arc<Api>, job: &Job) -> Outcome {
-    if !cluster.meta().is_leader() {
+pub async fn list(api: &Arc<Api>, job: &Job) -> Outcome {
+    if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = names_matching(cluster, &job.account, &request.subject).await;
+    let names = names_matching(api, &job.account, &request.subject).await;
     let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
     if page.is_empty() {
         let empty = List {
@@ -82,23 +82,23 @@ pub async fn list(cluster: &Arc<Api>, job: &Job) -> Outcome {
         };
         return Outcome::respond(Verb::StreamList, &empty);
     }
-    let mut streams = gather_everywhere(cluster, &job.account, page).await;
+    let mut streams = gather_everywhere(api, &job.account, page).await;
     let found: Vec<&str> = streams.iter().filter_map(name_of).collect();
     let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
     let missing: Vec<String> = missing.cloned().collect();
     let absent = missing
         .iter()
-        .filter_map(|name| offline::absent_info(cluster, &job.account, name))
+        .filter_map(|name| offline::absent_info(&api.cluster, &job.account, name))
         .filter_map(|info| serde_json::to_value(info).ok());
     streams.extend(absent);
     streams.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
     let offline = missing.iter().filter_map(|name| {
         let key = (job.account.clone(), name.clone());
         let unreachable = || {
-            let owner = cluster.federation.owner(&key.0, name)?;
+            let owner = api.federation.owner(&key.0, name)?;
             Some(federated::unreachable(&owner))
         };
-        let reason = cluster.unsupported(&key).or_else(unreachable)?;
+        let reason = api.cluster.unsupported(&key).or_else(unreachable)?;
         Some((key.1, reason))
     });
     let offline = offline.collect();
@@ -113,7 +113,7 @@ pub async fn list(cluster: &Arc<Api>, job: &Job) -> Outcome {
     )
 }
 
-pub fn info(cluster: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcome {
+pub fn info(cluster: &Arc<Cluster>, replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     let request: InfoRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
@@ -126,7 +126,7 @@ pub fn info(cluster: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcom
     }
     // Who asks a server of its own learns its name this way, too.
     info.cluster.get_or_insert_with(|| ClusterInfo {
-        leader: cluster.env().options.server_name.clone(),
+        leader: cluster.env.options.server_name.clone(),
         ..ClusterInfo::default()
     });
     Outcome::respond(Verb::StreamInfo, &InfoResponse { paged, info })
@@ -137,10 +137,10 @@ fn alternates(cluster: &Arc<Cluster>, replica: &LocalStream, cluster_name: &str)
     let (account, name) = replica.key();
     let alternate = |config: &StreamConfig| Alternate {
         name: config.name.clone(),
-        domain: cluster.env().options.domain.clone(),
+        domain: cluster.env.options.domain.clone(),
         cluster: cluster_name.to_owned(),
     };
-    let found: Vec<Alternate> = cluster.meta().read(|meta| {
+    let found: Vec<Alternate> = cluster.meta.read(|meta| {
         let streams = meta.streams().of(&account).map(|stream| &stream.config);
         let same = streams.filter(|config| {
             let origin = config.mirror.as_ref().map(|mirror| &mirror.name);
@@ -152,7 +152,7 @@ fn alternates(cluster: &Arc<Cluster>, replica: &LocalStream, cluster_name: &str)
         });
         let remote = mirrors.map(|(owner, mirror, _)| Alternate {
             name: mirror.clone(),
-            domain: cluster.env().options.domain.clone(),
+            domain: cluster.env.options.domain.clone(),
             cluster: owner.clone(),
         });
         same.map(alternate).chain(remote).collect()
@@ -186,11 +186,11 @@ pub fn stream_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> StreamInfo 
     let group = group.or_else(|| {
         // A standalone server that shares its namespace says where the stream is.
         let is_federated = cluster
-            .meta()
+            .meta
             .read(|meta| !meta.directory().members().is_empty());
         is_federated.then(|| ClusterInfo {
             name: cluster.standalone_name(),
-            leader: cluster.env().options.server_name.clone(),
+            leader: cluster.env.options.server_name.clone(),
             ..ClusterInfo::default()
         })
     });
@@ -205,7 +205,7 @@ pub fn stream_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> StreamInfo 
             config,
             created: Timestamp(machine.created_ns()),
             state: machine.info_state(&InfoRequest::default()).1,
-            domain: cluster.env().options.domain.clone(),
+            domain: cluster.env.options.domain.clone(),
             cluster: group,
             mirror: machine
                 .config()
@@ -217,7 +217,7 @@ pub fn stream_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> StreamInfo 
                 None => origins,
             },
             alternates: Vec::new(),
-            ts: Timestamp(cluster.env().now_ns()),
+            ts: Timestamp(cluster.env.now_ns()),
         }
     })
 }
@@ -226,14 +226,14 @@ pub fn stream_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> StreamInfo 
 pub fn announce(api: &Arc<Api>, replica: &Arc<LocalStream>) {
     let replies = replica.take_announcements();
     let (account, stream) = replica.key();
-    crate::cluster::advisory::leader_elected(api, replica);
+    crate::cluster::advisory::leader_elected(&api.cluster, replica);
     // Whoever led before answered before it did anything else.
     let is_first = replica.read(|machine| machine.applied_index() == 0);
-    let age_ns = api.env().now_ns() - replica.read(|machine| machine.created_ns());
+    let age_ns = api.cluster.env.now_ns() - replica.read(|machine| machine.created_ns());
     if replies.is_empty() || !is_first || age_ns > AWAITED_NS {
         return;
     }
-    let info = stream_info(api, replica);
+    let info = stream_info(&api.cluster, replica);
     let response = respond(
         Verb::StreamCreate.response_name(),
         &CreateResponse {
@@ -244,11 +244,11 @@ pub fn announce(api: &Arc<Api>, replica: &Arc<LocalStream>) {
     for reply in replies {
         api.accounts.count_request(&account, false);
         let message = Outgoing::new(reply.subject.clone(), response.clone());
-        api.env().bus.publish(&reply.account, &[message]);
-        crate::api::audit::tell_late(api.env(), &reply, &response);
+        api.cluster.env.bus.publish(&reply.account, &[message]);
+        crate::api::audit::tell_late(&api.cluster.env, &reply, &response);
     }
     crate::replica::advisory::stream_action(
-        api.env(),
+        &api.cluster.env,
         &account,
         &stream,
         jetstream::api::advisory::ActionKind::Create,
@@ -258,7 +258,7 @@ pub fn announce(api: &Arc<Api>, replica: &Arc<LocalStream>) {
 /// The infos of those of an account's streams that this server leads; all of them if `names` is
 /// empty.
 pub fn local_stream_infos(cluster: &Arc<Cluster>, account: &str, names: &[String]) -> Vec<Value> {
-    let wanted = cluster.replicas().into_iter().filter(|replica| {
+    let wanted = cluster.registry.all().into_iter().filter(|replica| {
         let (theirs, name) = replica.key();
         theirs == account && replica.is_leader() && (names.is_empty() || names.contains(&name))
     });
@@ -271,7 +271,7 @@ pub fn local_stream_infos(cluster: &Arc<Cluster>, account: &str, names: &[String
 async fn gather_everywhere(api: &Arc<Api>, account: &str, names: &[String]) -> Vec<Value> {
     let (mut local, mut remote) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
     for name in names {
-        let is_here = api.meta().read(|meta| {
+        let is_here = api.cluster.meta.read(|meta| {
             meta.stream(account, name)
                 .is_some_and(|it| !it.is_arriving())
         });
@@ -288,7 +288,7 @@ async fn gather_everywhere(api: &Arc<Api>, account: &str, names: &[String]) -> V
     let here = async {
         match local.is_empty() {
             true => Vec::new(),
-            false => gather_infos(api, account, &local).await,
+            false => gather_infos(&api.cluster, account, &local).await,
         }
     };
     let elsewhere = futures::future::join_all(remote.into_iter().map(ask));
@@ -300,8 +300,8 @@ async fn gather_everywhere(api: &Arc<Api>, account: &str, names: &[String]) -> V
 /// The infos of streams led anywhere in the cluster, in the order of their names.
 pub async fn gather_infos(cluster: &Arc<Cluster>, account: &str, names: &[String]) -> Vec<Value> {
     let mut infos = local_stream_infos(cluster, account, names);
-    let here = cluster.env().node();
-    let others: Vec<_> = cluster.meta().read(|meta| {
+    let here = cluster.env.node();
+    let others: Vec<_> = cluster.meta.read(|meta| {
         meta.servers()
             .keys()
             .copied()
@@ -312,7 +312,7 @@ pub async fn gather_infos(cluster: &Arc<Cluster>, account: &str, names: &[String
         account: account.to_owned(),
         names: names.to_vec(),
     };
-    let peers = &*cluster.env().peers;
+    let peers = &*cluster.env.peers;
     let calls: Vec<_> = others
         .into_iter()
         .filter(|node| peers.is_online(*node))
@@ -351,7 +351,7 @@ async fn names_matching(api: &Arc<Api>, account: &str, filter: &str) -> Vec<Stri
         let overlaps = |s: &String| subject::overlaps(s.as_bytes(), filter.as_bytes());
         filter.is_empty() || subjects.iter().any(overlaps)
     };
-    api.meta().read(|meta| {
+    api.cluster.meta.read(|meta| {
         let local = meta.streams().of(account).map(|stream| &stream.config);
         let local = local.filter(|config| matches(&config.subjects));
         let remote = meta.directory().of(account);
@@ -380,7 +380,7 @@ mod tests {
         engine.meta().apply(1, testing::add_newer_stream("S"));
         engine.meta().role(Role::Leader { term: 1 });
         let job = testing::job("STREAM.LIST");
-        let Outcome::Response(response) = list(&engine, &job).await else {
+        let Outcome::Response(response) = list(&engine.api, &job).await else {
             panic!("no response");
         };
         let response: Value = serde_json::from_slice(&response).expect("it is JSON");

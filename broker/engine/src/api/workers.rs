@@ -30,7 +30,7 @@ struct Lane {
 
 /// Handles requests until JetStream stops.
 pub fn start(api: &Arc<Api>) {
-    api.spawn(dispatch(api.clone()));
+    api.cluster.tasks.spawn(dispatch(api.clone()));
 }
 
 async fn dispatch(api: Arc<Api>) {
@@ -39,7 +39,7 @@ async fn dispatch(api: Arc<Api>) {
         let overflow = enqueue(&api, &lanes, router.queue.next().await);
         let dropped = router.queue.take_dropped() + u64::from(overflow.is_some());
         if dropped > 0 {
-            crate::replica::advisory::api_limit_reached(api.env(), dropped);
+            crate::replica::advisory::api_limit_reached(&api.cluster.env, dropped);
             router
                 .queue
                 .take_shed()
@@ -55,11 +55,11 @@ async fn dispatch(api: Arc<Api>) {
 
 /// Returns a request that its lane has no space for.
 fn enqueue(api: &Arc<Api>, lanes: &Lanes, job: Job) -> Option<Job> {
-    let key = lookup::stream_of(api, &job)?;
+    let key = lookup::stream_of(&api.cluster.meta, &job)?;
     let mut all = lanes.lock();
     let lane = all.entry(key).or_insert_with_key(|key| {
         let arrived = Arc::<Notify>::default();
-        api.spawn(work(
+        api.cluster.tasks.spawn(work(
             api.clone(),
             lanes.clone(),
             key.clone(),
@@ -67,14 +67,14 @@ fn enqueue(api: &Arc<Api>, lanes: &Lanes, job: Job) -> Option<Job> {
         ));
         Lane {
             jobs: VecDeque::new(),
-            memory: Holding::new(&api.env().memory.queues),
+            memory: Holding::new(&api.cluster.env.memory.queues),
             arrived,
         }
     });
     // One always fits, so that the API works while publishes hold all of the memory.
     if lane.jobs.is_empty() {
         lane.memory.set(job.size() as u64);
-    } else if lane.jobs.len() >= api.env().offer().ceilings.max_waiting_requests
+    } else if lane.jobs.len() >= api.cluster.env.offer().ceilings.max_waiting_requests
         || !lane.memory.try_add(job.size() as u64)
     {
         return Some(job);
@@ -124,8 +124,8 @@ mod tests {
     #[tokio::test]
     async fn others_have_their_turn_while_requests_wait() {
         let (engine, _start) = testing::lone_server();
-        start(&engine);
-        let requests = &engine.router.queue;
+        start(&engine.api);
+        let requests = &engine.api.router.queue;
         for _ in 0..10 * BEGUN_MAX {
             requests.add(testing::job("INFO"));
         }

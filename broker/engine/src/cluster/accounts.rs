@@ -95,7 +95,8 @@ impl Accounts {
         drop(accounts);
         AccountReport {
             usage: cluster
-                .all_local_usage()
+                .registry
+                .led_usage()
                 .remove(account)
                 .unwrap_or_default(),
             api_total,

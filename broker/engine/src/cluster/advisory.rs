@@ -17,13 +17,13 @@ pub fn leader_elected(cluster: &Arc<Cluster>, replica: &LocalStream) {
     let Some(event) = leader(cluster, replica) else {
         return;
     };
-    tell(cluster, &event, Advisory::LeaderElected);
+    tell(&cluster.env, &event, Advisory::LeaderElected);
     for consumer in consumers(replica) {
         let event = Leader {
             consumer,
             ..event.clone()
         };
-        tell(cluster, &event, Advisory::LeaderElected);
+        tell(&cluster.env, &event, Advisory::LeaderElected);
     }
 }
 
@@ -36,7 +36,7 @@ pub fn consumer_led(cluster: &Arc<Cluster>, replica: &LocalStream, consumer: &st
     if let Some(event) = leader(cluster, replica).filter(|_| is_led) {
         let consumer = consumer.to_owned();
         let event = Leader { consumer, ..event };
-        tell(cluster, &event, Advisory::LeaderElected);
+        tell(&cluster.env, &event, Advisory::LeaderElected);
     }
 }
 
@@ -49,13 +49,13 @@ pub fn quorum_lost(cluster: &Arc<Cluster>, replica: &LocalStream) {
         leader: String::new(),
         ..event
     };
-    tell(cluster, &stalled, Advisory::QuorumLost);
+    tell(&cluster.env, &stalled, Advisory::QuorumLost);
     for consumer in consumers(replica) {
         let event = Leader {
             consumer,
             ..stalled.clone()
         };
-        tell(cluster, &event, Advisory::QuorumLost);
+        tell(&cluster.env, &event, Advisory::QuorumLost);
     }
 }
 
@@ -66,11 +66,11 @@ pub fn domain_leader_elected(cluster: &Arc<Cluster>) {
     };
     let event = DomainLeader {
         leader: info.leader_peer,
-        replicas: with_leader(cluster, info.replicas, Some(cluster.env().node())),
+        replicas: with_leader(cluster, info.replicas, Some(cluster.env.node())),
         cluster: info.name,
-        domain: cluster.env().options.domain.clone(),
+        domain: cluster.env.options.domain.clone(),
     };
-    publish_to_system(cluster, &Advisory::DomainLeaderElected(event));
+    publish_to_system(&cluster.env, &Advisory::DomainLeaderElected(event));
 }
 
 /// Tells the system account that a server was taken out of the cluster.
@@ -81,7 +81,7 @@ pub fn server_removed(cluster: &Arc<Cluster>, server: String, node: NodeId) {
         server_id: node.to_string(),
         ..here(cluster)
     };
-    publish_to_system(cluster, &Advisory::ServerRemoved(event));
+    publish_to_system(&cluster.env, &Advisory::ServerRemoved(event));
 }
 
 /// Tells the system account that this server has no room for what streams are sent; `stream` is one that
@@ -91,11 +91,11 @@ pub fn out_of_storage(cluster: &Arc<Cluster>, stream: String) {
         stream,
         ..here(cluster)
     };
-    publish_to_system(cluster, &Advisory::ServerOutOfStorage(event));
+    publish_to_system(&cluster.env, &Advisory::ServerOutOfStorage(event));
 }
 
 fn here(cluster: &Arc<Cluster>) -> ServerEvent {
-    let options = &cluster.env().options;
+    let options = &cluster.env.options;
     ServerEvent {
         server: options.server_name.clone(),
         server_id: options.server_id.clone(),
@@ -117,7 +117,7 @@ fn leader(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<Leader> {
         stream,
         leader: info.leader,
         replicas: with_leader(cluster, info.replicas, replica.leader()),
-        domain: cluster.env().options.domain.clone(),
+        domain: cluster.env.options.domain.clone(),
         ..Leader::default()
     })
 }
@@ -156,21 +156,21 @@ fn has_leader(consumer: &ConsumerConfig, stream: &StreamConfig) -> bool {
 }
 
 /// The account is told without its name, and the system account with it.
-fn tell(cluster: &Arc<Cluster>, event: &Leader, advisory: impl Fn(Leader) -> Advisory) {
+fn tell(env: &Arc<Env>, event: &Leader, advisory: impl Fn(Leader) -> Advisory) {
     let own = advisory(Leader {
         account: String::new(),
         ..event.clone()
     });
-    if event.account != cluster.system_account() {
-        publish_if_wanted(cluster.env(), &event.account, &own);
+    if event.account != env.system_account() {
+        publish_if_wanted(env, &event.account, &own);
     }
-    publish_to_system(cluster, &advisory(event.clone()));
+    publish_to_system(env, &advisory(event.clone()));
 }
 
-fn publish_to_system(cluster: &Arc<Cluster>, event: &Advisory) {
-    let account = cluster.system_account();
+fn publish_to_system(env: &Arc<Env>, event: &Advisory) {
+    let account = env.system_account();
     if !account.is_empty() {
-        publish_if_wanted(cluster.env(), account, event);
+        publish_if_wanted(env, account, event);
     }
 }
 

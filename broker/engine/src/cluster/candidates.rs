@@ -23,9 +23,9 @@ pub struct Candidates {
 
 impl Candidates {
     pub fn new(cluster: &Arc<Cluster>) -> Candidates {
-        let env = cluster.env();
+        let env = &cluster.env;
         let (by_node, free_memory_bytes) = cluster
-            .meta()
+            .meta
             .read(|meta| survey(meta, |node| env.peers.is_online(node)));
         Candidates {
             by_node,

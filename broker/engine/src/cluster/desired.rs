@@ -44,10 +44,8 @@ pub fn describe(
 
 /// Why a stream stays where it should not be, if it does.
 fn waiting(cluster: &Arc<Cluster>, stream: &Assignment) -> Option<DesiredStatus> {
-    let unique_tag = cluster.env().options.unique_tag.as_deref();
-    let keep = cluster
-        .meta()
-        .read(|meta| fitting(meta, unique_tag, stream));
+    let unique_tag = cluster.env.options.unique_tag.as_deref();
+    let keep = cluster.meta.read(|meta| fitting(meta, unique_tag, stream));
     if keep.len() >= wanted_replicas(&stream.config) {
         return None;
     }

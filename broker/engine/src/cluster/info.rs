@@ -40,7 +40,7 @@ pub fn cluster_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<Clu
         PeerInfo {
             name: cluster.server_name(node),
             current: votes && status.is_some_and(|status| status.current),
-            offline: !cluster.env().peers.is_online(node),
+            offline: !cluster.env.peers.is_online(node),
             active_ns: status
                 .and_then(|status| status.last_seen_ns)
                 .and_then(|ns| i64::try_from(ns).ok())
@@ -59,8 +59,8 @@ pub fn cluster_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<Clu
             .leadership()
             .filter(|_| has_quorum)
             .map(|leadership| Timestamp(leadership.since_ns)),
-        system_account: !cluster.system_account().is_empty(),
-        traffic_account: cluster.system_account().to_owned(),
+        system_account: !cluster.env.system_account().is_empty(),
+        traffic_account: cluster.env.system_account().to_owned(),
         replicas: replicas.collect(),
         desired: desired::describe(cluster, &assignment, &members),
     })
@@ -94,14 +94,14 @@ impl Cluster {
     /// `None` on a server that stands alone.
     pub(crate) fn meta_info(&self, pending_requests: usize) -> Option<MetaCluster> {
         let name = self.cluster_name()?;
-        let group = self.meta().group();
+        let group = self.meta.group();
         let leader = self.meta_leader();
-        let replicas = match (&group, self.meta().is_leader()) {
+        let replicas = match (&group, self.meta.is_leader()) {
             (Some(group), true) => group.replicas(),
             (Some(group), false) => self.members_seen(group, leader.is_some()),
             (None, _) => Vec::new(),
         };
-        let servers = self.meta().read(|meta| meta.servers().len());
+        let servers = self.meta.read(|meta| meta.servers().len());
         let progress = group.as_ref().map(Group::progress).unwrap_or_default();
         Some(MetaCluster {
             name,
@@ -118,7 +118,7 @@ impl Cluster {
             pending_requests,
             logged: (progress.logged(), progress.log_bytes),
             evacuating: self
-                .meta()
+                .meta
                 .read(|meta| meta.evacuating().clone())
                 .into_iter()
                 .map(|node| self.server_name(node))
@@ -128,7 +128,7 @@ impl Cluster {
 
     /// The members of a group as a follower sees them, without itself unless nobody leads.
     fn members_seen(&self, group: &Group, has_leader: bool) -> Vec<ReplicaStatus> {
-        let here = self.env().node();
+        let here = self.env.node();
         let voters = group.members().voters.into_iter();
         let shown = voters.filter(|node| !has_leader || *node != here);
         shown

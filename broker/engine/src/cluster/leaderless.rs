@@ -46,7 +46,7 @@ impl Cluster {
 
     /// Whether to tell clients that JetStream is not available.
     pub(crate) fn is_unavailable(&self) -> bool {
-        match self.env().is_clustered() {
+        match self.env.is_clustered() {
             true => self.leaderless.lasts(),
             false => !self.is_ready(),
         }

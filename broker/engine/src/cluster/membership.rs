@@ -29,18 +29,18 @@ pub fn removed(cluster: &Arc<Cluster>, node: NodeId) {
 /// its only replica there cannot be rebuilt. It stays assigned, unless `new` has taken the server's
 /// name: a store that was replaced never joins again.
 pub fn replace_everywhere(cluster: &Arc<Cluster>, old: NodeId, new: Option<NodeId>) {
-    let affected: Vec<_> = cluster.meta().read(|meta| {
+    let affected: Vec<_> = cluster.meta.read(|meta| {
         let held = meta
             .streams()
             .iter()
             .filter(|stream| stream.replicas.contains(&old));
         held.map(Assignment::key).collect()
     });
-    let now_ns = cluster.env().now_ns();
+    let now_ns = cluster.env.now_ns();
     let mut candidates = Candidates::new(cluster);
     candidates.exclude(old);
     for (account, name) in affected {
-        let mut plan = cluster.meta().plan();
+        let mut plan = cluster.meta.plan();
         let Some(stream) = plan.stream(&account, &name) else {
             continue;
         };

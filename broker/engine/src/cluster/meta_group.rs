@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use crate::cluster::meta_plan::{Plan, Underway};
 use crate::level::Level;
-use crate::meta::{MetaCommand, MetaEvent, MetaState};
+use crate::meta::{Assignment, MetaCommand, MetaEvent, MetaState, StreamKey};
 use encoding::{Checkpoint, Held};
 
 const FILE: &str = "meta";
@@ -124,6 +124,10 @@ impl MetaGroup {
 
     pub fn read<T>(&self, read: impl FnOnce(&MetaState) -> T) -> T {
         read(&self.held.read().state)
+    }
+
+    pub fn assignment(&self, (account, name): &StreamKey) -> Option<Assignment> {
+        self.read(|meta| meta.stream(account, name).cloned())
     }
 
     /// The index of the last command that [`MetaGroup::read`] shows.

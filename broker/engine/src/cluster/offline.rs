@@ -137,7 +137,8 @@ impl OfflineReplicas {
         troubles.get(key).map(|trouble| trouble.reason.clone())
     }
 
-    fn list(&self) -> Vec<OfflineReplica> {
+    /// Ordered by account and stream.
+    pub(crate) fn list(&self) -> Vec<OfflineReplica> {
         let troubles = self.0.lock();
         let offline = troubles.iter().map(|((account, stream), trouble)| {
             let Reason {
@@ -159,16 +160,11 @@ impl OfflineReplicas {
 impl Cluster {
     /// Why this server cannot serve a stream that a newer one created or changed.
     pub(crate) fn unsupported(&self, key: &StreamKey) -> Option<String> {
-        let here = self.offline.reason(key);
+        let here = self.registry.offline.reason(key);
         let here = here.filter(|reason| reason.is_unsupported);
         match here {
             Some(reason) => Some(reason.text),
-            None => self.assignment(key)?.unsupported(),
+            None => self.meta.assignment(key)?.unsupported(),
         }
-    }
-
-    /// The replicas of this server that are out of service, by account and stream.
-    pub fn offline_replicas(&self) -> Vec<OfflineReplica> {
-        self.offline.list()
     }
 }

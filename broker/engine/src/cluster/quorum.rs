@@ -87,7 +87,7 @@ impl Cluster {
     /// Lists up to `listed` streams of each kind.
     pub fn quorum_report(&self, listed: usize) -> QuorumReport {
         let lineage = self.lineage.borrow().clone();
-        let group = self.meta().group();
+        let group = self.meta.group();
         let voters = group.iter().flat_map(|group| group.members().voters);
         let members = voters.map(|node| Member {
             name: self.server_name(node),
@@ -95,8 +95,8 @@ impl Cluster {
             online: self.is_online(node),
         });
         let mut report = QuorumReport {
-            server: self.env().options.server_name.clone(),
-            peer: self.env().node().to_string(),
+            server: self.env.options.server_name.clone(),
+            peer: self.env.node().to_string(),
             cluster_id: lineage.cluster.map(|id| id.to_string()).unwrap_or_default(),
             fenced: lineage.fenced.iter().map(ClusterId::to_string).collect(),
             fenced_stores: lineage
@@ -112,7 +112,7 @@ impl Cluster {
             lost_quorum: self.lost_quorum(listed.min(LISTED_MAX)),
             ..QuorumReport::default()
         };
-        let streams: Vec<_> = self.meta().read(|meta| {
+        let streams: Vec<_> = self.meta.read(|meta| {
             let brief = |stream: &Assignment| {
                 let is_member = |node: &&NodeId| meta.servers().contains_key(node);
                 let is_short = stream.replicas.iter().filter(is_member).count()
@@ -128,7 +128,7 @@ impl Cluster {
         for ((account, name), id, is_short) in streams {
             report.under_replicated += usize::from(is_short);
             // A replica that was being added may have received nothing.
-            let replica = self.replica_of_group(id).filter(|replica| {
+            let replica = self.registry.of_group(id).filter(|replica| {
                 let group = replica.group();
                 group.is_none_or(|group| !group.members().voters.is_empty())
             });

@@ -1,61 +1,66 @@
-//! The stream replicas that are open on this server.
+//! The stream replicas of this server.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Cluster;
+use parking_lot::RwLock;
+
+use super::offline::OfflineReplicas;
 use crate::leader::LocalStream;
+use crate::meta::StreamKey;
 use crate::meta::allowance::{self, TierUsage};
-use crate::meta::{Assignment, StreamKey};
 
 #[derive(Default)]
-pub(super) struct Registry {
+pub struct Registry {
+    open: RwLock<Open>,
+    /// Replicas that are out of service. One that failed while it was open is in both lists until it is reopened.
+    pub(crate) offline: OfflineReplicas,
+}
+
+#[derive(Default)]
+struct Open {
     by_key: BTreeMap<StreamKey, Arc<LocalStream>>,
     by_group: BTreeMap<u64, Arc<LocalStream>>,
 }
 
-impl Cluster {
-    /// By account and name.
-    pub fn replicas(&self) -> Vec<Arc<LocalStream>> {
-        self.registry.read().by_key.values().cloned().collect()
+impl Registry {
+    /// The open replicas, ordered by account and name.
+    pub fn all(&self) -> Vec<Arc<LocalStream>> {
+        self.open.read().by_key.values().cloned().collect()
     }
 
-    pub fn replica_count(&self) -> usize {
-        self.registry.read().by_key.len()
+    pub fn count(&self) -> usize {
+        self.open.read().by_key.len()
     }
 
-    pub fn replica(&self, account: &str, stream: &str) -> Option<Arc<LocalStream>> {
+    pub fn get(&self, account: &str, stream: &str) -> Option<Arc<LocalStream>> {
         let key = (account.to_owned(), stream.to_owned());
-        self.registry.read().by_key.get(&key).cloned()
+        self.open.read().by_key.get(&key).cloned()
     }
 
-    pub(crate) fn replica_of_group(&self, group: u64) -> Option<Arc<LocalStream>> {
-        self.registry.read().by_group.get(&group).cloned()
+    pub(crate) fn of_group(&self, group: u64) -> Option<Arc<LocalStream>> {
+        self.open.read().by_group.get(&group).cloned()
     }
 
-    pub(crate) fn register(&self, replica: &Arc<LocalStream>) {
+    pub(crate) fn insert(&self, replica: &Arc<LocalStream>) {
         let (key, group) = (replica.key(), replica.assignment.read().group);
-        self.unregister(&key);
-        let mut registry = self.registry.write();
-        registry.by_key.insert(key, replica.clone());
-        registry.by_group.insert(group, replica.clone());
+        self.remove(&key);
+        let mut open = self.open.write();
+        open.by_key.insert(key, replica.clone());
+        open.by_group.insert(group, replica.clone());
     }
 
-    pub(crate) fn unregister(&self, key: &StreamKey) -> Option<Arc<LocalStream>> {
-        let mut registry = self.registry.write();
-        let replica = registry.by_key.remove(key)?;
-        registry.by_group.remove(&replica.assignment.read().group);
+    pub(crate) fn remove(&self, key: &StreamKey) -> Option<Arc<LocalStream>> {
+        let mut open = self.open.write();
+        let replica = open.by_key.remove(key)?;
+        open.by_group.remove(&replica.assignment.read().group);
         Some(replica)
     }
 
-    pub(crate) fn assignment(&self, key: &StreamKey) -> Option<Assignment> {
-        self.meta.read(|meta| meta.stream(&key.0, &key.1).cloned())
-    }
-
-    /// What every account uses on this server that uses anything, counting the streams it leads.
-    pub(crate) fn all_local_usage(&self) -> BTreeMap<String, TierUsage> {
+    /// Each account's usage in the streams that this server leads.
+    pub(crate) fn led_usage(&self) -> BTreeMap<String, TierUsage> {
         let mut all: BTreeMap<String, TierUsage> = BTreeMap::new();
-        for replica in self.replicas() {
+        for replica in self.all() {
             if replica.is_leader() {
                 let of_account = all.entry(replica.account()).or_default();
                 allowance::add(of_account, &replica.usage());

@@ -69,15 +69,15 @@ impl Cluster {
     /// What relies on the server of this name, or on this one; `None` if the cluster has no such
     /// server.
     pub async fn reliance(&self, server: Option<&str>) -> Option<Reliance> {
-        let here = self.env().node();
+        let here = self.env.node();
         let node = match server {
-            Some(name) if name != self.env().options.server_name => {
-                self.meta().read(|meta| meta.server_named(name))?
+            Some(name) if name != self.env.options.server_name => {
+                self.meta.read(|meta| meta.server_named(name))?
             }
             _ => here,
         };
-        let expected = self.meta().read(|meta| expected(meta, node));
-        if !self.env().is_clustered() {
+        let expected = self.meta.read(|meta| expected(meta, node));
+        if !self.env.is_clustered() {
             let replicas = expected.len() - 1;
             return Some(Reliance {
                 peer: node.to_string(),
@@ -92,7 +92,7 @@ impl Cluster {
         let mut reliance = judge(&expected, node, &reports);
         reliance.server = self.server_name(node);
         reliance.online = self.is_online(node);
-        reliance.evacuating = self.meta().read(|meta| meta.is_evacuating(node));
+        reliance.evacuating = self.meta.read(|meta| meta.is_evacuating(node));
         if !self.is_ready() {
             let reason = "JetStream is not ready on the queried server".to_owned();
             reliance.block("", META_NAME, reason);
@@ -101,9 +101,9 @@ impl Cluster {
     }
 
     async fn gather_reports(&self, node: NodeId) -> BTreeMap<NodeId, GroupReports> {
-        let here = self.env().node();
-        let peers = &*self.env().peers;
-        let others: Vec<NodeId> = self.meta().read(|meta| {
+        let here = self.env.node();
+        let peers = &*self.env.peers;
+        let others: Vec<NodeId> = self.meta.read(|meta| {
             let servers = meta.servers().keys().copied();
             servers.filter(|server| *server != here).collect()
         });
@@ -128,14 +128,14 @@ impl Cluster {
             is_full: self.is_full(),
             ..GroupReports::default()
         };
-        if let Some(group) = self.meta().group() {
+        if let Some(group) = self.meta.group() {
             reports.add(META_GROUP.0, &group, node);
         }
-        let offline = self.offline_replicas();
+        let offline = self.registry.offline.list();
         reports
             .broken
             .extend(offline.iter().map(|replica| replica.group));
-        for replica in self.replicas() {
+        for replica in self.registry.all() {
             let id = replica.assignment.read().group;
             if let Some(reason) = replica.failure() {
                 reports.broken.push(id);

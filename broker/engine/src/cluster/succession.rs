@@ -2,12 +2,35 @@
 
 use crate::cluster::Cluster;
 use consensus::{ChangeError, Group, NodeId};
+use futures::StreamExt;
 use std::sync::Arc;
+
+/// Leadership transfers that run at the same time.
+const TRANSFERS_AT_ONCE: usize = 64;
+
+/// Transfers every leadership of this server that another replica can take.
+pub async fn hand_over_all(cluster: &Arc<Cluster>) {
+    if !cluster.env.is_clustered() {
+        return;
+    }
+    hand_over_meta(cluster).await;
+    let led = cluster
+        .registry
+        .all()
+        .into_iter()
+        .filter(|replica| replica.is_leader());
+    let groups: Vec<Group> = led.filter_map(|replica| replica.group().cloned()).collect();
+    futures::stream::iter(groups)
+        .for_each_concurrent(TRANSFERS_AT_ONCE, |group| async move {
+            hand_over(cluster, &group).await
+        })
+        .await;
+}
 
 /// Hands the meta group over, if this server leads it.
 pub async fn hand_over_meta(cluster: &Arc<Cluster>) {
-    if cluster.meta().is_leader()
-        && let Some(group) = cluster.meta().group()
+    if cluster.meta.is_leader()
+        && let Some(group) = cluster.meta.group()
     {
         hand_over(cluster, &group).await;
     }
@@ -39,7 +62,7 @@ pub fn successor(
         .filter(|replica| voters.contains(&replica.node) && accepted(replica.node))
         .filter(|replica| cluster.is_online(replica.node) && replica.last_seen_ns.is_some())
         .collect();
-    let is_evacuating = |node| cluster.meta().read(|meta| meta.is_evacuating(node));
+    let is_evacuating = |node| cluster.meta.read(|meta| meta.is_evacuating(node));
     able.retain(|replica| !is_evacuating(replica.node));
     if able.iter().any(|replica| replica.current) {
         able.retain(|replica| replica.current);

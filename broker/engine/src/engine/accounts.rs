@@ -7,7 +7,7 @@ use crate::meta::allowance::Allowance;
 
 impl Engine {
     pub fn accounts(&self) -> &Accounts {
-        &self.shared.api.accounts
+        &self.api.accounts
     }
 
     /// Lets an account use JetStream, or changes its limits.
@@ -31,10 +31,10 @@ impl Engine {
         account.imports = imports;
         if covers(&account.imports, "$JS.API.INFO") {
             for id in account.subscriptions.drain(..) {
-                self.env.bus.unsubscribe(id);
+                self.cluster.env.bus.unsubscribe(id);
             }
         } else if account.subscriptions.is_empty() {
-            account.subscriptions = api::subscribe(&self.env, name, &self.router.queue);
+            account.subscriptions = api::subscribe(&self.cluster.env, name, &self.api.router.queue);
         }
     }
 
@@ -42,14 +42,14 @@ impl Engine {
     pub fn enable_system_account(&self, name: &str) {
         self.env().system.set(name.to_owned()).ok();
         // They last as long as the server.
-        api::subscribe_system(&self.env, name, &self.router.queue);
+        api::subscribe_system(&self.cluster.env, name, &self.api.router.queue);
     }
 
     /// Forgets an account that is gone. Its streams stay and come back with it.
     pub fn remove_account(&self, name: &str) {
         if let Some(account) = self.accounts().by_name.write().remove(name) {
             for id in account.subscriptions {
-                self.env.bus.unsubscribe(id);
+                self.cluster.env.bus.unsubscribe(id);
             }
         }
     }

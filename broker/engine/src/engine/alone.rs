@@ -69,17 +69,17 @@ pub(super) async fn keep_stream(env: &Arc<Env>, assignment: &Assignment) -> Resu
 /// Has the state of the cluster say what is true now: there are no other servers, and this one has the only replicas.
 /// Streams that only others had stay known, to be deleted by who knows that they are lost.
 pub(super) async fn forget_others(cluster: Arc<Cluster>) {
-    let here = cluster.env().node();
+    let here = cluster.env.node();
     let gone: Vec<NodeId> = cluster
-        .meta()
+        .meta
         .read(|meta| meta.servers().keys().copied().collect());
     for node in gone {
         // Who is listed does no harm to a server that asks nobody.
         let command = MetaCommand::RemoveServer { node };
-        cluster.meta().propose(&command).ok();
+        cluster.meta.propose(&command).ok();
     }
     loop {
-        let shared: Vec<Assignment> = cluster.meta().read(|meta| {
+        let shared: Vec<Assignment> = cluster.meta.read(|meta| {
             let held = meta
                 .streams()
                 .iter()
@@ -93,7 +93,7 @@ pub(super) async fn forget_others(cluster: Arc<Cluster>) {
         for stream in shared {
             for command in keep_alone(stream, here) {
                 // What is not taken now is in the next batch.
-                cluster.meta().propose(&command).ok();
+                cluster.meta.propose(&command).ok();
             }
         }
         tokio::time::sleep(LOOK).await;

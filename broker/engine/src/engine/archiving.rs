@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::archive::{Archive, ArchiveError};
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
 use crate::leader::LocalStream;
 use crate::replica::archive::deleted_dir;
 
@@ -24,9 +25,9 @@ const REST: Duration = Duration::from_secs(30);
 const SEARCH: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
-    let Some(archive) = cluster.env().archive.clone() else {
+    let Some(archive) = cluster.env.archive.clone() else {
         tokio::time::sleep(LOOK_MAX).await;
-        return complain(&cluster);
+        return complain(&cluster.registry);
     };
     let mut resting: BTreeMap<u64, Instant> = BTreeMap::new();
     let mut next_search = Instant::now();
@@ -36,10 +37,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         let now = Instant::now();
         resting.retain(|_, until| *until > now);
         if next_search <= now {
-            next_search = now + search(&cluster, &archive).await;
+            next_search = now + search(&cluster.registry, &archive).await;
         }
         let mut working = JoinSet::new();
-        for replica in cluster.replicas() {
+        for replica in cluster.registry.all() {
             let group = replica.assignment.read().group;
             if resting.contains_key(&group) || !replica.is_attached() {
                 continue;
@@ -65,8 +66,8 @@ fn note(tended: Tended, resting: &mut BTreeMap<u64, Instant>) {
 }
 
 /// Tells of streams that nobody can read any more as a whole.
-fn complain(cluster: &Arc<Cluster>) {
-    for replica in cluster.replicas() {
+fn complain(registry: &Registry) {
+    for replica in registry.all() {
         let (_, segments) = replica.read(|machine| machine.store().archived());
         if segments > 0 {
             let (account, stream) = replica.key();
@@ -81,10 +82,10 @@ fn complain(cluster: &Arc<Cluster>) {
 }
 
 /// Deletes what crashes left in the archive. Returns when to do it again.
-async fn search(cluster: &Arc<Cluster>, archive: &Archive) -> Duration {
+async fn search(registry: &Registry, archive: &Archive) -> Duration {
     let searched = async {
         let stored = archive.list_all().await?;
-        for replica in cluster.replicas() {
+        for replica in registry.all() {
             let group = replica.assignment.read().group;
             if let Some(stored) = stored.get(&group) {
                 replica.delete_strays(stored).await?;
@@ -115,7 +116,7 @@ async fn tend(replica: &LocalStream) -> bool {
 
 /// Deletes the objects of replicas that were deleted here.
 async fn delete_abandoned(cluster: &Arc<Cluster>) {
-    let env = cluster.env();
+    let env = &cluster.env;
     let dir = deleted_dir(env);
     let Some(archive) = env.archive.as_deref() else {
         return;
@@ -124,7 +125,7 @@ async fn delete_abandoned(cluster: &Arc<Cluster>) {
         let Ok(group) = u64::from_str_radix(&entry.name, 16) else {
             continue;
         };
-        let deleted = match cluster.replica_of_group(group) {
+        let deleted = match cluster.registry.of_group(group) {
             // It was built anew, and has objects again.
             Some(replica) => match archive.list(group).await {
                 Ok(stored) => replica.delete_strays(&stored).await,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use consensus::{Group, NodeId};
 
-use super::{Engine, uplinks};
+use super::uplinks::Uplinks;
 use crate::cluster::Cluster;
 use crate::cluster::succession;
 use crate::leader::Leadership;
@@ -23,12 +23,12 @@ const SETTLED_NS: i64 = 60_000_000_000;
 const HAND_OVERS_MAX: usize = 16;
 
 /// Hands over some of what this server leads beyond others.
-pub(super) async fn spread_leaderships(cluster: &Engine) {
-    if !cluster.env().is_clustered() || cluster.is_evacuating() {
+pub(super) async fn spread_leaderships(cluster: &Arc<Cluster>, uplinks: &Uplinks) {
+    if !cluster.env.is_clustered() || cluster.is_evacuating() {
         return;
     }
-    let here = cluster.env().node();
-    let replicas = cluster.replicas();
+    let here = cluster.env.node();
+    let replicas = cluster.registry.all();
     let groups = replicas.iter().filter_map(|replica| {
         let replicas = replica.assignment.read().replicas.clone();
         Some((replica.leader()?, replicas))
@@ -42,7 +42,10 @@ pub(super) async fn spread_leaderships(cluster: &Engine) {
         let Some(next) = relieved_by(cluster, group, &led) else {
             continue;
         };
-        if !uplinks::may_lead(cluster, next, &replica.key().0).await {
+        if !uplinks
+            .may_lead(&*cluster.env.peers, next, &replica.key().0)
+            .await
+        {
             continue;
         }
         if group.transfer_leader(Some(next)).await.is_ok() {

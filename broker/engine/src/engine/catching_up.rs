@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::cluster::meta_group::MetaGroup;
 use crate::peer::rpc;
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -23,7 +24,7 @@ impl CatchingUp {
         if self.target.is_none() {
             self.target = ask(cluster).await;
         }
-        let applied = cluster.meta().group().map(|group| group.applied_index());
+        let applied = cluster.meta.group().map(|group| group.applied_index());
         self.target.is_some() && applied >= self.target
     }
 }
@@ -31,17 +32,17 @@ impl CatchingUp {
 /// The index that the meta leader has committed up to, or beyond.
 async fn ask(cluster: &Arc<Cluster>) -> Option<u64> {
     let leader = cluster.meta_leader()?;
-    if leader == cluster.env().node() {
-        return read_index(cluster);
+    if leader == cluster.env.node() {
+        return read_index(&cluster.meta);
     }
     let request = rpc::MetaReadIndex {};
-    let peers = &*cluster.env().peers;
+    let peers = &*cluster.env.peers;
     rpc::call(peers, leader, &request, ASK_TIMEOUT).await?
 }
 
 /// On the meta leader: the end of its log; `None` if it may have been replaced already.
-pub(super) fn read_index(cluster: &Arc<Cluster>) -> Option<u64> {
-    let group = cluster.meta().group()?;
-    let is_sure = cluster.meta().is_leader() && group.hears_majority()?;
+pub(super) fn read_index(meta: &MetaGroup) -> Option<u64> {
+    let group = meta.group()?;
+    let is_sure = meta.is_leader() && group.hears_majority()?;
     is_sure.then(|| group.applied_index() + group.commit_lag())
 }

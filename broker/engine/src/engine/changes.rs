@@ -16,6 +16,7 @@ use crate::api::Api;
 use crate::api::{self, answer};
 use crate::cluster::Cluster;
 use crate::cluster::meta_group::Change;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::offline::Reason;
 use crate::cluster::succession;
 use crate::env::Env;
@@ -24,6 +25,7 @@ use crate::meta::{Assignment, MetaCommand, MetaEvent, ReplyTo, StreamKey};
 use crate::peer::rpc;
 use crate::replica::{Replica, is_volatile};
 use crate::router::Job;
+use crate::router::Router;
 
 /// How long the meta leader may take to hear that a move is over; it is told again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,29 +38,31 @@ pub async fn follow(engine: &Engine, change: Change) {
     match change {
         Change::Replaced => reconcile(engine).await,
         Change::Applied(event) => applied(engine, event).await,
-        Change::Refused(command) => refused(engine, &command),
+        Change::Refused(command) => refused(&engine.api.router, &command),
     }
 }
 
 /// Has the next leader do what this one could not.
-fn refused(api: &Arc<Api>, command: &[u8]) {
+fn refused(router: &Arc<Router>, command: &[u8]) {
     let command = MetaCommand::decode(command).ok();
     let reply = command.as_ref().and_then(MetaCommand::reply);
-    if let Some(job) = reply.and_then(|reply| proposed(api, reply)) {
-        api.router.forward(job);
+    if let Some(job) = reply.and_then(|reply| proposed(router, reply)) {
+        router.forward(job);
     }
 }
 
 /// What was asked for here with this reply subject, if it has not been answered.
-fn proposed(api: &Arc<Api>, reply: &ReplyTo) -> Option<Job> {
-    let proposed = &api.router.proposed;
+fn proposed(router: &Arc<Router>, reply: &ReplyTo) -> Option<Job> {
+    let proposed = &router.proposed;
     proposed.take(&reply.account, &reply.subject)
 }
 
 /// Whether this server tells what became of a change: the leader does, also one that has just ceased to be it.
 fn answers(api: &Arc<Api>, reply: &Option<ReplyTo>) -> bool {
-    let was_asked = reply.as_ref().and_then(|reply| proposed(api, reply));
-    was_asked.is_some() || api.meta().is_leader()
+    let was_asked = reply
+        .as_ref()
+        .and_then(|reply| proposed(&api.router, reply));
+    was_asked.is_some() || api.cluster.meta.is_leader()
 }
 
 async fn applied(engine: &Engine, event: MetaEvent) {
@@ -66,18 +70,22 @@ async fn applied(engine: &Engine, event: MetaEvent) {
         event,
         MetaEvent::Removed { .. } | MetaEvent::Updated { .. } | MetaEvent::DirectoryChanged
     ) {
-        engine.shared.streams_changed.notify_one();
+        engine.streams_changed.notify_one();
     }
     match event {
         MetaEvent::ServerChanged | MetaEvent::DirectoryChanged => {}
-        MetaEvent::OwnershipChanged(key) => follow_ownership(engine, &key),
-        MetaEvent::ServerRemoved(node) => crate::cluster::membership::removed(engine, node),
+        MetaEvent::OwnershipChanged(key) => follow_ownership(&engine.cluster, &key),
+        MetaEvent::ServerRemoved(node) => {
+            crate::cluster::membership::removed(&engine.cluster, node)
+        }
         MetaEvent::Added { key, group, reply } => added(engine, &key, group, reply).await,
         MetaEvent::Updated { key, group, reply } => updated(engine, &key, group, reply).await,
-        MetaEvent::Moved { key, group, left } => moved(engine, &key, group, &left).await,
+        MetaEvent::Moved { key, group, left } => moved(&engine.cluster, &key, group, &left).await,
         MetaEvent::Removed { stream, reply } => {
             let replica = engine
-                .replica_of_group(stream.group)
+                .cluster
+                .registry
+                .of_group(stream.group)
                 .filter(|replica| replica.is_leader());
             // For clients a stream that changes its cluster is not deleted.
             let is_deleted = reply.is_some() || !stream.is_changing_cluster();
@@ -85,16 +93,16 @@ async fn applied(engine: &Engine, event: MetaEvent) {
                 crate::replica::advisory::consumers_deleted(replica);
             }
             let leadership = replica.and_then(|replica| replica.leadership());
-            if let Some(replica) = engine.replica_of_group(stream.group) {
+            if let Some(replica) = engine.cluster.registry.of_group(stream.group) {
                 // How it ends depends on the last ownership, which it may not have heard of.
                 replica.assignment.write().ownership = stream.ownership.clone();
             }
-            remove(engine, &stream).await;
+            remove(&engine.cluster, &stream).await;
             // Who is told that the stream is gone, and publishes to it, waits for no answer.
             if let Some(leadership) = leadership {
                 leadership.over().await;
             }
-            if is_deleted && answers(engine, &reply) {
+            if is_deleted && answers(&engine.api, &reply) {
                 answer(
                     engine.env(),
                     reply,
@@ -108,7 +116,7 @@ async fn applied(engine: &Engine, event: MetaEvent) {
                 );
             }
         }
-        MetaEvent::AddRefused { reply, .. } if answers(engine, &reply) => {
+        MetaEvent::AddRefused { reply, .. } if answers(&engine.api, &reply) => {
             let refusal = jetstream::ApiError::STREAM_NAME_EXIST;
             answer(
                 engine.env(),
@@ -116,7 +124,7 @@ async fn applied(engine: &Engine, event: MetaEvent) {
                 refuse("stream_create_response", &refusal),
             );
         }
-        MetaEvent::Missing { reply, .. } if answers(engine, &reply) => {
+        MetaEvent::Missing { reply, .. } if answers(&engine.api, &reply) => {
             let refusal = jetstream::ApiError::STREAM_NOT_FOUND;
             answer(
                 engine.env(),
@@ -130,11 +138,11 @@ async fn applied(engine: &Engine, event: MetaEvent) {
 
 /// Changes nothing else of the replica's assignment: later commands have their own events.
 fn follow_ownership(cluster: &Arc<Cluster>, key: &StreamKey) {
-    let Some(replica) = cluster.replica(&key.0, &key.1) else {
+    let Some(replica) = cluster.registry.get(&key.0, &key.1) else {
         return;
     };
     let known = replica.assignment.read().clone();
-    if let Some(Assignment { ownership, .. }) = still_assigned(cluster, key, known.group)
+    if let Some(Assignment { ownership, .. }) = still_assigned(&cluster.meta, key, known.group)
         && ownership != known.ownership
     {
         replica.reassign(Assignment { ownership, ..known });
@@ -142,25 +150,25 @@ fn follow_ownership(cluster: &Arc<Cluster>, key: &StreamKey) {
 }
 
 async fn added(engine: &Engine, key: &StreamKey, group: u64, reply: Option<ReplyTo>) {
-    let Some(assignment) = still_assigned(engine, key, group) else {
+    let Some(assignment) = still_assigned(&engine.cluster.meta, key, group) else {
         return;
     };
-    if !assignment.is_held_by(engine.env.node()) {
+    if !assignment.is_held_by(engine.cluster.env.node()) {
         return;
     }
     open(engine, assignment, Opening::Founding, reply).await;
 }
 
 async fn updated(engine: &Engine, key: &StreamKey, group: u64, reply: Option<ReplyTo>) {
-    let Some(assignment) = still_assigned(engine, key, group) else {
+    let Some(assignment) = still_assigned(&engine.cluster.meta, key, group) else {
         return;
     };
-    let is_ours = assignment.is_held_by(engine.env.node());
-    let replica = engine.replica(&key.0, &key.1);
+    let is_ours = assignment.is_held_by(engine.cluster.env.node());
+    let replica = engine.cluster.registry.get(&key.0, &key.1);
     match replica {
         // A newer server leads the cluster. What is here stays as it is.
         Some(replica) if assignment.unsupported().is_some() => {
-            engine.unregister(key);
+            engine.cluster.registry.remove(key);
             replica.close().await;
             open(engine, assignment, Opening::Joining, None).await;
         }
@@ -169,7 +177,10 @@ async fn updated(engine: &Engine, key: &StreamKey, group: u64, reply: Option<Rep
             if replica.is_leader() {
                 let engine = engine.clone();
                 let leading = engine.clone();
-                engine.spawn(async move { lead_update(&leading, replica, reply).await });
+                engine
+                    .cluster
+                    .tasks
+                    .spawn(async move { lead_update(&leading.api, replica, reply).await });
             }
         }
         None if is_ours => open(engine, assignment, Opening::Joining, None).await,
@@ -179,7 +190,7 @@ async fn updated(engine: &Engine, key: &StreamKey, group: u64, reply: Option<Rep
 
 /// The stream's move is over: whoever does not hold it any more deletes what it has.
 async fn moved(cluster: &Arc<Cluster>, key: &StreamKey, group: u64, left: &[NodeId]) {
-    let Some(assignment) = still_assigned(cluster, key, group) else {
+    let Some(assignment) = still_assigned(&cluster.meta, key, group) else {
         return;
     };
     let here = cluster.env.node();
@@ -192,7 +203,7 @@ async fn moved(cluster: &Arc<Cluster>, key: &StreamKey, group: u64, left: &[Node
         remove(cluster, &assignment).await;
         return;
     }
-    let replica = cluster.replica(&key.0, &key.1);
+    let replica = cluster.registry.get(&key.0, &key.1);
     if let Some(replica) = replica {
         replica.reassign(assignment);
     }
@@ -205,10 +216,19 @@ async fn lead_update(api: &Arc<Api>, replica: Arc<LocalStream>, reply: Option<Re
     if let Some(leadership) = replica.leadership() {
         leadership.follows_config(&replica).await;
     }
-    let info = api::stream_info(api, &replica);
-    answer(api.env(), reply, respond("stream_update_response", &info));
+    let info = api::stream_info(&api.cluster, &replica);
+    answer(
+        &api.cluster.env,
+        reply,
+        respond("stream_update_response", &info),
+    );
     let (account, stream) = replica.key();
-    crate::replica::advisory::stream_action(api.env(), &account, &stream, ActionKind::Modify);
+    crate::replica::advisory::stream_action(
+        &api.cluster.env,
+        &account,
+        &stream,
+        ActionKind::Modify,
+    );
     conform(api, &replica).await;
 }
 
@@ -237,9 +257,9 @@ pub async fn conform(api: &Arc<Api>, replica: &LocalStream) {
     conform_config(api, replica).await;
     if let Some(group) = replica.group()
         && replica.env.is_clustered()
-        && conform_members(api, replica, group).await
+        && conform_members(&api.cluster, replica, group).await
     {
-        report_moved(api, replica).await;
+        report_moved(&api.cluster, replica).await;
     }
 }
 
@@ -251,7 +271,7 @@ async fn conform_config(api: &Arc<Api>, replica: &LocalStream) {
     let current = replica.config();
     if current != config {
         // A lagging meta state still has limits that were raised since. Going back to them would remove messages.
-        if keeps_less(&config, &current) && !is_current(api, replica, &config).await {
+        if keeps_less(&config, &current) && !is_current(&api.cluster, replica, &config).await {
             return;
         }
         if config.retention != Retention::Limits {
@@ -280,19 +300,19 @@ fn keeps_less(new: &StreamConfig, old: &StreamConfig) -> bool {
 }
 
 /// Whether the cluster wants this configuration now, as confirmed by the meta leader.
-async fn is_current(api: &Arc<Api>, replica: &LocalStream, config: &StreamConfig) -> bool {
-    if !api.env().is_clustered() {
+async fn is_current(cluster: &Arc<Cluster>, replica: &LocalStream, config: &StreamConfig) -> bool {
+    if !cluster.env.is_clustered() {
         return true;
     }
     let mut catching_up = CatchingUp::default();
     let caught_up = async {
-        while !catching_up.is_done(api).await {
+        while !catching_up.is_done(cluster).await {
             tokio::time::sleep(CATCH_UP_POLL).await;
         }
     };
     let (account, name) = replica.key();
     tokio::time::timeout(CATCH_UP_MAX, caught_up).await.is_ok()
-        && (api.meta()).read(|meta| {
+        && cluster.meta.read(|meta| {
             meta.stream(&account, &name)
                 .is_some_and(|it| it.config == *config)
         })
@@ -352,7 +372,7 @@ async fn report_moved(cluster: &Arc<Cluster>, replica: &LocalStream) {
         ..
     } = assignment;
     let name = config.name;
-    if cluster.meta().is_leader() {
+    if cluster.meta.is_leader() {
         cluster.finish_move(account, name, group, replicas);
     } else if let Some(leader) = cluster.meta_leader() {
         let query = rpc::ReportMoved {
@@ -361,7 +381,7 @@ async fn report_moved(cluster: &Arc<Cluster>, replica: &LocalStream) {
             group,
             replicas,
         };
-        let peers = &*cluster.env().peers;
+        let peers = &*cluster.env.peers;
         rpc::call(peers, leader, &query, REPORT_TIMEOUT).await;
     }
 }
@@ -391,29 +411,41 @@ pub(super) async fn suit(env: &Arc<Env>, assignment: &Assignment) -> Result<(), 
 
 async fn open(engine: &Engine, assignment: Assignment, opening: Opening, reply: Option<ReplyTo>) {
     let key = assignment.key();
-    if engine.replica(&key.0, &key.1).is_some() || engine.offline.reason(&key).is_some() {
+    if engine.cluster.registry.get(&key.0, &key.1).is_some()
+        || engine.cluster.registry.offline.reason(&key).is_some()
+    {
         return;
     }
     let group_id = assignment.group_id();
     let start = opening.start(&assignment);
-    let volatile = is_volatile(&engine.env, &assignment);
-    if let Err(reason) = suit(&engine.env, &assignment).await {
-        return engine.offline.note(&key, group_id.0, reason);
+    let volatile = is_volatile(&engine.cluster.env, &assignment);
+    if let Err(reason) = suit(&engine.cluster.env, &assignment).await {
+        return engine
+            .cluster
+            .registry
+            .offline
+            .note(&key, group_id.0, reason);
     }
-    let replica = match Replica::open(engine.env.clone(), assignment) {
+    let replica = match Replica::open(engine.cluster.env.clone(), assignment) {
         Ok(replica) => replica,
-        Err(error) => return engine.offline.note(&key, group_id.0, error),
+        Err(error) => {
+            return engine
+                .cluster
+                .registry
+                .offline
+                .note(&key, group_id.0, error);
+        }
     };
     if let Some(reply) = reply {
         replica.announce(reply);
     }
     let local = LocalStream::new(replica.clone());
-    engine.register(&local);
-    let consensus = &engine.env.consensus;
+    engine.cluster.registry.insert(&local);
+    let consensus = &engine.cluster.env.consensus;
     let group = if volatile {
         replica.attach_volatile();
         None
-    } else if engine.env.is_clustered() {
+    } else if engine.cluster.env.is_clustered() {
         Some(consensus.replicated(group_id, start, replica.clone()).await)
     } else {
         Some(consensus.local(group_id, replica.clone()).await)
@@ -421,20 +453,27 @@ async fn open(engine: &Engine, assignment: Assignment, opening: Opening, reply: 
     match group {
         Some(Ok(group)) => replica.attach(group),
         Some(Err(error)) => {
-            return engine.offline.note(&key, group_id.0, error.to_string());
+            return engine
+                .cluster
+                .registry
+                .offline
+                .note(&key, group_id.0, error.to_string());
         }
         None => {}
     }
-    super::usage::share_room(engine, &local);
-    engine.spawn(supervisor::run(Arc::clone(engine), local));
+    super::usage::share_room(&engine.quotas, &local);
+    engine
+        .cluster
+        .tasks
+        .spawn(supervisor::run(engine.api.clone(), local));
 }
 
 /// Stops and deletes a replica, also one that is out of service. A later stream of the same name stays.
 async fn remove(cluster: &Arc<Cluster>, stream: &Assignment) {
     let key = stream.key();
-    let was_in_trouble = cluster.offline.forget(&key, stream.group);
-    if let Some(replica) = cluster.replica_of_group(stream.group) {
-        cluster.unregister(&key);
+    let was_in_trouble = cluster.registry.offline.forget(&key, stream.group);
+    if let Some(replica) = cluster.registry.of_group(stream.group) {
+        cluster.registry.remove(&key);
         return replica.remove().await;
     }
     if !was_in_trouble {
@@ -453,16 +492,15 @@ async fn remove(cluster: &Arc<Cluster>, stream: &Assignment) {
 }
 
 /// What is assigned, unless the stream that had this group is gone.
-fn still_assigned(cluster: &Arc<Cluster>, key: &StreamKey, group: u64) -> Option<Assignment> {
-    cluster
-        .assignment(key)
+fn still_assigned(meta: &MetaGroup, key: &StreamKey, group: u64) -> Option<Assignment> {
+    meta.assignment(key)
         .filter(|assignment| assignment.group == group)
 }
 
 /// Opens what is assigned and not open, removes what is open and not assigned any more.
 pub(super) async fn reconcile(engine: &Engine) {
-    let node = engine.env.node();
-    let assigned: Vec<Assignment> = engine.meta.read(|meta| {
+    let node = engine.cluster.env.node();
+    let assigned: Vec<Assignment> = engine.cluster.meta.read(|meta| {
         meta.streams()
             .iter()
             .filter(|stream| stream.is_held_by(node))
@@ -470,15 +508,15 @@ pub(super) async fn reconcile(engine: &Engine) {
             .collect()
     });
     let groups: BTreeSet<u64> = assigned.iter().map(|stream| stream.group).collect();
-    let open_now: Vec<Arc<LocalStream>> = engine.replicas();
+    let open_now: Vec<Arc<LocalStream>> = engine.cluster.registry.all();
     for replica in open_now {
         let stream = replica.assignment.read().clone();
         if !groups.contains(&stream.group) {
-            remove(engine, &stream).await;
+            remove(&engine.cluster, &stream).await;
         }
     }
     for assignment in assigned {
-        follow_ownership(engine, &assignment.key());
+        follow_ownership(&engine.cluster, &assignment.key());
         let opening = opening_of(engine.env(), &assignment);
         open(engine, assignment, opening, None).await;
     }
@@ -523,11 +561,15 @@ mod tests {
             engine.meta().apply(index, command.encode());
         }
         reconcile(&engine).await;
-        let replica = engine.replica(testing::ACCOUNT, "S").expect("it is open");
+        let replica = engine
+            .cluster
+            .registry
+            .get(testing::ACCOUNT, "S")
+            .expect("it is open");
         while let Ok(change) = start.changes.try_recv() {
             follow(&engine, change).await;
         }
-        let after = engine.replica(testing::ACCOUNT, "S");
+        let after = engine.cluster.registry.get(testing::ACCOUNT, "S");
         assert!(after.is_some_and(|after| Arc::ptr_eq(&after, &replica)));
         assert!(!replica.has_ended());
     }
@@ -545,8 +587,8 @@ mod tests {
         engine.meta().apply(1, add.encode());
         engine.meta().apply(2, testing::add_newer_stream("NEWER"));
         reconcile(&engine).await;
-        assert!(engine.replica(testing::ACCOUNT, "S").is_some());
-        let offline = engine.offline_replicas();
+        assert!(engine.cluster.registry.get(testing::ACCOUNT, "S").is_some());
+        let offline = engine.cluster.registry.offline.list();
         assert_eq!(offline.len(), 1);
         assert_eq!(
             (offline[0].stream.as_str(), offline[0].reason.as_str()),
@@ -562,8 +604,12 @@ mod tests {
         assert_eq!(config["colour"], "red", "a newer server will want it");
 
         let key = (testing::ACCOUNT.to_owned(), "NEWER".to_owned());
-        let stream = engine.assignment(&key).expect("it is assigned");
-        remove(&engine, &stream).await;
-        assert_eq!(engine.offline_replicas(), []);
+        let stream = engine
+            .cluster
+            .meta
+            .assignment(&key)
+            .expect("it is assigned");
+        remove(&engine.cluster, &stream).await;
+        assert_eq!(engine.cluster.registry.offline.list(), []);
     }
 }

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::mending::stopped;
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
 use crate::env::Env;
 use crate::leader::LocalStream;
 use crate::level::Level;
@@ -47,14 +48,14 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 }
 
 async fn bound_log(cluster: &Arc<Cluster>) {
-    let wal = &cluster.env().wal;
+    let wal = &cluster.env.wal;
     let (mut quiet, mut next_tick, mut next_retry) =
         (Quiet::default(), Instant::now(), Instant::now());
     let mut written = 0;
     loop {
         let mut due = wal.groups_to_checkpoint();
         let is_pressed = !due.is_empty();
-        if !cluster.env().is_clustered() && Instant::now() >= next_tick {
+        if !cluster.env.is_clustered() && Instant::now() >= next_tick {
             next_tick = Instant::now() + TICK;
             due.extend(due_when_standalone(cluster, &mut quiet));
         }
@@ -62,7 +63,8 @@ async fn bound_log(cluster: &Arc<Cluster>) {
             next_retry = Instant::now() + RETRY_INTERVAL;
             // Publishes are refused for their sake, so nothing else would make them write.
             let full = cluster
-                .replicas()
+                .registry
+                .all()
                 .into_iter()
                 .filter(|replica| replica.read(|machine| machine.store().is_full()));
             due.extend(full.map(|replica| replica.assignment.read().group_id()));
@@ -73,7 +75,7 @@ async fn bound_log(cluster: &Arc<Cluster>) {
             .collect();
         checkpoint_all(cluster, firsts.keys().copied().collect()).await;
         if wal.is_full() {
-            sync_purges(cluster.env()).await;
+            sync_purges(&cluster.env).await;
         }
         wal.reviewed();
         if is_pressed {
@@ -104,12 +106,12 @@ async fn bound_log(cluster: &Arc<Cluster>) {
 }
 
 fn due_when_standalone(cluster: &Arc<Cluster>, quiet: &mut Quiet) -> Vec<GroupId> {
-    let wal = &cluster.env().wal;
+    let wal = &cluster.env.wal;
     let logs = wal.groups_above(IDLE_BYTES_MAX).into_iter();
     let mut due = quiet.look(logs.map(|group| (group, wal.log(group).next_index())));
     due.extend(wal.groups_above(LOCAL_LOG_BYTES_MAX));
     due.retain(|group| {
-        serving(cluster, *group).is_some_and(|replica| {
+        serving(&cluster.registry, *group).is_some_and(|replica| {
             wal.log(*group).size_bytes() >= LOG_PER_STATE * replica.checkpoint_bytes()
         })
     });
@@ -122,7 +124,7 @@ fn due_when_standalone(cluster: &Arc<Cluster>, quiet: &mut Quiet) -> Vec<GroupId
 
 /// Frees the space of a log that has gone quiet, and that of removed messages.
 async fn sweep(cluster: &Arc<Cluster>) {
-    let (env, mut written) = (cluster.env(), 0);
+    let (env, mut written) = (&cluster.env, 0);
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         let (stats, groups) = (env.wal.stats(), env.wal.groups_in_sealed_segments());
@@ -137,11 +139,11 @@ async fn sweep(cluster: &Arc<Cluster>) {
         if is_worth_it {
             checkpoint_all(cluster, groups).await;
         }
-        for replica in cluster.replicas() {
+        for replica in cluster.registry.all() {
             replica.expire_staging();
             collect_garbage(&replica).await;
         }
-        sync_purges(cluster.env()).await;
+        sync_purges(&cluster.env).await;
     }
 }
 
@@ -173,9 +175,9 @@ async fn sync_purges(env: &Arc<Env>) {
         .ok();
 }
 
-fn serving(cluster: &Arc<Cluster>, group: GroupId) -> Option<Arc<LocalStream>> {
-    cluster
-        .replica_of_group(group.0)
+fn serving(registry: &Registry, group: GroupId) -> Option<Arc<LocalStream>> {
+    registry
+        .of_group(group.0)
         .filter(|replica| stopped(replica).is_none())
 }
 
@@ -187,7 +189,7 @@ async fn checkpoint_all(cluster: &Arc<Cluster>, groups: Vec<GroupId>) {
 
 async fn checkpoint(cluster: &Arc<Cluster>, group: GroupId) {
     if group == META_GROUP {
-        if let Some(meta) = cluster.meta().group()
+        if let Some(meta) = cluster.meta.group()
             && let Err(error) = meta.checkpoint().await
         {
             tracing::warn!(%error, "meta group checkpoint failed");
@@ -195,12 +197,12 @@ async fn checkpoint(cluster: &Arc<Cluster>, group: GroupId) {
         return;
     }
     // Installing a snapshot takes long and ends with a checkpoint.
-    let is_done = match serving(cluster, group) {
+    let is_done = match serving(&cluster.registry, group) {
         Some(replica) => replica.is_merging() || replica.checkpoint().await,
         None => false,
     };
     if !is_done {
-        make_way(cluster.env(), group).await;
+        make_way(&cluster.env, group).await;
     }
 }
 

@@ -48,7 +48,7 @@ pub(super) fn resume(env: &Env) {
 
 /// Compares the clock with those of other servers, before streams are opened. Who was away for a moment needs not.
 pub(super) async fn compare(cluster: &Arc<Cluster>) {
-    let env = cluster.env();
+    let env = &cluster.env;
     let recorded_ns = recorded_ns(env);
     let away = |since_ns| Duration::from_nanos(env.now_ns().abs_diff(since_ns));
     let was_here = recorded_ns.is_some_and(|ns| away(ns) <= RECORD_EVERY + JUMP_MAX);
@@ -74,13 +74,13 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     loop {
         ticks.tick().await;
         if Instant::now() >= next_record {
-            record(cluster.env()).await;
+            record(&cluster.env).await;
             next_record = Instant::now() + RECORD_EVERY;
         }
-        if cluster.env().clock.is_doubted()
+        if cluster.env.clock.is_doubted()
             && let Some(others_ns) = ask(&cluster).await
         {
-            cluster.env().clock.hear(others_ns);
+            cluster.env.clock.hear(others_ns);
         }
     }
 }
@@ -91,7 +91,7 @@ async fn ask(cluster: &Arc<Cluster>) -> Option<i64> {
     let request = rpc::Time {};
     let mut calls = JoinSet::new();
     for peer in peers {
-        let peers = &*cluster.env().peers;
+        let peers = &*cluster.env.peers;
         calls.spawn(rpc::call(peers, peer, &request, ASK_TIMEOUT));
     }
     let mut times: Vec<i64> = Vec::new();

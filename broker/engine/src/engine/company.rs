@@ -43,7 +43,7 @@ async fn try_bring(
     id: ClusterId,
     mut identity: Identity,
 ) -> Result<Identity, String> {
-    let (env, meta) = (cluster.env(), cluster.meta());
+    let (env, meta) = (&cluster.env, &cluster.meta);
     if !env.consensus.is_local(META_GROUP) {
         return Ok(identity);
     }

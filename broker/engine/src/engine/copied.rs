@@ -13,10 +13,12 @@ use jetstream::config::Retention;
 use jetstream::consumer::{ConsumerConfig, StreamFacts, config};
 use jetstream::copier::Setup;
 
-use super::Engine;
+use tokio::sync::Notify;
+
 use super::catching_up::CatchingUp;
 use crate::api::Api;
 use crate::cluster::Cluster;
+use crate::federation::Federation;
 use crate::federation::wire::Refresh;
 use crate::leader::LocalStream;
 
@@ -32,11 +34,11 @@ struct Abandoned {
 }
 
 /// Looks after each change of a stream, and now and then. Never ends.
-pub(super) async fn run(engine: Engine) {
+pub(super) async fn run(api: Arc<Api>, streams_changed: Arc<Notify>) {
     loop {
-        let changed = engine.shared.streams_changed.notified();
-        end_abandoned(&engine).await;
-        end_short_lived(&engine).await;
+        let changed = streams_changed.notified();
+        end_abandoned(&api).await;
+        end_short_lived(&api).await;
         let _ = tokio::time::timeout(LOOK, changed).await;
     }
 }
@@ -67,7 +69,7 @@ pub(super) async fn keep_for_copies(api: &Arc<Api>, replica: &LocalStream) {
 /// Has mirrors and sources that go on with a consumer from before the stream removed what was read ask for the one
 /// that is kept: they do when they hear nothing more.
 async fn end_short_lived(api: &Arc<Api>) {
-    for replica in api.replicas() {
+    for replica in api.cluster.registry.all() {
         if !replica.is_leader() || replica.config().retention == Retention::Limits {
             continue;
         }
@@ -86,16 +88,15 @@ async fn end_short_lived(api: &Arc<Api>) {
 }
 
 /// Whether the directory has what every other cluster has now. A reader may be in any of them.
-async fn is_directory_current(api: &Api) -> bool {
-    let federation = &api.federation;
+async fn is_directory_current(federation: &Arc<Federation>) -> bool {
     !federation.is_active() || federation.call(&federation.name(), Refresh).await == Some(true)
 }
 
-async fn end_abandoned(cluster: &Arc<Api>) {
-    let seen = abandoned(cluster);
+async fn end_abandoned(api: &Arc<Api>) {
+    let seen = abandoned(&api.cluster);
     if seen.is_empty()
-        || !is_directory_current(cluster).await
-        || !CatchingUp::default().is_done(cluster).await
+        || !is_directory_current(&api.federation).await
+        || !CatchingUp::default().is_done(&api.cluster).await
     {
         return;
     }
@@ -103,7 +104,7 @@ async fn end_abandoned(cluster: &Arc<Api>) {
         replica,
         name,
         deliver_subject,
-    } in abandoned(cluster)
+    } in abandoned(&api.cluster)
     {
         let is_same = |seen: &Abandoned| {
             Arc::ptr_eq(&seen.replica, &replica)
@@ -125,7 +126,7 @@ async fn end_abandoned(cluster: &Arc<Api>) {
 /// As far as this server knows.
 fn abandoned(cluster: &Arc<Cluster>) -> Vec<Abandoned> {
     let mut found = Vec::new();
-    for replica in cluster.replicas() {
+    for replica in cluster.registry.all() {
         if !replica.is_leader() {
             continue;
         }
@@ -160,14 +161,14 @@ fn is_in_use(
     consumer: &ConsumerConfig,
     kept: &[ConsumerConfig],
 ) -> bool {
-    let domain = &cluster.env().options.domain;
+    let domain = &cluster.env.options.domain;
     let Some(reader) = consumer.copying_stream() else {
         return true;
     };
     if !reader.domain.is_empty() && reader.domain != domain {
         return true;
     }
-    let config = cluster.meta().read(|meta| {
+    let config = cluster.meta.read(|meta| {
         let stream = meta.stream(reader.account, reader.stream);
         stream.map(|stream| stream.config.clone())
     });
@@ -177,7 +178,7 @@ fn is_in_use(
     let wanted =
         wanted.filter(|setup| setup.source.name == origin && setup.source.consumer.is_none());
     let mut wanted: Vec<String> = wanted.map(|setup| setup.consumer_name()).collect();
-    cluster.meta().read(|meta| {
+    cluster.meta.read(|meta| {
         let readers = meta.directory().holders(reader.account, reader.stream);
         let origins = readers.flat_map(|(_, entry)| &entry.origins);
         let origins = origins.filter(|copied| copied.name == origin);

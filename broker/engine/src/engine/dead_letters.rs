@@ -159,9 +159,9 @@ impl Copier<'_> {
         target: String,
         batch: DeadLetterBatch,
     ) -> Result<DeadLetterReceipt, String> {
-        let (env, origin) = (self.cluster.env(), self.replica.key());
+        let (env, origin) = (&self.cluster.env, self.replica.key());
         let mut holders = self.cluster.dead_letter_route(&origin, &target)?;
-        let local = self.cluster.replica(&origin.0, &target);
+        let local = self.cluster.registry.get(&origin.0, &target);
         let likely = local
             .and_then(|local| local.leader())
             .or(self.target_leader);
@@ -173,7 +173,7 @@ impl Copier<'_> {
         };
         for node in holders {
             let receipt = if node == env.node() {
-                let stored = target::store(self.cluster, request.clone());
+                let stored = target::store(&self.cluster.registry, request.clone());
                 timeout(STORE_TIMEOUT, stored).await.ok().flatten()
             } else if env.peers.is_online(node) {
                 rpc::call(&*env.peers, node, &request, STORE_TIMEOUT)

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
-use super::{Engine, usage};
+use super::Engine;
+use super::usage::{self, Quotas};
 use crate::api::{self, Api};
 use crate::bus::{Handler, Incoming, Outgoing, SubscriptionId};
 use crate::federation::wire::{self, Call, Difference, Envelope, Heartbeat, Method, json};
@@ -33,8 +34,10 @@ impl Engine {
     /// Shares the stream namespace with the Weir clusters that the system account reaches. May be called again when the
     /// configuration changes. Without this call the server neither listens for other clusters nor sends them anything.
     pub fn federate(&self, membership: Membership) {
-        if self.federation.join(membership) {
-            self.spawn(run(self.clone()));
+        if self.api.federation.join(membership) {
+            self.cluster
+                .tasks
+                .spawn(run(self.api.clone(), self.quotas.clone()));
         }
     }
 }
@@ -71,7 +74,8 @@ impl Handler for Relayed {
 }
 
 struct Node {
-    engine: Engine,
+    api: Arc<Api>,
+    quotas: Arc<Quotas>,
     mailbox: Arc<Mailbox>,
     /// The cluster name that is listened for, which a reload may change.
     name: String,
@@ -85,41 +89,36 @@ struct Node {
     warned: BTreeSet<String>,
 }
 
-async fn run(engine: Engine) {
-    engine.ready().await;
+async fn run(api: Arc<Api>, quotas: Arc<Quotas>) {
+    api.cluster.ready().await;
     let (sender, mut letters) = mpsc::channel(WAITING_MAX);
     let mailbox = Arc::new(Mailbox(sender));
-    let env = engine.env();
+    let env = &api.cluster.env;
     (env.bus).subscribe(env.system_account(), wire::HEARTBEATS, mailbox.clone());
-    let initiates = engine
-        .federation
-        .membership()
-        .is_some_and(|it| it.initiates);
+    let initiates = api.federation.membership().is_some_and(|it| it.initiates);
     let mut node = Node {
-        engine: engine.clone(),
+        api: api.clone(),
+        quotas,
         mailbox,
         name: String::new(),
         subscriptions: Vec::new(),
         answering: Arc::new(Semaphore::new(ANSWERING_MAX)),
         told: None,
         told_usage: None,
-        lost: engine.federation.members().into_iter().collect(),
+        lost: api.federation.members().into_iter().collect(),
         warned: BTreeSet::new(),
     };
-    if !initiates && !engine.federation.is_active() {
+    if !initiates && !api.federation.is_active() {
         // Either a leafnode makes itself known, or a reload makes this server one.
         while tokio::time::timeout(USAGE_AGAIN, letters.recv())
             .await
             .is_err()
-            && !engine
-                .federation
-                .membership()
-                .is_some_and(|it| it.initiates)
+            && !api.federation.membership().is_some_and(|it| it.initiates)
         {}
     }
-    engine.federation.listen();
-    engine.spawn(moves::run(Arc::clone(&engine)));
-    engine.spawn(conflicts::run(Arc::clone(&engine)));
+    api.federation.listen();
+    api.cluster.tasks.spawn(moves::run(Arc::clone(&api)));
+    api.cluster.tasks.spawn(conflicts::run(Arc::clone(&api)));
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -137,13 +136,13 @@ async fn run(engine: Engine) {
 impl Node {
     fn tick(&mut self) {
         self.follow_name();
-        if !self.engine.meta().is_leader() {
+        if !self.api.cluster.meta.is_leader() {
             return;
         }
-        if self.engine.env().level.get() >= Level::V2 {
+        if self.api.cluster.env.level.get() >= Level::V2 {
             self.beat();
             self.log_reachability();
-        } else if self.engine.federation.has_heard_any() {
+        } else if self.api.federation.has_heard_any() {
             self.warn_once(
                 "JetStream joins the super-cluster once this cluster is at feature level 2".into(),
             );
@@ -151,16 +150,16 @@ impl Node {
     }
 
     fn follow_name(&mut self) {
-        let name = self.engine.federation.name();
+        let name = self.api.federation.name();
         if name == self.name {
             return;
         }
-        let env = self.engine.env();
+        let env = &self.api.cluster.env;
         let (bus, account) = (&env.bus, env.system_account());
         self.subscriptions
             .drain(..)
             .for_each(|id| bus.unsubscribe(id));
-        let relayed = Arc::new(Relayed(self.engine.router.clone()));
+        let relayed = Arc::new(Relayed(self.api.router.clone()));
         self.subscriptions = vec![
             bus.subscribe(account, &wire::relay_subject(&name), relayed),
             bus.subscribe(account, &wire::calls_subject(&name), self.mailbox.clone()),
@@ -169,15 +168,15 @@ impl Node {
     }
 
     fn beat(&mut self) {
-        let federation = &self.engine.federation;
+        let federation = &self.api.federation;
         let digest = rules::digest(&federation.listing());
         let is_told = |(at, told): (Instant, u64)| told == digest && at.elapsed() < HEARTBEAT;
-        let group = self.engine.meta().group();
+        let group = self.api.cluster.meta.group();
         if self.told.is_some_and(is_told) || group.and_then(|it| it.hears_majority()) != Some(true)
         {
             return;
         }
-        let usage = usage::of_cluster(&self.engine);
+        let usage = usage::of_cluster(&self.quotas);
         let is_known = (self.told_usage.as_ref())
             .is_some_and(|(at, told)| *told == usage && at.elapsed() < USAGE_AGAIN);
         if !is_known {
@@ -186,7 +185,7 @@ impl Node {
         self.told = Some((Instant::now(), digest));
         let heartbeat = Heartbeat {
             cluster: self.name.clone(),
-            node: self.engine.env().node(),
+            node: self.api.cluster.env.node(),
             votes: federation.votes(),
             digest,
             usage: (!is_known).then_some(usage),
@@ -195,7 +194,7 @@ impl Node {
     }
 
     fn log_reachability(&mut self) {
-        let federation = &self.engine.federation;
+        let federation = &self.api.federation;
         for cluster in federation.members() {
             if !federation.is_reachable(&cluster) {
                 if self.lost.insert(cluster.clone()) {
@@ -217,11 +216,14 @@ impl Node {
         let Ok(mut heartbeat) = serde_json::from_slice::<Heartbeat>(payload) else {
             return;
         };
-        let (api, cluster): (Arc<Api>, _) = (Arc::clone(&self.engine), heartbeat.cluster.clone());
+        let (api, cluster): (Arc<Api>, _) = (Arc::clone(&self.api), heartbeat.cluster.clone());
         if cluster == self.name {
-            let is_ours = heartbeat.node == api.env().node()
-                || api.is_online(heartbeat.node)
-                || (api.meta()).read(|meta| meta.servers().contains_key(&heartbeat.node));
+            let is_ours = heartbeat.node == api.cluster.env.node()
+                || api.cluster.is_online(heartbeat.node)
+                || api
+                    .cluster
+                    .meta
+                    .read(|meta| meta.servers().contains_key(&heartbeat.node));
             if !is_ours {
                 self.warn_once(format!(
                     "JetStream is not shared with another cluster that is also named {cluster:?}"
@@ -231,22 +233,22 @@ impl Node {
             self.warn_once(format!(
                 "JetStream is not shared with cluster {cluster:?}: the limit of {MEMBERS_MAX} other clusters is reached"
             ));
-        } else if api.meta().is_leader() && api.federation.needs_sync(&heartbeat) {
-            self.engine.spawn(async move {
+        } else if api.cluster.meta.is_leader() && api.federation.needs_sync(&heartbeat) {
+            self.api.cluster.tasks.spawn(async move {
                 api.federation.sync(&cluster).await;
             });
         }
     }
 
     fn answer(&self, letter: Letter) {
-        let api: Arc<Api> = Arc::clone(&self.engine);
-        let Some(reply) = letter.reply.filter(|_| api.meta().is_leader()) else {
+        let api: Arc<Api> = Arc::clone(&self.api);
+        let Some(reply) = letter.reply.filter(|_| api.cluster.meta.is_leader()) else {
             return;
         };
         let Ok(permit) = self.answering.clone().try_acquire_owned() else {
             return;
         };
-        self.engine.spawn(async move {
+        self.api.cluster.tasks.spawn(async move {
             if let Ok(envelope) = serde_json::from_slice(&letter.payload)
                 && let Some(answer) = answer(&api, envelope).await
             {
@@ -260,7 +262,7 @@ impl Node {
 /// `None` leaves the caller to try again, perhaps with the next leader.
 async fn answer(api: &Arc<Api>, Envelope { from, votes, call }: Envelope) -> Option<Bytes> {
     let federation = &api.federation;
-    if api.env().level.get() < Level::V2 || !federation.confirm_leader().await {
+    if api.cluster.env.level.get() < Level::V2 || !federation.confirm_leader().await {
         return None;
     }
     Some(match &call {
@@ -269,7 +271,9 @@ async fn answer(api: &Arc<Api>, Envelope { from, votes, call }: Envelope) -> Opt
             ..rules::difference(&federation.listing(), &call.0)
         }),
         Call::Claim(claim) => claim.reply(federation.grant(&from, votes, claim).await?),
-        Call::Infos(call) => call.reply(api::gather_infos(api, &call.account, &call.names).await),
+        Call::Infos(call) => {
+            call.reply(api::gather_infos(&api.cluster, &call.account, &call.names).await)
+        }
         Call::Forget(call) if federation.is_reachable(&call.cluster) => call.reply(false),
         Call::Forget(call) => call.reply(federation.forget(&call.cluster).await.then_some(true)?),
         Call::Refresh => wire::Refresh.reply(federation.sync_all().await),

@@ -86,8 +86,8 @@ pub(super) async fn run(
         waiting: mut events,
         ..
     } = founding;
-    let identity = company::bring_streams(&engine, settings.cluster, identity).await;
-    announce(&engine, &identity);
+    let identity = company::bring_streams(&engine.cluster, settings.cluster, identity).await;
+    announce(&engine.cluster, &identity);
     let mut formation = Formation::new(settings, identity);
     if is_join_only {
         formation.join_only();
@@ -167,7 +167,7 @@ impl Driver {
     fn act(&mut self, action: Action) {
         match action {
             // It is stored already.
-            Action::Persist(identity) => announce(&self.engine, &identity),
+            Action::Persist(identity) => announce(&self.engine.cluster, &identity),
             Action::Send(to, message) => self.send(to, &message),
             Action::Start(membership) => self.start(membership),
             Action::Admit {
@@ -181,8 +181,9 @@ impl Driver {
                 {
                     // Only with its replica open can it catch up.
                     self.send(node, &Message::Welcome(membership));
-                    self.engine
-                        .spawn(async move { admit(engine.cluster(), node, name, replaces).await });
+                    self.engine.cluster.tasks.spawn(async move {
+                        admit(engine.cluster.clone(), node, name, replaces).await
+                    });
                 }
             }
             Action::Refuse(node, refusal) => {
@@ -195,7 +196,7 @@ impl Driver {
                      JetStream stays disabled on this server: empty the store directory and \
                      choose another server_name"
                 );
-                self.engine.ready.send_replace(false);
+                self.engine.cluster.ready.send_replace(false);
             }
         }
     }
@@ -220,7 +221,7 @@ impl Driver {
             message: message.encode().to_vec(),
         };
         let call = rpc::call(&*self.engine.env().peers, to, &request, SEND_TIMEOUT);
-        self.engine.spawn(async move {
+        self.engine.cluster.tasks.spawn(async move {
             call.await;
         });
     }
@@ -231,7 +232,7 @@ impl Driver {
         };
         tracing::info!(cluster = %membership.cluster, "jetstream cluster joined");
         let engine = self.engine.clone();
-        self.engine.spawn(async move {
+        self.engine.cluster.tasks.spawn(async move {
             let here = engine.env().node();
             let start = match membership.founders.contains(&here) {
                 true => GroupStart::Founding(membership.founders),
@@ -245,9 +246,9 @@ impl Driver {
 
     fn tick(&mut self) {
         self.say_status();
-        self.engine.announce_fenced_stores();
+        self.engine.cluster.announce_fenced_stores();
         let is_member = self.formation.membership().is_some();
-        self.engine.look_for_leader(is_member);
+        self.engine.cluster.look_for_leader(is_member);
         let Some(group) = self.engine.meta().group() else {
             return;
         };
@@ -279,11 +280,11 @@ impl Driver {
             return;
         }
         if self.engine.meta().is_leader() {
-            self.engine.put_facts(here, facts);
+            self.engine.cluster.put_facts(here, facts);
         } else if let Some(leader) = self.engine.meta_leader() {
             let request = rpc::ReportFacts { node: here, facts };
             let call = rpc::call(&*self.engine.env().peers, leader, &request, SEND_TIMEOUT);
-            self.engine.spawn(async move {
+            self.engine.cluster.tasks.spawn(async move {
                 call.await;
             });
         }
@@ -303,10 +304,10 @@ impl Driver {
 
 /// On the meta leader: lets a server in, in place of an earlier holder of its name if there was one.
 async fn admit(cluster: Arc<Cluster>, node: NodeId, name: String, replaces: Option<NodeId>) {
-    if !cluster.meta().is_leader() {
+    if !cluster.meta.is_leader() {
         return;
     }
-    let changed = cluster.meta().change_members(|voters| {
+    let changed = cluster.meta.change_members(|voters| {
         if let Some(old) = replaces {
             voters.remove(&old);
         }
@@ -324,7 +325,7 @@ async fn admit(cluster: Arc<Cluster>, node: NodeId, name: String, replaces: Opti
     if let Some(old) = replaces {
         replace_everywhere(&cluster, old, Some(node));
         cluster
-            .meta()
+            .meta
             .propose(&MetaCommand::RemoveServer { node: old })
             .ok();
     }

@@ -3,32 +3,34 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::changes;
 use super::stalls::Stalls;
-use super::usage::Watch;
-use super::{Engine, changes};
+use super::usage::{Quotas, Watch};
 use crate::api::Api;
 
 const TICK: Duration = Duration::from_millis(250);
 const TICKS_PER_CONFORMING: u32 = 8;
 const TICKS_PER_SECOND: u32 = 4;
 
-pub(super) async fn run(engine: Engine) {
+pub(super) async fn run(api: Arc<Api>, quotas: Arc<Quotas>) {
     let (mut usage, mut stalls) = (Watch::default(), Stalls::default());
     let mut ticks = tokio::time::interval(TICK);
     for tick in (1..=TICKS_PER_CONFORMING).cycle() {
         ticks.tick().await;
-        usage.look(&engine);
+        usage.look(&quotas);
         if tick == TICKS_PER_CONFORMING {
-            conform(&engine);
-            engine
-                .replicas()
+            conform(&api);
+            api.cluster
+                .registry
+                .all()
                 .iter()
                 .for_each(|replica| replica.release_idle_buffers());
         }
         if tick.is_multiple_of(TICKS_PER_SECOND) {
-            stalls.look(&engine);
-            engine
-                .replicas()
+            stalls.look(&api.cluster);
+            api.cluster
+                .registry
+                .all()
                 .iter()
                 .for_each(|replica| replica.update_memory());
         }
@@ -37,10 +39,12 @@ pub(super) async fn run(engine: Engine) {
 
 /// Tries again what a change of leader or a missing server kept from being done.
 fn conform(api: &Arc<Api>) {
-    for replica in api.replicas() {
+    for replica in api.cluster.registry.all() {
         if replica.is_leader() && !changes::conforms(&replica) {
             let leading = api.clone();
-            api.spawn(async move { changes::conform(&leading, &replica).await });
+            api.cluster
+                .tasks
+                .spawn(async move { changes::conform(&leading, &replica).await });
         }
     }
 }

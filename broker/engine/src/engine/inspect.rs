@@ -31,7 +31,7 @@ pub struct ConsumerNumbers {
 impl Engine {
     /// Everything the API tells about a stream, as this replica knows it.
     pub fn stream_info(&self, replica: &LocalStream) -> StreamInfo {
-        api::stream_info(self, replica)
+        api::stream_info(&self.cluster, replica)
     }
 
     /// Everything the API tells about a consumer, as this replica knows it. What waits and what is
@@ -41,7 +41,7 @@ impl Engine {
         replica: &LocalStream,
         name: &str,
     ) -> Option<ConsumerInfo<ClusterInfo>> {
-        api::consumer_info(self, replica, name)
+        api::consumer_info(&self.cluster, replica, name)
     }
 
     /// What the consumers of a stream have to do; empty unless this server leads the stream. Much
@@ -78,7 +78,7 @@ impl Engine {
             }
         });
         for info in numbers.iter_mut().flat_map(|one| &mut one.dead_letter) {
-            self.check_dead_letter_route(&replica.key(), info);
+            self.cluster.check_dead_letter_route(&replica.key(), info);
         }
         numbers
     }
@@ -86,7 +86,7 @@ impl Engine {
     /// Bytes that the `max_bytes` of this server's replicas promise: in memory, in files.
     pub fn reserved_bytes(&self) -> (u64, u64) {
         let mut reserved = (0, 0);
-        for replica in self.replicas() {
+        for replica in self.cluster.registry.all() {
             let config = &replica.assignment.read().config;
             let bytes = u64::try_from(config.max_bytes).unwrap_or(0);
             match config.storage {
@@ -99,7 +99,7 @@ impl Engine {
 
     /// The MQTT session stores that run on this server, by account.
     pub fn mqtt_stats(&self) -> Vec<(String, mqtt::limits::Stats)> {
-        let replicas = self.replicas().into_iter();
+        let replicas = self.cluster.registry.all().into_iter();
         let stats = |replica: &LocalStream| *replica.leadership()?.mqtt_stats.lock();
         replicas
             .filter_map(|replica| stats(&replica).map(|stats| (replica.account(), stats)))
@@ -108,10 +108,10 @@ impl Engine {
 
     /// `None` on a standalone server.
     pub fn meta_cluster(&self) -> Option<MetaCluster> {
-        self.meta_info(self.waiting_requests())
+        self.cluster.meta_info(self.waiting_requests())
     }
 
     fn waiting_requests(&self) -> usize {
-        self.router.queue.waiting()
+        self.api.router.queue.waiting()
     }
 }

@@ -4,8 +4,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use consensus::NodeId;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 
 use super::Engine;
 use crate::cluster::meta_group::MetaGroup;
@@ -13,8 +11,6 @@ use crate::cluster::succession;
 use crate::env::Env;
 use crate::peer::rpc;
 
-/// Groups that are handed over at the same time.
-const HAND_OVERS_AT_ONCE: usize = 64;
 /// How long a server that stops waits for acknowledgements of what it proposed.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
 const SETTLE_POLL: Duration = Duration::from_millis(5);
@@ -25,27 +21,7 @@ impl Engine {
     /// Hands over all leaderships, before clients are asked to leave. What has nobody to be handed
     /// over to stays.
     pub async fn hand_over(&self) {
-        if !self.env().is_clustered() {
-            return;
-        }
-        succession::hand_over_meta(self).await;
-        let slots = Arc::new(Semaphore::new(HAND_OVERS_AT_ONCE));
-        let mut handing = JoinSet::new();
-        for replica in self
-            .replicas()
-            .into_iter()
-            .filter(|replica| replica.is_leader())
-        {
-            let (engine, slots) = (self.clone(), slots.clone());
-            handing.spawn(async move {
-                // The semaphore is never closed.
-                let _slot = slots.acquire().await.ok();
-                if let Some(group) = replica.group() {
-                    succession::hand_over(&engine, group).await;
-                }
-            });
-        }
-        handing.join_all().await;
+        succession::hand_over_all(&self.cluster).await;
     }
 
     /// Tells the other servers that this one is about to stop, and hands over all leaderships.
@@ -61,7 +37,7 @@ impl Engine {
         // What has nobody to lead it hears no more, so that who publishes is told so and does not wait in vain.
         self.env().bus.stop_listening();
         let settled = async {
-            for replica in self.replicas() {
+            for replica in self.cluster.registry.all() {
                 while !replica.is_drained() {
                     tokio::time::sleep(SETTLE_POLL).await;
                 }
@@ -69,23 +45,23 @@ impl Engine {
         };
         tokio::time::timeout(SETTLE_MAX, settled).await.ok();
         self.end_tasks().await;
-        for replica in self.replicas() {
+        for replica in self.cluster.registry.all() {
             replica.end_leadership(jetstream::consumer::End::ServerShutdown);
             // What still waits for the archive must not touch the files of the next start.
             replica.end();
             replica.checkpoint().await;
         }
-        self.env.consensus.shutdown().await;
+        self.cluster.env.consensus.shutdown().await;
     }
 
     /// Ends all tasks, at a moment when none of them has somebody else write files.
     async fn end_tasks(&self) {
-        let replicas = self.replicas();
+        let replicas = self.cluster.registry.all();
         let mut paused = Vec::new();
         for replica in &replicas {
             paused.push(replica.pause_repacking().await);
         }
-        let mut tasks = self.tasks.lock().take().unwrap_or_default();
+        let mut tasks = self.cluster.tasks.close();
         tasks.shutdown().await;
     }
 
@@ -100,7 +76,7 @@ impl Engine {
     /// Tells the other servers that this one stops, so that servers that stop together do not wait
     /// for each other to take their leaderships.
     async fn say_leaving(&self) {
-        let peers: Vec<NodeId> = self.peers_up.lock().iter().copied().collect();
+        let peers: Vec<NodeId> = self.cluster.peers_up.lock().iter().copied().collect();
         let request = rpc::Leaving {};
         let calls: Vec<_> = peers
             .into_iter()
@@ -116,11 +92,15 @@ impl Engine {
 
     /// Stops at once, without handing over or storing anything, as if the server had died.
     pub async fn halt(&self) {
-        let mut tasks = self.tasks.lock().take().unwrap_or_default();
+        let mut tasks = self.cluster.tasks.close();
         tasks.abort_all();
         // What still waits for the archive must not touch the files of the next start.
-        self.replicas().iter().for_each(|replica| replica.end());
-        self.env.consensus.halt().await;
+        self.cluster
+            .registry
+            .all()
+            .iter()
+            .for_each(|replica| replica.end());
+        self.cluster.env.consensus.halt().await;
     }
 }
 

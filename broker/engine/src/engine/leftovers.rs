@@ -11,14 +11,14 @@ use crate::replica::{Replica, groups_with_files};
 
 /// To be called once everything is applied that was committed when the server started.
 pub(super) async fn delete(cluster: &Arc<Cluster>) {
-    let env = cluster.env();
+    let env = &cluster.env;
     let logs = env.wal.groups().into_iter().map(|group| group.0);
     let stored: BTreeSet<u64> = logs.chain(groups_with_files(env)).collect();
     for group in stored {
-        let is_left = cluster.meta().read(|meta| meta.has_left(group, env.node()));
+        let is_left = cluster.meta.read(|meta| meta.has_left(group, env.node()));
         let id = GroupId(group);
         if !is_left
-            || cluster.replica_of_group(group).is_some()
+            || cluster.registry.of_group(group).is_some()
             || env.consensus.group(id).is_some()
         {
             continue;

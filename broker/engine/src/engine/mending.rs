@@ -40,29 +40,36 @@ pub(super) async fn run(engine: Engine) {
         }
         looks = looks.wrapping_add(1);
         if looks.is_multiple_of(LOOKS_PER_REPAIR) {
-            repair_messages(&engine);
+            repair_messages(&engine.cluster);
         }
-        for replica in engine.replicas() {
+        for replica in engine.cluster.registry.all() {
             if let Some(reason) = stopped(&replica)
-                && !engine.offline.is_known(&replica.key())
+                && !engine.cluster.registry.offline.is_known(&replica.key())
             {
                 let group = replica.assignment.read().group;
-                engine.offline.note(&replica.key(), group, reason);
+                engine
+                    .cluster
+                    .registry
+                    .offline
+                    .note(&replica.key(), group, reason);
             }
         }
-        for key in engine.offline.take_due() {
+        for key in engine.cluster.registry.offline.take_due() {
             let task = engine.clone();
-            engine.spawn(async move { reopen(&task, key).await });
+            engine
+                .cluster
+                .tasks
+                .spawn(async move { reopen(&task.api, key).await });
         }
         let wal = &engine.env().wal;
-        if (is_tidy && wal.damaged().is_empty()) || !catching_up.is_done(&engine).await {
+        if (is_tidy && wal.damaged().is_empty()) || !catching_up.is_done(&engine.cluster).await {
             continue;
         }
         if !is_tidy {
-            leftovers::delete(&engine).await;
+            leftovers::delete(&engine.cluster).await;
             is_tidy = true;
         }
-        if !wal.damaged().is_empty() && is_damage_settled(&engine) {
+        if !wal.damaged().is_empty() && is_damage_settled(&engine.cluster) {
             tracing::warn!(
                 "WAL corruption handled: every affected replica has recovered or is offline and \
                  marked corrupt"
@@ -74,10 +81,12 @@ pub(super) async fn run(engine: Engine) {
 
 /// Gets messages back that are known to be damaged, before anybody asks for them.
 fn repair_messages(cluster: &Arc<Cluster>) {
-    for replica in cluster.replicas() {
+    for replica in cluster.registry.all() {
         let has_others = replica.assignment.read().replicas.len() > 1;
         if has_others && !repair::known(&replica).is_empty() {
-            cluster.spawn(repair::repair_known(Arc::clone(&replica)));
+            cluster
+                .tasks
+                .spawn(repair::repair_known(Arc::clone(&replica)));
         }
     }
 }
@@ -125,8 +134,8 @@ pub(super) async fn open_meta(engine: &Engine, meta: &Arc<MetaGroup>, start: Sta
                 tracing::error!(
                     "meta group log is corrupt; asking the other servers to let this replica rejoin"
                 );
-                if let Some(release) = ask_release(engine, META_GROUP).await {
-                    engine.shared.rejoins.store(true, Ordering::Relaxed);
+                if let Some(release) = ask_release(&engine.cluster, META_GROUP).await {
+                    engine.rejoins.store(true, Ordering::Relaxed);
                     start = Start::Rejoin(release);
                     continue;
                 }
@@ -140,24 +149,37 @@ pub(super) async fn open_meta(engine: &Engine, meta: &Arc<MetaGroup>, start: Sta
 
 /// Opens a replica that does not work, with what it has or from the others.
 async fn reopen(api: &Arc<Api>, key: StreamKey) {
-    let here = api.env.node();
+    let here = api.cluster.env.node();
     let assignment = api
+        .cluster
+        .meta
         .assignment(&key)
         .filter(|assignment| assignment.is_held_by(here));
-    let old = api.unregister(&key);
+    let old = api.cluster.registry.remove(&key);
     let missing = old.as_ref().and_then(|old| old.missing());
     let lost_voters = old.as_ref().and_then(|old| old.lost_voters.lock().take());
     if let Some(old) = old {
         old.close().await;
     }
     let Some(assignment) = assignment else {
-        return api.offline.over(&key);
+        return api.cluster.registry.offline.over(&key);
     };
     let group = assignment.group;
-    match try_open(api, assignment, missing, lost_voters.map(Start::Alone)).await {
+    match try_open(
+        &api.cluster,
+        assignment,
+        missing,
+        lost_voters.map(Start::Alone),
+    )
+    .await
+    {
         Ok(replica) => {
-            api.offline.over(&key);
-            let now = api.assignment(&key).map(|assignment| assignment.group);
+            api.cluster.registry.offline.over(&key);
+            let now = api
+                .cluster
+                .meta
+                .assignment(&key)
+                .map(|assignment| assignment.group);
             if now != Some(group) {
                 // The stream was deleted meanwhile.
                 return replica.remove().await;
@@ -165,10 +187,12 @@ async fn reopen(api: &Arc<Api>, key: StreamKey) {
             let (account, stream) = &key;
             tracing::warn!(account, stream, "stream replica is back online");
             let local = LocalStream::new(replica);
-            api.register(&local);
-            api.spawn(supervisor::run(Arc::clone(api), local));
+            api.cluster.registry.insert(&local);
+            api.cluster
+                .tasks
+                .spawn(supervisor::run(Arc::clone(api), local));
         }
-        Err(reason) => api.offline.note(&key, group, reason),
+        Err(reason) => api.cluster.registry.offline.note(&key, group, reason),
     }
 }
 
@@ -212,7 +236,7 @@ async fn try_open(
         }
     }
     let start =
-        start.unwrap_or_else(|| changes::opening_of(cluster.env(), &assignment).start(&assignment));
+        start.unwrap_or_else(|| changes::opening_of(&cluster.env, &assignment).start(&assignment));
     let group = match consensus.replicated(group, start, replica.clone()).await {
         Err(OpenError::Damaged(group)) if others => {
             let release = ask_release(cluster, group)
@@ -250,7 +274,7 @@ async fn rebuild(cluster: &Arc<Cluster>, assignment: Assignment) -> Result<Arc<R
 async fn ask_release(cluster: &Arc<Cluster>, group: GroupId) -> Option<Release> {
     let peers: Vec<NodeId> = cluster.peers_up.lock().iter().copied().collect();
     let request = rpc::ReleaseReplica { group: group.0 };
-    let peer_calls = &*cluster.env().peers;
+    let peer_calls = &*cluster.env.peers;
     let calls: Vec<_> = peers
         .into_iter()
         .map(|peer| rpc::call(peer_calls, peer, &request, RELEASE_TIMEOUT))
@@ -270,10 +294,10 @@ pub(super) async fn release(
     node: NodeId,
 ) -> Option<Release> {
     let group = match group {
-        META_GROUP => cluster.meta().group(),
-        group => cluster.env().consensus.group(group),
+        META_GROUP => cluster.meta.group(),
+        group => cluster.env.consensus.group(group),
     }?;
-    if group.leader() != Some(cluster.env().node()) {
+    if group.leader() != Some(cluster.env.node()) {
         return None;
     }
     let released = group.release(node).await;
@@ -303,11 +327,12 @@ fn is_damage_settled(cluster: &Arc<Cluster>) -> bool {
 
     let is_open = |group| {
         cluster
-            .replica_of_group(group)
+            .registry
+            .of_group(group)
             .is_some_and(|replica| replica.is_attached())
     };
     expected.iter().all(|stream| {
-        if cluster.offline.is_known(&stream.0) {
+        if cluster.registry.offline.is_known(&stream.0) {
             let written = cluster.env.wal.remember_loss(GroupId(stream.1));
             return written.unwrap_or(false);
         }

@@ -12,10 +12,10 @@ use crate::router::{publishes, pulls, waiting_pulls};
 impl Engine {
     /// Handles a peer RPC and returns the encoded reply.
     pub async fn handle_peer(&self, from: NodeId, request: Bytes) -> Result<Bytes, UnsupportedRpc> {
-        let api = &self.shared.api;
-        let cluster = &self.cluster();
+        let api = &self.api;
+        let cluster = &self.cluster.clone();
         let env = &cluster.env;
-        let local = |group| cluster.replica_of_group(group);
+        let local = |group| cluster.registry.of_group(group);
         Ok(match &Request::decode(request)? {
             Request::Formation(rpc) => {
                 formation::receive(cluster, from, &rpc.message);
@@ -32,7 +32,7 @@ impl Engine {
             Request::IsUnreachable(rpc) => rpc.reply(!cluster.is_online(rpc.node)),
             Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
             Request::Time(rpc) => rpc.reply(env.clock.credible_ns()),
-            Request::MetaReadIndex(rpc) => rpc.reply(catching_up::read_index(cluster)),
+            Request::MetaReadIndex(rpc) => rpc.reply(catching_up::read_index(&cluster.meta)),
             Request::ReportGroups(rpc) => rpc.reply(cluster.report_groups(rpc.node)),
 
             Request::StreamInfos(rpc) => {
@@ -42,12 +42,12 @@ impl Engine {
                 rpc.reply(api.accounts.account_report(cluster, &rpc.account))
             }
             Request::ReportUsage(rpc) => {
-                let mut elsewhere = self.shared.quotas.elsewhere.lock();
+                let mut elsewhere = self.quotas.elsewhere.lock();
                 elsewhere.insert(from, rpc.accounts.clone());
                 rpc.reply(())
             }
             Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
-                cluster,
+                &cluster.registry,
                 &rpc.account,
                 &rpc.stream,
                 &rpc.limits,
@@ -76,7 +76,7 @@ impl Engine {
             Request::ForwardRequest(rpc) => rpc.reply(api.router.accept(&rpc.request)),
             Request::WasExecuted(rpc) => rpc.reply(api.router.has_executed(&rpc.request)),
             Request::ReportPulls(rpc) => {
-                waiting_pulls::note(cluster, rpc.told.clone());
+                waiting_pulls::note(&cluster.registry, rpc.told.clone());
                 rpc.reply(())
             }
             Request::PullsDismissed(rpc) => {
@@ -91,9 +91,9 @@ impl Engine {
             Request::IsCongested(rpc) => {
                 rpc.reply(env.bus.backlog(&rpc.account, &rpc.subject).is_congested)
             }
-            Request::IsUplinkDown(rpc) => rpc.reply(self.shared.uplinks.is_down(&rpc.account)),
+            Request::IsUplinkDown(rpc) => rpc.reply(self.uplinks.is_down(&rpc.account)),
             Request::StoreDeadLetters(rpc) => {
-                rpc.reply(dead_letters::target::store(cluster, rpc.clone()).await)
+                rpc.reply(dead_letters::target::store(&cluster.registry, rpc.clone()).await)
             }
 
             Request::ReleaseReplica(rpc) => {
@@ -107,7 +107,7 @@ impl Engine {
                 rpc.reply(stream_recovery::log_ends(cluster, &rpc.groups, &rpc.fenced))
             }
             Request::ForceSingleVoter(rpc) => {
-                stream_recovery::continue_alone(cluster, rpc.groups.clone());
+                stream_recovery::continue_alone(&cluster.registry, rpc.groups.clone());
                 rpc.reply(())
             }
         })

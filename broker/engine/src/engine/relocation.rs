@@ -7,9 +7,11 @@ use std::time::Duration;
 use consensus::NodeId;
 use tokio::time::MissedTickBehavior;
 
-use super::{Engine, balance};
+use super::balance;
+use super::uplinks::{self, Uplinks};
 use crate::cluster::Cluster;
 use crate::cluster::candidates::{Candidates, fitting, wanted_replicas};
+use crate::cluster::succession;
 use crate::meta::{Assignment, MetaCommand, MetaState};
 
 /// Streams that move at the same time for the sake of a server's state; the others wait.
@@ -20,8 +22,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// Looks between two attempts to spread leaderships.
 const LOOKS_PER_SPREADING: u32 = 5;
 
-pub(super) async fn run(engine: Engine) {
-    if !engine.env().is_clustered() {
+pub(super) async fn run(cluster: Arc<Cluster>, uplinks: Arc<Uplinks>) {
+    if !cluster.env.is_clustered() {
         return;
     }
     let mut looks = 0u32;
@@ -29,25 +31,25 @@ pub(super) async fn run(engine: Engine) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        keep_placed(&engine);
-        if engine.is_evacuating() {
-            engine.hand_over().await;
+        keep_placed(&cluster);
+        if cluster.is_evacuating() {
+            succession::hand_over_all(&cluster).await;
         }
-        super::uplinks::migrate(&engine).await;
+        uplinks::migrate(&cluster, &uplinks).await;
         looks = looks.wrapping_add(1);
         if looks.is_multiple_of(LOOKS_PER_SPREADING) {
-            balance::spread_leaderships(&engine).await;
+            balance::spread_leaderships(&cluster, &uplinks).await;
         }
     }
 }
 
 /// On the meta leader: begins to move streams that are not where they may be.
 fn keep_placed(cluster: &Arc<Cluster>) {
-    if !cluster.meta().is_leader() {
+    if !cluster.meta.is_leader() {
         return;
     }
-    let unique_tag = cluster.env().options.unique_tag.as_deref();
-    let (moving, misplaced) = cluster.meta().read(|meta| {
+    let unique_tag = cluster.env.options.unique_tag.as_deref();
+    let (moving, misplaced) = cluster.meta.read(|meta| {
         let moving = meta
             .streams()
             .iter()
@@ -78,14 +80,14 @@ fn is_misplaced(meta: &MetaState, stream: &Assignment, keep: &[NodeId]) -> bool 
 /// is; its info says what it waits for.
 fn begin_moves(cluster: &Arc<Cluster>, streams: Vec<(Assignment, Vec<NodeId>)>, room: usize) {
     let mut candidates = Candidates::new(cluster);
-    let now_ns = cluster.env().now_ns();
+    let now_ns = cluster.env.now_ns();
     let planned = streams.into_iter().filter_map(|(stream, keep)| {
         let replicas = candidates.place(&stream.config, &keep).ok()?;
         Some((stream, replicas))
     });
     for (stream, replicas) in planned.take(room) {
         let (account, name) = stream.key();
-        let mut plan = cluster.meta().plan();
+        let mut plan = cluster.meta.plan();
         // One that changes in this moment is looked at again.
         if plan.stream(&account, &name).as_ref() != Some(&stream) {
             continue;

@@ -26,7 +26,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     loop {
         ticks.tick().await;
         resting.retain(|_, until| *until > Instant::now());
-        for replica in cluster.replicas() {
+        for replica in cluster.registry.all() {
             let group = replica.assignment.read().group;
             if resting.contains_key(&group) {
                 continue;

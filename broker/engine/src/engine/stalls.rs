@@ -25,9 +25,9 @@ impl Stalls {
     }
 
     fn look_for_quorums(&mut self, cluster: &Arc<Cluster>) {
-        let (here, now_ns) = (cluster.env().node(), cluster.env().now_ns());
+        let (here, now_ns) = (cluster.env.node(), cluster.env.now_ns());
         let mut stalled = BTreeMap::new();
-        for replica in cluster.replicas() {
+        for replica in cluster.registry.all() {
             let (group, replicas) = {
                 let assignment = replica.assignment.read();
                 (assignment.group, assignment.replicas.clone())
@@ -56,7 +56,8 @@ impl Stalls {
         let is_full = cluster.is_full();
         if is_full && !self.is_full {
             let full = cluster
-                .replicas()
+                .registry
+                .all()
                 .into_iter()
                 .find(|replica| replica.is_full());
             let stream = full.map(|replica| replica.key().1);

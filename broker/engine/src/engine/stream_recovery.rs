@@ -11,7 +11,9 @@ use consensus::NodeId;
 use futures::future::join_all;
 
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
 use crate::cluster::lost_quorum::{Affected, Loss};
+use crate::cluster::meta_group::MetaGroup;
 use crate::meta::MetaCommand;
 use crate::peer::{LogEnd, rpc};
 
@@ -26,7 +28,7 @@ type VoterSets = Vec<BTreeSet<NodeId>>;
 pub(super) async fn run(cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(ROUND_INTERVAL).await;
-        let waiting = match cluster.meta().is_leader() {
+        let waiting = match cluster.meta.is_leader() {
             true => round(&cluster).await,
             false => Vec::new(),
         };
@@ -44,7 +46,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 
 /// Returns the losses that wait for an approval or an answer.
 async fn round(cluster: &Arc<Cluster>) -> Vec<Loss> {
-    let fenced = cluster.meta().read(|meta| meta.fenced_stores().clone());
+    let fenced = cluster.meta.read(|meta| meta.fenced_stores().clone());
     let affected = affected(cluster);
     let mut asked: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
     for stream in &affected {
@@ -69,7 +71,7 @@ async fn round(cluster: &Arc<Cluster>) -> Vec<Loss> {
                 let groups = survivors.entry(node).or_default();
                 groups.push((stream.group, end.voter_sets));
             }
-            None => remove(cluster, stream),
+            None => remove(&cluster.meta, stream),
         }
     }
     for (node, groups) in survivors {
@@ -79,12 +81,12 @@ async fn round(cluster: &Arc<Cluster>) -> Vec<Loss> {
 }
 
 fn affected(cluster: &Cluster) -> Vec<Affected> {
-    let online = cluster.env().peers.online();
-    cluster.meta().read(|meta| {
+    let online = cluster.env.peers.online();
+    cluster.meta.read(|meta| {
         let is_gone = |node: &NodeId| {
             !meta.servers().contains_key(node)
                 && !online.contains(node)
-                && *node != cluster.env().node()
+                && *node != cluster.env.node()
         };
         let streams = meta.streams().iter();
         let streams = streams.filter(|stream| stream.holders().any(|node| is_gone(&node)));
@@ -110,7 +112,7 @@ async fn ask(
 ) -> Vec<((u64, NodeId), LogEnd)> {
     let mut ends = Vec::new();
     for groups in groups.chunks(GROUPS_PER_RPC) {
-        if node == cluster.env().node() {
+        if node == cluster.env.node() {
             ends.extend(log_ends(cluster, groups, fenced));
             continue;
         }
@@ -118,7 +120,7 @@ async fn ask(
             groups: groups.to_vec(),
             fenced: fenced.clone(),
         };
-        let answer = rpc::call(&*cluster.env().peers, node, &request, RPC_TIMEOUT);
+        let answer = rpc::call(&*cluster.env.peers, node, &request, RPC_TIMEOUT);
         match answer.await {
             Some(answer) => ends.extend(answer),
             None => break,
@@ -129,19 +131,19 @@ async fn ask(
 }
 
 async fn tell(cluster: &Cluster, node: NodeId, groups: Vec<(u64, VoterSets)>) {
-    if node == cluster.env().node() {
-        return continue_alone(cluster, groups);
+    if node == cluster.env.node() {
+        return continue_alone(&cluster.registry, groups);
     }
     for groups in groups.chunks(GROUPS_PER_RPC) {
         let groups = groups.to_vec();
         let request = rpc::ForceSingleVoter { groups };
-        rpc::call(&*cluster.env().peers, node, &request, RPC_TIMEOUT).await;
+        rpc::call(&*cluster.env.peers, node, &request, RPC_TIMEOUT).await;
     }
 }
 
-fn remove(cluster: &Cluster, stream: Affected) {
+fn remove(meta: &MetaGroup, stream: Affected) {
     let (account, name) = stream.key;
-    let mut plan = cluster.meta().plan();
+    let mut plan = meta.plan();
     if plan.stream(&account, &name).map(|now| now.group) != Some(stream.group) {
         return;
     }
@@ -168,7 +170,7 @@ pub(super) fn log_ends(
         return Vec::new();
     }
     let end_of = |id: &u64| {
-        let replica = cluster.replica_of_group(*id)?;
+        let replica = cluster.registry.of_group(*id)?;
         let group = replica.group().filter(|group| !group.is_stopped())?;
         let (progress, state) = (group.progress(), replica.read(|it| it.store().state()));
         let end = LogEnd {
@@ -184,13 +186,13 @@ pub(super) fn log_ends(
 }
 
 /// Has [`super::mending`] open these replicas again, each as its group's only voter.
-pub(super) fn continue_alone(cluster: &Cluster, groups: Vec<(u64, VoterSets)>) {
+pub(super) fn continue_alone(registry: &Registry, groups: Vec<(u64, VoterSets)>) {
     for (group, voter_sets) in groups {
-        if let Some(replica) = cluster.replica_of_group(group)
-            && !cluster.offline.is_known(&replica.key())
+        if let Some(replica) = registry.of_group(group)
+            && !registry.offline.is_known(&replica.key())
         {
             *replica.lost_voters.lock() = Some(voter_sets);
-            cluster.offline.note(&replica.key(), group, CONTINUING);
+            registry.offline.note(&replica.key(), group, CONTINUING);
         }
     }
 }

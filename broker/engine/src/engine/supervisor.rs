@@ -35,7 +35,9 @@ pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
             routes.lead(leader.leadership()).await;
             if replica.assignment.read().moving.is_some() {
                 let (leading, replica) = (api.clone(), replica.clone());
-                api.spawn(async move { changes::conform(&leading, &replica).await });
+                api.cluster
+                    .tasks
+                    .spawn(async move { changes::conform(&leading, &replica).await });
             }
             api::announce(&api, &replica);
             let leadership = leader.leadership().clone();
@@ -43,7 +45,7 @@ pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
                 biased;
                 () = leader.run() => {}
                 () = mqtt_store::run(&replica, &leadership, role_count) => {}
-                () = dead_letters::run(&api, &replica, &leadership) => {}
+                () = dead_letters::run(&api.cluster, &replica, &leadership) => {}
                 is_due = transfer::until_suspended(&api, &replica) => is_cut_over_due = is_due,
             }
         };
@@ -55,7 +57,7 @@ pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
             () = work => {}
         }
         if let Some(leader) = leader {
-            routes.step_down(leader, reason(&api, &replica));
+            routes.step_down(leader, reason(&api.cluster, &replica));
         }
     }
 }
@@ -68,7 +70,7 @@ fn reason(cluster: &Arc<Cluster>, replica: &LocalStream) -> End {
         let now = meta.stream(&account, &name);
         now.is_some_and(|now| now.group == stream.group)
     };
-    match cluster.meta().read(exists) {
+    match cluster.meta.read(exists) {
         true => End::LeadershipChange,
         false => End::ConsumerDeleted,
     }

@@ -29,15 +29,15 @@ pub(super) async fn server_lost(cluster: Arc<Cluster>, lost: NodeId) {
                 server = cluster.server_name(lost),
                 "server is unreachable from a quorum; starting leader failover"
             );
-            cluster.env().consensus.take_over_from(lost);
+            cluster.env.consensus.take_over_from(lost);
             return;
         }
     }
 }
 
 async fn is_missed_by_most(cluster: &Arc<Cluster>, lost: NodeId) -> bool {
-    let here = cluster.env().node();
-    let Some(group) = cluster.meta().group() else {
+    let here = cluster.env.node();
+    let Some(group) = cluster.meta.group() else {
         return false;
     };
     let servers = group.members().voters;
@@ -45,7 +45,7 @@ async fn is_missed_by_most(cluster: &Arc<Cluster>, lost: NodeId) -> bool {
         return false;
     }
     let request = rpc::IsUnreachable { node: lost };
-    let peers = &*cluster.env().peers;
+    let peers = &*cluster.env.peers;
     let mut calls = JoinSet::new();
     for server in servers
         .iter()

@@ -15,6 +15,7 @@ use jetstream::command::{Action, Restore};
 
 use super::catching_up::CatchingUp;
 use crate::api::Api;
+use crate::cluster::Cluster;
 use crate::leader::LocalStream;
 use crate::meta::{Departure, Ownership, Phase};
 
@@ -92,7 +93,7 @@ pub(super) async fn until_servable(api: &Arc<Api>, replica: &Arc<LocalStream>, f
                     );
                     source::cut_over(api, replica, departure).await;
                 }
-                (_, None) => thaw(api, replica).await,
+                (_, None) => thaw(&api.cluster, replica).await,
             }
         });
         tokio::select! {
@@ -104,16 +105,19 @@ pub(super) async fn until_servable(api: &Arc<Api>, replica: &Arc<LocalStream>, f
 }
 
 /// This server may not have heard of the move yet, so it asks the meta leader first.
-async fn thaw(api: &Arc<Api>, replica: &LocalStream) {
+async fn thaw(cluster: &Arc<Cluster>, replica: &LocalStream) {
     let mut catching_up = CatchingUp::default();
-    while !catching_up.is_done(api).await {
+    while !catching_up.is_done(cluster).await {
         tokio::time::sleep(RETRY).await;
     }
     let group = replica.assignment.read().group;
-    let stays = api.assignment(&replica.key()).is_some_and(|stream| {
-        let departure = stream.departure();
-        stream.group == group && departure.is_none_or(|it| it.phase == Phase::Cancelled)
-    });
+    let stays = cluster
+        .meta
+        .assignment(&replica.key())
+        .is_some_and(|stream| {
+            let departure = stream.departure();
+            stream.group == group && departure.is_none_or(|it| it.phase == Phase::Cancelled)
+        });
     if !stays
         || replica.request(Action::Restore(Restore::Thaw)).await
             != Some(Ok(jetstream::Answer::Restored))

@@ -12,6 +12,7 @@ use consensus::NodeId;
 use futures::future::join_all;
 
 use crate::cluster::Cluster;
+use crate::cluster::meta_group::MetaGroup;
 use crate::env::Env;
 use crate::level::Level;
 use crate::meta::{MetaCommand, MetaState};
@@ -31,7 +32,7 @@ pub(super) fn accepted(env: &Env) -> Level {
 
 /// Activates the level that the store allows.
 pub(super) fn activate(cluster: &Arc<Cluster>) {
-    let (env, stored) = (cluster.env(), cluster.meta().stored_level());
+    let (env, stored) = (&cluster.env, cluster.meta.stored_level());
     env.level.set(match env.is_clustered() {
         true => stored,
         false => stored.max(accepted(env).min(UNRECORDED_MAX)),
@@ -40,12 +41,12 @@ pub(super) fn activate(cluster: &Arc<Cluster>) {
 
 /// Runs until this server is at the newest level that it supports.
 pub(super) async fn run(cluster: Arc<Cluster>) {
-    let (env, meta) = (cluster.env(), cluster.meta());
+    let (env, meta) = (&cluster.env, &cluster.meta);
     let mut reported = Vec::new();
     loop {
         let committed = meta.read(MetaState::level);
         if committed > meta.stored_level() {
-            record(&cluster, committed).await;
+            record(&cluster.meta, committed).await;
         }
         activate(&cluster);
         let current = env.level.get().max(committed);
@@ -67,8 +68,8 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-async fn record(cluster: &Arc<Cluster>, level: Level) {
-    let Some(group) = cluster.meta().group() else {
+async fn record(meta: &MetaGroup, level: Level) {
+    let Some(group) = meta.group() else {
         return;
     };
     match group.checkpoint().await {
@@ -83,12 +84,12 @@ async fn record(cluster: &Arc<Cluster>, level: Level) {
 /// Proposes the highest level that all members accept. Returns the names of those that accept none above `current`.
 async fn try_raise(cluster: &Arc<Cluster>, current: Level) -> Vec<String> {
     let asked = members(cluster);
-    let levels = join_all(asked.iter().map(|node| ask(cluster.env(), *node))).await;
+    let levels = join_all(asked.iter().map(|node| ask(&cluster.env, *node))).await;
     let level = levels.iter().copied().min().unwrap_or(current);
     if level > current && members(cluster) == asked {
         // The next round repeats a proposal that fails.
         cluster
-            .meta()
+            .meta
             .propose(&MetaCommand::RaiseLevel { level })
             .ok();
     }
@@ -102,8 +103,8 @@ async fn try_raise(cluster: &Arc<Cluster>, current: Level) -> Vec<String> {
 /// All members, online or not, and the connected servers that may be about to join.
 fn members(cluster: &Arc<Cluster>) -> BTreeSet<NodeId> {
     let mut nodes = cluster.peers_up.lock().clone();
-    nodes.insert(cluster.env().node());
-    if let Some(group) = cluster.meta().group() {
+    nodes.insert(cluster.env.node());
+    if let Some(group) = cluster.meta.group() {
         let members = group.members();
         nodes.extend(members.voters);
         nodes.extend(members.learners);

@@ -3,13 +3,15 @@
 //! They only go to a server whose own remote is up. When the whole cluster is cut off, its streams keep their leaders.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::NodeId;
 use parking_lot::RwLock;
 
 use super::Engine;
-use crate::cluster::succession;
+use crate::cluster::{Cluster, succession};
+use crate::env::PeerCalls;
 use crate::peer::rpc;
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -24,47 +26,50 @@ impl Uplinks {
     pub(super) fn is_down(&self, account: &str) -> bool {
         self.0.read().get(account) == Some(&true)
     }
+
+    /// Whether `node` should be given leaderships of the account.
+    pub(super) async fn may_lead(
+        &self,
+        peers: &dyn PeerCalls,
+        node: NodeId,
+        account: &str,
+    ) -> bool {
+        if !self.0.read().contains_key(account) {
+            return true;
+        }
+        let account = account.to_owned();
+        rpc::call(peers, node, &rpc::IsUplinkDown { account }, ASK_TIMEOUT).await == Some(false)
+    }
 }
 
 impl Engine {
     /// Names the accounts whose leaderships follow a leafnode remote, each with whether that is down.
     pub fn set_uplinks(&self, is_down: BTreeMap<String, bool>) {
-        *self.shared.uplinks.0.write() = is_down;
+        *self.uplinks.0.write() = is_down;
     }
-}
-
-/// Whether `node` should be given leaderships of the account.
-pub(super) async fn may_lead(engine: &Engine, node: NodeId, account: &str) -> bool {
-    if !engine.shared.uplinks.0.read().contains_key(account) {
-        return true;
-    }
-    let account = account.to_owned();
-    let request = rpc::IsUplinkDown { account };
-    let answer = rpc::call(&*engine.env().peers, node, &request, ASK_TIMEOUT).await;
-    answer == Some(false)
 }
 
 /// Hands over what this server leads in accounts whose remote is down.
-pub(super) async fn migrate(engine: &Engine) {
-    let uplinks = engine.shared.uplinks.0.read().clone();
-    for (account, _) in uplinks.iter().filter(|(_, is_down)| **is_down) {
-        let mut led = engine.replicas();
+pub(super) async fn migrate(cluster: &Arc<Cluster>, uplinks: &Uplinks) {
+    let accounts = uplinks.0.read().clone();
+    for (account, _) in accounts.iter().filter(|(_, is_down)| **is_down) {
+        let mut led = cluster.registry.all();
         led.retain(|replica| replica.is_leader() && replica.key().0 == *account);
         if led.is_empty() {
             continue;
         }
         let mut linked = Vec::new();
-        for node in engine.env().peers.online() {
-            if may_lead(engine, node, account).await {
+        for node in cluster.env.peers.online() {
+            if uplinks.may_lead(&*cluster.env.peers, node, account).await {
                 linked.push(node);
             }
         }
         let moves = led.iter().filter_map(|replica| {
             let group = replica.group()?;
-            let next = succession::successor(engine, group, |node| linked.contains(&node))?;
+            let next = succession::successor(cluster, group, |node| linked.contains(&node))?;
             Some(async move {
                 if group.transfer_leader(Some(next)).await.is_ok() {
-                    let (stream, to) = (replica.key().1, engine.server_name(next));
+                    let (stream, to) = (replica.key().1, cluster.server_name(next));
                     tracing::info!(
                         account,
                         stream,

@@ -9,11 +9,11 @@ use jetstream::config::Storage;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::Engine;
-use crate::api::Api;
 use crate::cluster::Cluster;
+use crate::cluster::accounts::Accounts;
 use crate::env::Env;
 use crate::env::OFFERED_PERCENT;
+use crate::federation::Federation;
 use crate::leader::LocalStream;
 use crate::meta::allowance::{self, TierUsage, replicas_of};
 use crate::peer::rpc;
@@ -36,19 +36,19 @@ pub(super) struct Watch {
 
 impl Watch {
     /// Finds out what accounts may still store, and tells the other servers what is used here.
-    pub(super) fn look(&mut self, engine: &Engine) {
-        let here = engine.all_local_usage();
-        set_rooms(engine, &all_usage(engine, here.clone()));
-        self.look_here(engine);
-        self.report(engine, here);
+    pub(super) fn look(&mut self, quotas: &Quotas) {
+        let here = quotas.cluster.registry.led_usage();
+        set_rooms(quotas, &all_usage(quotas, here.clone()));
+        self.look_here(quotas);
+        self.report(&quotas.cluster, here);
     }
 
     /// Finds out what this server may still store, and says so when that is nothing any more.
-    fn look_here(&mut self, engine: &Engine) {
+    fn look_here(&mut self, quotas: &Quotas) {
         let was_used_up = std::mem::take(&mut self.used_up);
         let left_of = |storage| {
-            offered(engine.env(), storage).map(|offered| {
-                let used = bytes_here(engine, storage);
+            offered(&quotas.cluster.env, storage).map(|offered| {
+                let used = bytes_here(&quotas.cluster, storage);
                 i64::try_from(offered).unwrap_or(i64::MAX) - i64::try_from(used).unwrap_or(i64::MAX)
             })
         };
@@ -56,9 +56,9 @@ impl Watch {
         for storage in [Storage::File, Storage::Memory] {
             let needed = media
                 .iter()
-                .filter(|(medium, _)| occupies(engine.env(), storage, *medium));
+                .filter(|(medium, _)| occupies(&quotas.cluster.env, storage, *medium));
             let left = needed.filter_map(|(_, left)| *left).min();
-            engine.shared.quotas.of_server(storage).set(left);
+            quotas.of_server(storage).set(left);
             if left.is_some_and(|left| left < 0) {
                 self.used_up.push(storage);
                 if !was_used_up.contains(&storage) {
@@ -78,7 +78,7 @@ impl Watch {
         } else {
             REPORT_NEWS
         };
-        if since.is_some_and(|since| since < wait) || !cluster.env().is_clustered() {
+        if since.is_some_and(|since| since < wait) || !cluster.env.is_clustered() {
             return;
         }
         let request = rpc::ReportUsage {
@@ -88,8 +88,8 @@ impl Watch {
         self.told_at = Some(Instant::now());
         let peers: Vec<_> = cluster.peers_up.lock().iter().copied().collect();
         for peer in peers {
-            let call = rpc::call(&*cluster.env().peers, peer, &request, REPORT_TIMEOUT);
-            cluster.spawn(async move {
+            let call = rpc::call(&*cluster.env.peers, peer, &request, REPORT_TIMEOUT);
+            cluster.tasks.spawn(async move {
                 call.await;
             });
         }
@@ -101,8 +101,10 @@ impl Watch {
 type Key = (String, Option<u64>, bool);
 
 /// What streams on this server may still store.
-#[derive(Default)]
 pub(crate) struct Quotas {
+    cluster: Arc<Cluster>,
+    accounts: Arc<Accounts>,
+    federation: Arc<Federation>,
     /// What accounts use on other servers, as those said last.
     pub(super) elsewhere: Mutex<BTreeMap<consensus::NodeId, BTreeMap<String, TierUsage>>>,
     /// By which limits of accounts they share.
@@ -112,6 +114,22 @@ pub(crate) struct Quotas {
 }
 
 impl Quotas {
+    pub(super) fn new(
+        cluster: Arc<Cluster>,
+        accounts: Arc<Accounts>,
+        federation: Arc<Federation>,
+    ) -> Arc<Self> {
+        Arc::new(Quotas {
+            cluster,
+            accounts,
+            federation,
+            elsewhere: Mutex::default(),
+            of_accounts: Mutex::default(),
+            files: Arc::default(),
+            memory: Arc::default(),
+        })
+    }
+
     fn of_server(&self, storage: Storage) -> &Arc<Quota> {
         match storage {
             Storage::File => &self.files,
@@ -132,9 +150,9 @@ fn offered(env: &Arc<Env>, storage: Storage) -> Option<u64> {
 
 /// Counts what is stored to what is offered, so that a server offers the same after each start.
 pub(super) fn settle_offer(cluster: &Arc<Cluster>) {
-    if cluster.env().options.offers_free_space {
+    if cluster.env.options.offers_free_space {
         let stored = bytes_here(cluster, Storage::File);
-        let mut offer = cluster.env().offer.write();
+        let mut offer = cluster.env.offer.write();
         let own = stored / 100 * OFFERED_PERCENT;
         offer.max_file_bytes = offer.max_file_bytes.saturating_add(own);
     }
@@ -147,10 +165,10 @@ fn occupies(env: &Env, storage: Storage, medium: Storage) -> bool {
 
 /// Bytes of messages that the replicas on this server have on a medium.
 fn bytes_here(cluster: &Arc<Cluster>, medium: Storage) -> u64 {
-    let replicas = cluster.replicas();
+    let replicas = cluster.registry.all();
     let sizes = replicas.iter().map(|replica| {
         replica.read(
-            |machine| match occupies(cluster.env(), machine.config().storage, medium) {
+            |machine| match occupies(&cluster.env, machine.config().storage, medium) {
                 true => machine.store().bytes(),
                 false => 0,
             },
@@ -160,28 +178,28 @@ fn bytes_here(cluster: &Arc<Cluster>, medium: Storage) -> u64 {
 }
 
 /// Gives a replica its share in what its account may still store.
-pub(super) fn share_room(engine: &Engine, replica: &LocalStream) {
-    let (key, share, is_new) = share_of(engine, replica);
+pub(super) fn share_room(quotas: &Quotas, replica: &LocalStream) {
+    let (key, share, is_new) = share_of(quotas, replica);
     if is_new {
-        let used = all_usage(engine, engine.all_local_usage());
-        set_room(engine, &key, share.replicas, &share.room, &used);
+        let used = all_usage(quotas, quotas.cluster.registry.led_usage());
+        set_room(&quotas.accounts, &key, share.replicas, &share.room, &used);
     }
     replica.set_share(share);
 }
 
-fn share_of(engine: &Engine, replica: &LocalStream) -> (Key, Share, bool) {
+fn share_of(quotas: &Quotas, replica: &LocalStream) -> (Key, Share, bool) {
     let account = replica.account();
     let (replicas, storage) = replica.read(|machine| {
         let config = machine.config();
         (replicas_of(config), config.storage)
     });
-    let tier = engine
+    let tier = quotas
         .accounts
         .allowance(&account)
         .and_then(|allowance| allowance.tier(replicas));
     let key = (account, tier, storage == Storage::File);
-    let server = engine.shared.quotas.of_server(storage).clone();
-    let mut rooms = engine.shared.quotas.of_accounts.lock();
+    let server = quotas.of_server(storage).clone();
+    let mut rooms = quotas.of_accounts.lock();
     let is_new = !rooms.contains_key(&key);
     let room = rooms.entry(key.clone()).or_default().clone();
     let share = Share {
@@ -192,22 +210,22 @@ fn share_of(engine: &Engine, replica: &LocalStream) -> (Key, Share, bool) {
     (key, share, is_new)
 }
 
-fn set_rooms(engine: &Engine, used: &BTreeMap<String, TierUsage>) {
+fn set_rooms(quotas: &Quotas, used: &BTreeMap<String, TierUsage>) {
     let mut seen = BTreeSet::new();
-    for replica in engine.replicas() {
-        let (key, share, _) = share_of(engine, &replica);
+    for replica in quotas.cluster.registry.all() {
+        let (key, share, _) = share_of(quotas, &replica);
         if !seen.contains(&key) {
-            set_room(engine, &key, share.replicas, &share.room, used);
+            set_room(&quotas.accounts, &key, share.replicas, &share.room, used);
             seen.insert(key);
         }
         replica.set_share(share);
     }
-    let mut rooms = engine.shared.quotas.of_accounts.lock();
+    let mut rooms = quotas.of_accounts.lock();
     rooms.retain(|key, _| seen.contains(key));
 }
 
 fn set_room(
-    api: &Arc<Api>,
+    accounts: &Accounts,
     (account, _, is_file): &Key,
     replicas: u64,
     room: &Quota,
@@ -219,21 +237,21 @@ fn set_room(
     };
     let nothing = TierUsage::new();
     let used = used.get(account).unwrap_or(&nothing);
-    let allowance = api.accounts.allowance(account);
+    let allowance = accounts.allowance(account);
     room.set(allowance.and_then(|allowance| allowance.left(replicas, storage, used)));
 }
 
 /// What is used in all clusters by the accounts that use anything in this one.
-fn all_usage(engine: &Engine, here: BTreeMap<String, TierUsage>) -> BTreeMap<String, TierUsage> {
-    let mut used = cluster_usage(engine, here);
+fn all_usage(quotas: &Quotas, here: BTreeMap<String, TierUsage>) -> BTreeMap<String, TierUsage> {
+    let mut used = cluster_usage(quotas, here);
     for (account, usage) in &mut used {
-        engine.federation.add_usage(account, usage);
+        quotas.federation.add_usage(account, usage);
     }
     used
 }
 
-pub(super) fn of_cluster(engine: &Engine) -> BTreeMap<String, TierUsage> {
-    cluster_usage(engine, engine.all_local_usage())
+pub(super) fn of_cluster(quotas: &Quotas) -> BTreeMap<String, TierUsage> {
+    cluster_usage(quotas, quotas.cluster.registry.led_usage())
 }
 
 /// What is used here and on the other servers of this cluster.
@@ -241,17 +259,20 @@ pub(super) fn of_cluster(engine: &Engine) -> BTreeMap<String, TierUsage> {
 /// Just after a leader change or a deletion, a stale report counts a stream once too often. Only local usage counts for
 /// that account until the next report, so that nothing within its quota is refused.
 fn cluster_usage(
-    engine: &Engine,
+    quotas: &Quotas,
     mut here: BTreeMap<String, TierUsage>,
 ) -> BTreeMap<String, TierUsage> {
     let mut used = here.clone();
-    for elsewhere in engine.shared.quotas.elsewhere.lock().values() {
+    for elsewhere in quotas.elsewhere.lock().values() {
         for (account, usage) in elsewhere {
             allowance::add(used.entry(account.clone()).or_default(), usage);
         }
     }
     for (account, usage) in &mut used {
-        let tiers = engine.meta().read(|meta| meta.streams().promises(account));
+        let tiers = quotas
+            .cluster
+            .meta
+            .read(|meta| meta.streams().promises(account));
         let existing: usize = tiers.values().map(|tier| tier.streams).sum();
         let counted: u64 = usage.values().map(|tier| tier.streams).sum();
         if counted > existing as u64 {
@@ -297,8 +318,8 @@ mod tests {
             .handle_peer(NodeId(2), report.encode())
             .await
             .unwrap();
-        assert_eq!(all_usage(&engine, BTreeMap::new()), usage);
+        assert_eq!(all_usage(&engine.quotas, BTreeMap::new()), usage);
         // Its leadership has moved here since the report.
-        assert_eq!(all_usage(&engine, usage.clone()), usage);
+        assert_eq!(all_usage(&engine.quotas, usage.clone()), usage);
     }
 }

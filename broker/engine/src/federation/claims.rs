@@ -45,8 +45,8 @@ impl Reservation {
             return;
         };
         drop(pending);
-        cluster.clone().spawn(async move {
-            while cluster.meta().plan().is_underway(&key) {
+        cluster.clone().tasks.spawn(async move {
+            while cluster.meta.plan().is_underway(&key) {
                 tokio::time::sleep(SETTLE_POLL).await;
             }
             drop(self);
@@ -67,7 +67,7 @@ impl Federation {
 
     /// On the meta leader: asks every reachable cluster, so that all of them find the stream as soon as it exists.
     pub async fn claim(self: &Arc<Self>, claim: &Claim) -> Result<Reservation, Refusal> {
-        let elected = self.cluster.meta().leader_since();
+        let elected = self.cluster.meta.leader_since();
         let reservation = self.reserve(claim).await?;
         let members: Vec<(String, bool)> = self.directory(|directory| {
             let members = directory.members().iter();
@@ -82,7 +82,7 @@ impl Federation {
         let verdicts = join_all(members.into_iter().map(ask)).await;
         rules::tally(self.votes(), &verdicts)?;
         // Another leader's listing has no such claim, and may have freed it.
-        match self.cluster.meta().is_leader() && self.cluster.meta().leader_since() == elected {
+        match self.cluster.meta.is_leader() && self.cluster.meta.leader_since() == elected {
             true => Ok(reservation),
             false => Err(Refusal::Deposed),
         }
@@ -141,7 +141,7 @@ impl Federation {
             subjects: claim.subjects.clone(),
             ..StreamConfig::default()
         };
-        let plan = self.cluster.meta().plan();
+        let plan = self.cluster.meta.plan();
         let names = plan.takers(&claim.account, &wanted).into_iter();
         let names = names.chain([wanted.name.clone()]);
         let mut streams = names.filter_map(|name| plan.stream(&claim.account, &name));

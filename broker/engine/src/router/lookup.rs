@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::Job;
 use crate::cluster::Cluster;
+use crate::cluster::meta_group::MetaGroup;
 use crate::leader::LocalStream;
 use crate::meta::StreamKey;
 
@@ -25,11 +26,9 @@ pub fn stream_leader(replica: &LocalStream) -> Option<NodeId> {
 }
 
 /// The existing stream that a request names, or else its account with an empty name. Requests are queued by this.
-pub fn stream_of(cluster: &Cluster, job: &Job) -> Option<StreamKey> {
+pub fn stream_of(meta: &MetaGroup, job: &Job) -> Option<StreamKey> {
     let stream = ApiRequest::parse(&job.subject)?.stream;
-    let exists = cluster
-        .meta
-        .read(|meta| meta.stream(&job.account, stream).is_some());
+    let exists = meta.read(|meta| meta.stream(&job.account, stream).is_some());
     let name = if exists { stream } else { "" };
     Some((job.account.clone(), name.to_owned()))
 }
@@ -82,7 +81,7 @@ pub fn is_for_stream(verb: Verb) -> bool {
 
 /// Whether this server answers the request now.
 pub fn is_answered_here(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> bool {
-    answering(cluster, account, request).contains(&cluster.env().node())
+    answering(cluster, account, request).contains(&cluster.env.node())
 }
 
 /// The servers one of which answers the request now, as far as this one can tell; none while nobody leads.
@@ -99,7 +98,7 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
         return cluster.meta_leader().into_iter().collect();
     }
     let here = cluster.env.node();
-    match cluster.replica(account, request.stream) {
+    match cluster.registry.get(account, request.stream) {
         Some(replica) if replica.is_leader() => vec![here],
         Some(replica) => {
             let leader = replica.leader().filter(|node| cluster.hears(*node));
@@ -113,7 +112,8 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
             None => Vec::new(),
             // It is about to be opened here.
             Some(stream)
-                if stream.is_held_by(here) && cluster.offline.reason(&stream.key()).is_none() =>
+                if stream.is_held_by(here)
+                    && cluster.registry.offline.reason(&stream.key()).is_none() =>
             {
                 Vec::new()
             }
@@ -126,22 +126,24 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
 /// What leaders have sent to this server's replica of the group that decides, see [`Group::taken`].
 pub fn taken(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> u64 {
     let replica = cluster
-        .replica(account, request.stream)
+        .registry
+        .get(account, request.stream)
         .filter(|_| is_for_stream(request.verb));
     match replica {
         Some(replica) => replica.group().map_or(0, Group::taken),
-        None => cluster.meta().group().map_or(0, |group| group.taken()),
+        None => cluster.meta.group().map_or(0, |group| group.taken()),
     }
 }
 
 /// Whether this server answered such requests until a moment ago.
 pub fn has_just_led(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> bool {
-    let meta = cluster.meta();
+    let meta = &cluster.meta;
     let ended = match is_for_stream(request.verb)
         && meta.read(|meta| meta.stream(account, request.stream).is_some())
     {
         true => cluster
-            .replica(account, request.stream)
+            .registry
+            .get(account, request.stream)
             .and_then(|replica| replica.leadership_ended()),
         false => meta.leadership_ended(),
     };
@@ -165,8 +167,8 @@ pub fn recent_predecessors(
         })
     };
     if !is_for_stream(request.verb) {
-        return of(cluster.meta().leader_since()?, &cluster.meta().group()?);
+        return of(cluster.meta.leader_since()?, &cluster.meta.group()?);
     }
-    let replica = cluster.replica(account, request.stream)?;
+    let replica = cluster.registry.get(account, request.stream)?;
     of(replica.leader_since()?, replica.group()?)
 }

@@ -65,7 +65,7 @@ impl Router {
             return Some(job);
         };
         let router = self.clone();
-        cluster.spawn(async move {
+        cluster.tasks.spawn(async move {
             router.await_leader(job, deadline).await;
             drop(permit);
         });
@@ -73,7 +73,7 @@ impl Router {
     }
 
     fn reserve(&self, job: &Job) -> Option<Permit> {
-        let stream = stream_of(&self.cluster, job)?;
+        let stream = stream_of(&self.cluster.meta, job)?;
         self.parking.reserve(stream, job.size())
     }
 
@@ -136,7 +136,7 @@ impl Router {
             return self.refuse(&job);
         };
         let router = self.clone();
-        self.cluster.spawn(async move {
+        self.cluster.tasks.spawn(async move {
             router.hand_over(job, deadline).await;
             drop(permit);
         });
@@ -168,7 +168,7 @@ impl Router {
             return false;
         };
         let router = self.clone();
-        self.cluster.spawn(async move {
+        self.cluster.tasks.spawn(async move {
             reply::until_awaited(&*router.cluster.env.bus, &job.account, &job.reply).await;
             router.queue.add(job);
         });
@@ -177,7 +177,7 @@ impl Router {
 
     /// Takes a request that another cluster relays. It may be ahead of its client's interest in the answer.
     pub fn take_relayed(self: &Arc<Self>, job: Job) {
-        if job.account == self.cluster.system_account() {
+        if job.account == self.cluster.env.system_account() {
             return;
         }
         let is_awaited = self.cluster.env.bus.has_interest(&job.account, &job.reply);
@@ -186,7 +186,7 @@ impl Router {
             return self.queue.add(job);
         };
         let router = self.clone();
-        self.cluster.spawn(async move {
+        self.cluster.tasks.spawn(async move {
             reply::until_awaited(&*router.cluster.env.bus, &job.account, &job.reply).await;
             router.queue.add(job);
             drop(permit);
@@ -232,7 +232,7 @@ impl Router {
         let cluster = &self.cluster;
         if !cluster.env.is_clustered()
             || !may_wait(request.verb)
-            || job.account == cluster.system_account()
+            || job.account == cluster.env.system_account()
         {
             return Admission::Serve;
         }

@@ -59,7 +59,7 @@ impl StreamRoutes {
                     bus.subscribe(&account, &subject, handler(RequestKind::DirectGet))
                 }),
             );
-            self.router.cluster.spawn(waiting_pulls::invite(
+            self.router.cluster.tasks.spawn(waiting_pulls::invite(
                 self.replica.clone(),
                 leadership.clone(),
             ));

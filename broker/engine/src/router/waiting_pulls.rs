@@ -13,6 +13,7 @@ use jetstream::consumer::status;
 use super::OFFER_TIMEOUT;
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
 use crate::leader::Leadership;
 use crate::leader::LocalStream;
 use crate::peer::{Rpc, WaitingPulls, rpc};
@@ -27,9 +28,9 @@ const MESSAGE_READERS_MAX: usize = 10_000;
 const COURTESY: Duration = Duration::from_millis(200);
 
 /// Takes note of what the leaders of streams say.
-pub fn note(cluster: &Arc<Cluster>, told: Vec<WaitingPulls>) {
+pub fn note(registry: &Registry, told: Vec<WaitingPulls>) {
     for waiting in told {
-        if let Some(replica) = cluster.replica_of_group(waiting.group) {
+        if let Some(replica) = registry.of_group(waiting.group) {
             replica.remote_pulls.note(waiting.consumer, waiting.readers);
         }
     }
@@ -39,7 +40,7 @@ pub fn note(cluster: &Arc<Cluster>, told: Vec<WaitingPulls>) {
 pub async fn run(cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(TELL_EVERY).await;
-        for (node, told) in news(&cluster) {
+        for (node, told) in news(&cluster.registry) {
             for part in parts(told) {
                 tell(&cluster, node, rpc::ReportPulls { told: part });
             }
@@ -47,9 +48,9 @@ pub async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-fn news(cluster: &Arc<Cluster>) -> BTreeMap<NodeId, Vec<WaitingPulls>> {
+fn news(registry: &Registry) -> BTreeMap<NodeId, Vec<WaitingPulls>> {
     let mut news: BTreeMap<NodeId, Vec<WaitingPulls>> = BTreeMap::new();
-    for replica in cluster.replicas() {
+    for replica in registry.all() {
         let (group, others) = others(&replica);
         let Some(leadership) = replica.leadership().filter(|_| !others.is_empty()) else {
             continue;
@@ -90,7 +91,7 @@ fn parts(told: Vec<WaitingPulls>) -> Vec<Vec<WaitingPulls>> {
 
 fn tell(cluster: &Cluster, node: NodeId, request: impl Rpc<Reply = ()> + 'static) {
     let call = rpc::call(&*cluster.env.peers, node, &request, OFFER_TIMEOUT);
-    cluster.spawn(async move {
+    cluster.tasks.spawn(async move {
         call.await;
     });
 }

@@ -59,12 +59,12 @@ pub async fn run(api: &Arc<Api>, replica: &Arc<LocalStream>) {
         }
         _ => {}
     }
-    abandon(api, replica).await;
+    abandon(&api.cluster, replica).await;
 }
 
 /// True if all of the backup came.
 async fn receive(api: &Arc<Api>, replica: &Arc<LocalStream>, client: &ReplyTo) -> bool {
-    let env = api.env();
+    let env = &api.cluster.env;
     let (account, stream) = replica.key();
     let mut transfer = Transfer::new(env.now_ns(), client.client.clone());
     advisory::restore_begun(replica, &transfer);
@@ -80,7 +80,7 @@ async fn receive(api: &Arc<Api>, replica: &Arc<LocalStream>, client: &ReplyTo) -
             .publish(&account, &[Outgoing::new(subject, payload)]);
     };
     answer(client.subject.clone().into(), response.clone());
-    crate::api::audit::tell_late(api.env(), client, &response);
+    crate::api::audit::tell_late(&api.cluster.env, client, &response);
     let mut session = Session::new(api, replica);
     let outcome = loop {
         let Ok(Some(chunk)) = tokio::time::timeout(SILENCE_MAX, waiting.recv()).await else {
@@ -105,14 +105,14 @@ async fn receive(api: &Arc<Api>, replica: &Arc<LocalStream>, client: &ReplyTo) -
     let create_response = Verb::StreamCreate.response_name();
     match outcome {
         Ok(reply) => {
-            advisory::stream_action(api.env(), &account, &stream, ActionKind::Create);
+            advisory::stream_action(&api.cluster.env, &account, &stream, ActionKind::Create);
             advisory::restore_complete(replica, &transfer);
             if env.is_clustered() {
                 // A server that stands alone tells nothing of them.
                 advisory::consumers_created(replica);
             }
             let info = CreateResponse {
-                info: stream_info(api, replica),
+                info: stream_info(&api.cluster, replica),
                 did_create: false,
             };
             answer(reply, api::respond(create_response, &info));
@@ -209,7 +209,7 @@ impl<'a> Session<'a> {
         Session {
             replica,
             reader: BackupReader::new(ENTRY_BYTES_MAX),
-            reads_legacy: api.env().level.get() >= Level::V2,
+            reads_legacy: api.cluster.env.level.get() >= Level::V2,
             restoring: Restoring::new(replica.config(), limits),
             messages: Vec::new(),
             message_bytes: 0,

@@ -87,7 +87,7 @@ pub async fn send(
     advisory::snapshot_begun(&replica, &contents.state, &transfer);
     let deliver = Bytes::from(request.deliver_subject.clone());
     let mut pages = Pages::new(replica.clone(), contents);
-    let outcome = stream_out(cluster.env(), &replica, &request, &mut pages).await;
+    let outcome = stream_out(&cluster.env, &replica, &request, &mut pages).await;
     let headers = match &outcome {
         Ok(()) => Builder::with_status(204, ""),
         Err(failure) => {

@@ -3,7 +3,7 @@
 use jetstream::command::{Action, DeadLetterBatch};
 use jetstream::{Answer, ApiError};
 
-use crate::cluster::Cluster;
+use crate::cluster::Registry;
 use crate::level::Level;
 use crate::peer::DeadLetterReceipt;
 use crate::peer::rpc::StoreDeadLetters;
@@ -11,10 +11,10 @@ use crate::replica::Replica;
 
 /// `None` if this server does not lead the target, or does not learn the outcome.
 pub(crate) async fn store(
-    cluster: &Cluster,
+    registry: &Registry,
     request: StoreDeadLetters,
 ) -> Option<DeadLetterReceipt> {
-    let replica = cluster.replica(&request.account, &request.target)?;
+    let replica = registry.get(&request.account, &request.target)?;
     if replica.leadership().is_none() || replica.env.level.get() < Level::V2 {
         return None;
     }

@@ -14,8 +14,8 @@ pub(super) async fn run(api: Arc<Api>) {
     let mut settled_at = None;
     loop {
         tokio::time::sleep(LOOK).await;
-        let applied = Some(api.meta().applied_index());
-        if !api.meta().is_leader() {
+        let applied = Some(api.cluster.meta.applied_index());
+        if !api.cluster.meta.is_leader() {
             settled_at = None;
         } else if settled_at != applied && settle(&api).await {
             settled_at = applied;
@@ -25,14 +25,14 @@ pub(super) async fn run(api: Arc<Api>) {
 
 fn find(api: &Api) -> BTreeMap<StreamKey, Conflict> {
     let here = api.federation.name();
-    api.meta().read(|meta| rules::conflicts(meta, &here))
+    api.cluster.meta.read(|meta| rules::conflicts(meta, &here))
 }
 
 /// Returns whether nothing is left to do.
 async fn settle(api: &Api) -> bool {
     // A stale entry suspends nothing.
     let rivals = find(api).into_iter().filter(|(key, _)| {
-        let stream = api.assignment(key);
+        let stream = api.cluster.meta.assignment(key);
         stream.is_some_and(|stream| stream.suspension().is_none())
     });
     let mut confirmed = BTreeSet::new();
@@ -45,7 +45,7 @@ async fn settle(api: &Api) -> bool {
         }
     }
     let conflicts = find(api);
-    let affected: Vec<Assignment> = api.meta().read(|meta| {
+    let affected: Vec<Assignment> = api.cluster.meta.read(|meta| {
         let suspended = meta.streams().iter();
         let suspended =
             suspended.filter(|one| matches!(one.ownership, Some(Ownership::Conflict { .. })));

@@ -27,12 +27,12 @@ pub(super) async fn run(api: Arc<Api>) {
             Some(step) = steps.next() => drop(running.remove(&step)),
             () = tokio::time::sleep(LOOK) => {}
         }
-        if !api.meta().is_leader() {
+        if !api.cluster.meta.is_leader() {
             continue;
         }
-        let applied = Some(api.meta().applied_index());
+        let applied = Some(api.cluster.meta.applied_index());
         if std::mem::replace(&mut seen_at, applied) != applied {
-            leaving = api.meta().read(|meta| {
+            leaving = api.cluster.meta.read(|meta| {
                 let streams = meta.streams().iter();
                 let streams = streams.filter(|stream| stream.departure().is_some());
                 streams.cloned().collect()
@@ -65,7 +65,7 @@ async fn advance(api: &Api, stream: &Assignment) {
         Phase::Copying => {
             // The client may know the move as accepted. A claim that timed out, or a target that has just started and
             // has not heard the other clusters, is no reason to give it up.
-            if let Some(Err(error)) = departures::prepare(api, stream, departure).await
+            if let Some(Err(error)) = departures::prepare(&api.federation, stream, departure).await
                 && error.err_code != ApiError::CLUSTER_NOT_AVAIL.err_code
             {
                 departures::abandon(api, stream, &error.description).await;
@@ -101,7 +101,7 @@ async fn remove(api: &Api, stream: &Assignment) -> bool {
     let (account, name) = stream.key();
     let is_same = |now: &Assignment| now.group == stream.group && now.ownership == stream.ownership;
     let is_proposed = {
-        let mut plan = api.meta().plan();
+        let mut plan = api.cluster.meta.plan();
         let command = MetaCommand::RemoveStream {
             account: account.clone(),
             name: name.clone(),
@@ -117,7 +117,7 @@ async fn remove(api: &Api, stream: &Assignment) -> bool {
 
 /// On the source: records what the stream's leader reports. Only a move that is still copying can end either way.
 pub(super) async fn conclude(api: &Api, key: &StreamKey, id: u64, failure: Option<String>) -> bool {
-    let Some(stream) = api.assignment(key) else {
+    let Some(stream) = api.cluster.meta.assignment(key) else {
         return false;
     };
     let departure = stream.departure();
@@ -147,7 +147,7 @@ pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> O
         created_ns,
     } = arrival;
     let name = config.name.clone();
-    let planned = api.meta().plan().stream(&account, &name);
+    let planned = api.cluster.meta.plan().stream(&account, &name);
     match planned {
         Some(stream) if is_copy(&stream, id) => return Some(Ok(())),
         // Activated since this was sent.
@@ -167,7 +167,7 @@ pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> O
     if let Some(reason) = config.unsupported() {
         return Some(Err(ApiError::stream_update(reason)));
     }
-    if config.num_replicas > 1 && !api.env().is_clustered() {
+    if config.num_replicas > 1 && !api.cluster.env.is_clustered() {
         return Some(Err(ApiError::STREAM_REPLICAS_NOT_SUPPORTED));
     }
     let claim = Claim {
@@ -182,9 +182,9 @@ pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> O
         Err(Refusal::Deposed) => return None,
         Err(refusal) => return Some(Err(federated::unavailable(refusal))),
     };
-    let mut plan = api.meta().plan();
+    let mut plan = api.cluster.meta.plan();
     if plan.stream(&account, &name).is_none() {
-        let stream = match assignment::assign(api, &account, config) {
+        let stream = match assignment::assign(&api.cluster, &account, config) {
             Ok(stream) => Box::new(Assignment {
                 created_ns,
                 is_restored: true,
@@ -203,7 +203,7 @@ pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> O
 
 /// On the target: lets the copy serve. False if there is none.
 pub(super) async fn activate(api: &Api, key: &StreamKey, id: u64, created_ns: i64) -> Option<bool> {
-    match api.assignment(key) {
+    match api.cluster.meta.assignment(key) {
         Some(stream) if is_copy(&stream, id) => {
             (departures::set_ownership(api, &stream, None).await).then_some(true)
         }
@@ -213,7 +213,7 @@ pub(super) async fn activate(api: &Api, key: &StreamKey, id: u64, created_ns: i6
 
 /// On the target: deletes the copy. True once there is none.
 pub(super) async fn abort(api: &Api, key: &StreamKey, id: u64) -> bool {
-    let planned = api.meta().plan().stream(&key.0, &key.1);
+    let planned = api.cluster.meta.plan().stream(&key.0, &key.1);
     match planned.filter(|stream| is_copy(stream, id)) {
         Some(stream) => remove(api, &stream).await,
         None => true,

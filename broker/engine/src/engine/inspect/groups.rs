@@ -31,11 +31,11 @@ impl Engine {
             return Vec::new();
         }
         let meta = self.meta().group().map(|group| RaftGroup {
-            account: self.system_account().to_owned(),
+            account: self.cluster.env.system_account().to_owned(),
             name: META.to_owned(),
             group,
         });
-        let replicas = self.replicas().into_iter();
+        let replicas = self.cluster.registry.all().into_iter();
         let of_streams = replicas.filter_map(|replica| {
             let group = replica
                 .group()
@@ -57,7 +57,7 @@ impl Engine {
             name: "JetStream API queue".to_owned(),
             pending: self.waiting_requests(),
         }];
-        for replica in self.replicas() {
+        for replica in self.cluster.registry.all() {
             let Some(leadership) = replica.leadership() else {
                 continue;
             };

@@ -11,9 +11,11 @@ use tokio::time::{Instant, sleep};
 use super::RETRY;
 use super::wire::{Part, Progress, Reply, WINDOW, encode_action};
 use crate::api::Api;
+use crate::federation::Federation;
 use crate::federation::wire::{Conclude, transfer_subject};
 use crate::leader::LocalStream;
 use crate::meta::Departure;
+use std::sync::Arc;
 
 /// How long the target may take to apply a part, and those before it.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,7 +54,9 @@ pub(super) async fn catch_up(api: &Api, replica: &LocalStream, departure: &Depar
         match attempt.await {
             Ok(()) => return,
             Err(Failure::Interrupted) => sleep(RETRY).await,
-            Err(Failure::Fatal(reason)) => conclude(api, replica, departure, Some(reason)).await,
+            Err(Failure::Fatal(reason)) => {
+                conclude(&api.federation, replica, departure, Some(reason)).await
+            }
         }
     }
 }
@@ -68,7 +72,7 @@ pub(super) async fn cut_over(api: &Api, replica: &LocalStream, departure: &Depar
             Err(Failure::Interrupted) => break Some("the target did not complete the copy".into()),
         }
     };
-    conclude(api, replica, departure, failure).await;
+    conclude(&api.federation, replica, departure, failure).await;
 }
 
 async fn complete(api: &Api, replica: &LocalStream, departure: &Departure) -> Result<(), Failure> {
@@ -97,14 +101,19 @@ async fn complete(api: &Api, replica: &LocalStream, departure: &Departure) -> Re
 }
 
 /// Tells the meta leader until the change of ownership ends this task.
-async fn conclude(api: &Api, replica: &LocalStream, to: &Departure, failure: Option<String>) {
+async fn conclude(
+    federation: &Arc<Federation>,
+    replica: &LocalStream,
+    to: &Departure,
+    failure: Option<String>,
+) {
     loop {
         let call = Conclude {
             key: replica.key(),
             id: to.id,
             failure: failure.clone(),
         };
-        (api.federation.call(&api.federation.name(), call)).await;
+        (federation.call(&federation.name(), call)).await;
         sleep(RETRY).await;
     }
 }
@@ -133,7 +142,7 @@ impl<'a> Session<'a> {
             api,
             replica,
             subject: transfer_subject(departure.id),
-            id: api.env().random.draw(),
+            id: api.cluster.env.random.draw(),
             number: 0,
             timeout: OPEN_TIMEOUT,
             unconfirmed: VecDeque::new(),

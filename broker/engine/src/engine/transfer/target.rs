@@ -23,7 +23,7 @@ pub(super) async fn run(api: &Api, replica: &LocalStream, id: u64) {
         tokio::time::sleep(super::RETRY).await;
     }
     let (sender, mut letters) = mpsc::channel(2 * WINDOW);
-    let (env, mailbox) = (api.env(), Arc::new(Mailbox(sender)));
+    let (env, mailbox) = (&api.cluster.env, Arc::new(Mailbox(sender)));
     let subject = transfer_subject(id);
     let _listening = Listening::open(&env.bus, env.system_account(), &subject, mailbox.clone());
     let mut expected = None;

@@ -1,0 +1,83 @@
+//! Read access to the engine for the server, monitoring and the simulation.
+
+use std::sync::Arc;
+
+use consensus::{Group, NodeId};
+use tokio::sync::watch;
+
+use super::Engine;
+use crate::cluster::meta_group::MetaGroup;
+use crate::cluster::offline::OfflineReplica;
+use crate::cluster::quorum::QuorumReport;
+use crate::cluster::reliance::Reliance;
+use crate::env::Env;
+use crate::leader::LocalStream;
+use crate::peer::Lineage;
+
+impl Engine {
+    pub fn env(&self) -> &Arc<Env> {
+        &self.cluster.env
+    }
+
+    pub fn meta(&self) -> &Arc<MetaGroup> {
+        &self.cluster.meta
+    }
+
+    /// Waits until JetStream can be used on this server.
+    pub async fn ready(&self) {
+        self.cluster.ready().await;
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.cluster.is_ready()
+    }
+
+    pub fn lineage(&self) -> watch::Receiver<Lineage> {
+        self.cluster.lineage()
+    }
+
+    /// `None` on a standalone server.
+    pub fn cluster_name(&self) -> Option<String> {
+        self.cluster.cluster_name()
+    }
+
+    pub fn server_name(&self, node: NodeId) -> String {
+        self.cluster.server_name(node)
+    }
+
+    pub fn meta_leader(&self) -> Option<NodeId> {
+        self.cluster.meta_leader()
+    }
+
+    /// Whether a group has a reachable leader that can commit.
+    pub fn has_leader(&self, group: &Group) -> bool {
+        self.cluster.has_leader(group)
+    }
+
+    pub fn is_evacuating(&self) -> bool {
+        self.cluster.is_evacuating()
+    }
+
+    /// The open replicas, ordered by account and name.
+    pub fn replicas(&self) -> Vec<Arc<LocalStream>> {
+        self.cluster.registry.all()
+    }
+
+    pub fn replica(&self, account: &str, stream: &str) -> Option<Arc<LocalStream>> {
+        self.cluster.registry.get(account, stream)
+    }
+
+    pub fn offline_replicas(&self) -> Vec<OfflineReplica> {
+        self.cluster.registry.offline.list()
+    }
+
+    /// Whether the server of this name, or this one, can be stopped; `None` if there is no such server.
+    pub async fn reliance(&self, server: Option<&str>) -> Option<Reliance> {
+        self.cluster.reliance(server).await
+    }
+
+    /// Lists up to `listed` streams of each kind.
+    pub fn quorum_report(&self, listed: usize) -> QuorumReport {
+        self.cluster.quorum_report(listed)
+    }
+}

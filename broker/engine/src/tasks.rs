@@ -1,0 +1,32 @@
+//! The tasks that end when JetStream stops.
+
+use consensus::BoxFuture;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+/// `None` once JetStream has stopped.
+pub struct Tasks(Mutex<Option<JoinSet<()>>>);
+
+impl Default for Tasks {
+    fn default() -> Self {
+        Tasks(Mutex::new(Some(JoinSet::new())))
+    }
+}
+
+impl Tasks {
+    /// Drops the task if JetStream has stopped: one that is being aborted may still spawn others.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // Boxed, so that the runtime's generic task code is compiled only once.
+        let task: BoxFuture<'static, ()> = Box::pin(task);
+        if let Some(tasks) = &mut *self.0.lock() {
+            // Frees the finished ones.
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn(task);
+        }
+    }
+
+    /// Refuses new tasks, and returns those that are running.
+    pub fn close(&self) -> JoinSet<()> {
+        self.0.lock().take().unwrap_or_default()
+    }
+}
