@@ -17,7 +17,6 @@ mod leaders;
 mod messages;
 mod moves;
 mod offline;
-mod rescue;
 mod servers;
 mod streams;
 
@@ -41,6 +40,7 @@ use crate::federation::Federation;
 use crate::leader::ConsumerLock;
 use crate::leader::LocalStream;
 use crate::meta::ReplyTo;
+use crate::recovery::streams::Losses;
 use crate::replica::Undecided;
 use crate::router::{Admission, Job, RequestQueue, Router, lookup};
 use tokio::sync::Semaphore;
@@ -57,6 +57,7 @@ pub struct Api {
     pub accounts: Arc<Accounts>,
     pub router: Arc<Router>,
     pub(crate) federation: Arc<Federation>,
+    pub(crate) losses: Arc<Losses>,
     /// Permits to send a backup.
     backups: Arc<Semaphore>,
     /// See [`offline::MAX_WAITING`].
@@ -70,6 +71,7 @@ impl Api {
             federation: Federation::new(cluster.clone()),
             cluster,
             accounts: Arc::default(),
+            losses: Arc::default(),
             backups: Arc::new(Semaphore::new(backup::AT_ONCE)),
             refusals: Arc::new(Semaphore::new(offline::MAX_WAITING)),
         })
@@ -212,7 +214,7 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     }
     let outcome = if is_rescue(&api.cluster.env, &job, &request) {
         // Whoever asks this has a cluster that can do nothing else.
-        rescue::rescue(&api.cluster, &job).await
+        servers::rescue(&api.cluster, &job).await
     } else if api.cluster.is_unavailable() {
         Outcome::Refused(ApiError::CLUSTER_NOT_AVAIL)
     } else if !api.cluster.is_ready() {
@@ -370,7 +372,7 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         MetaClusterRemove => federated::remove_cluster(api, job).await,
         ServerRemove => servers::remove(&api.cluster, job).await,
         ServerEvacuate => servers::evacuate(&api.cluster, job),
-        ServerFence => servers::fence(&api.cluster, job),
+        ServerFence => servers::fence(&api.cluster, &api.losses, job),
         AccountPurge => servers::purge_account(&api.cluster.meta, request),
         AccountStreamMove => moves::move_stream(api, job, request),
         AccountStreamCancelMove => moves::cancel_move(api, request.rest, request).await,

@@ -8,15 +8,13 @@ pub(crate) mod dead_letters;
 mod desired;
 pub(crate) mod info;
 mod leaderless;
-pub(crate) mod lost_quorum;
 pub(crate) mod membership;
 pub(crate) mod meta_group;
 pub(crate) mod meta_plan;
 pub(crate) mod offline;
 pub(crate) mod placement;
-pub(crate) mod quorum;
+pub(crate) mod read_index;
 mod registry;
-pub(crate) mod reliance;
 pub(crate) mod succession;
 
 use std::collections::BTreeSet;
@@ -55,8 +53,7 @@ pub struct Cluster {
     pub(crate) formation: Mutex<Option<mpsc::Sender<Event>>>,
     /// Which cluster the store belongs to.
     pub(crate) lineage: watch::Sender<Lineage>,
-    /// On the meta leader: the streams without a quorum that cannot continue yet.
-    pub(crate) losses: Mutex<Vec<lost_quorum::Loss>>,
+
     pub(crate) tasks: Tasks,
 }
 
@@ -73,7 +70,7 @@ impl Cluster {
             leaderless: leaderless::Leaderless::default(),
             formation: Mutex::default(),
             lineage: watch::Sender::default(),
-            losses: Mutex::default(),
+
             tasks: Tasks::default(),
         })
     }

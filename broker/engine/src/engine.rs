@@ -1,32 +1,25 @@
 //! Assembles the layers, and runs the controllers that keep this server in line with the cluster's metadata.
 
 mod accounts;
-mod alone;
 mod archiving;
 mod balance;
-mod catching_up;
 mod changes;
 mod checkpoints;
 mod clocks;
-mod company;
 mod copied;
 mod dead_letters;
 mod federation;
 mod formation;
 mod housekeeping;
-mod identity;
 mod inspect;
 mod leaving;
-mod leftovers;
-mod mending;
 mod mqtt_store;
 mod peer_service;
-mod recovery;
 mod relocation;
 mod repacking;
+mod replica_checks;
 mod running;
 mod stalls;
-mod stream_recovery;
 mod supervisor;
 
 mod takeover;
@@ -36,11 +29,11 @@ mod uplinks;
 mod usage;
 mod view;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use consensus::formation::Identity;
+use consensus::formation::{ClusterId, Identity};
 use consensus::{NodeId, Role};
 use parking_lot::RwLock;
 use storage::fs::FileSystem;
@@ -53,10 +46,10 @@ use crate::cluster::meta_group::{Change, MetaGroup};
 use crate::env::{Env, Offer};
 use crate::meta::{META_GROUP, ServerFacts};
 use crate::peer::Lineage;
+use crate::recovery::{self, forced, standalone};
 use crate::router::waiting_pulls;
 
 pub use formation::Founding;
-pub use identity::load_identity;
 pub use inspect::{ConsumerNumbers, Queue, RaftGroup};
 pub use leaving::Remains;
 pub use running::Running;
@@ -79,8 +72,7 @@ pub struct Engine {
     uplinks: Arc<uplinks::Uplinks>,
     /// This server's placement tags, which a reload may change.
     tags: Arc<RwLock<Vec<String>>>,
-    /// Whether the meta group's replica was corrupt and is rejoining.
-    rejoins: Arc<AtomicBool>,
+
     /// Streams were updated or removed.
     streams_changed: Arc<Notify>,
 }
@@ -106,7 +98,7 @@ impl Engine {
             api,
             tags,
             uplinks: Arc::default(),
-            rejoins: Arc::default(),
+
             streams_changed: Arc::default(),
         };
         Ok((engine, Start { changes }))
@@ -115,7 +107,7 @@ impl Engine {
     /// Starts JetStream on a server that stands alone, with everything it stored.
     pub async fn start_alone(&self, start: Start) -> Result<(), consensus::OpenError> {
         api::serve_requests(&self.api);
-        alone::leave_others(&self.cluster.env, META_GROUP, self.cluster.meta.clone()).await?;
+        standalone::convert_group(&self.cluster.env, META_GROUP, self.cluster.meta.clone()).await?;
         let group = self
             .cluster
             .env
@@ -126,14 +118,14 @@ impl Engine {
         self.run_meta(start.changes).await;
         self.cluster
             .tasks
-            .spawn(alone::forget_others(self.cluster.clone()));
+            .spawn(standalone::remove_other_servers(self.cluster.clone()));
         Ok(())
     }
 
     /// Starts JetStream on a server of a cluster. It is ready once the cluster is formed.
     pub fn start_clustered(&self, start: Start, founding: Founding, identity: Identity) {
         api::serve_requests(&self.api);
-        alone::revoke(self.env());
+        standalone::revoke_permit(self.env());
         self.cluster.lineage.send_replace(Lineage::of(&identity));
         *self.cluster.formation.lock() = Some(founding.events.clone());
         self.cluster.tasks.spawn(formation::run(
@@ -142,6 +134,22 @@ impl Engine {
             identity,
             start.changes,
         ));
+    }
+
+    /// Makes this store the only member of the new cluster `id`, which fences the former one and those in `fenced`.
+    /// Follow it with [`Engine::finish_recovery`].
+    pub fn begin_recovery(
+        &self,
+        identity: &mut Identity,
+        id: ClusterId,
+        fenced: BTreeSet<ClusterId>,
+    ) -> Result<(), forced::Failure> {
+        forced::begin(self.env(), self.meta(), identity, id, fenced)
+    }
+
+    /// Does nothing unless a recovery has begun. Call it before the engine is started.
+    pub async fn finish_recovery(&self, identity: &mut Identity) -> Result<(), forced::Failure> {
+        forced::finish(self.env(), self.meta(), identity).await
     }
 
     /// Changes the tags of this server while it runs. The cluster hears of it within a moment, and
@@ -227,7 +235,7 @@ impl Engine {
         self.cluster
             .tasks
             .spawn(relocation::run(self.cluster.clone(), self.uplinks.clone()));
-        self.cluster.tasks.spawn(mending::run(self.clone()));
+        self.cluster.tasks.spawn(replica_checks::run(self.clone()));
         self.cluster
             .tasks
             .spawn(repacking::run(self.cluster.clone()));
@@ -235,9 +243,10 @@ impl Engine {
             self.cluster
                 .tasks
                 .spawn(waiting_pulls::run(self.cluster.clone()));
-            self.cluster
-                .tasks
-                .spawn(stream_recovery::run(self.cluster.clone()));
+            self.cluster.tasks.spawn(recovery::streams::run(
+                self.cluster.clone(),
+                self.api.losses.clone(),
+            ));
         }
         self.cluster
             .tasks
@@ -268,9 +277,5 @@ impl Engine {
             max_memory_bytes: offer.max_memory_bytes,
             start: options.start_id,
         }
-    }
-
-    fn rejoins(&self) -> bool {
-        self.rejoins.load(Ordering::Relaxed)
     }
 }

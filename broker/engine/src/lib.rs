@@ -4,10 +4,11 @@
 //! 2. `replica`: one stream's state, log, checkpoints and snapshots;
 //! 3. `leader`: proposes what clients publish and delivers to consumers;
 //! 4. `cluster`: the meta group, placement, accounts, and the replicas of this server;
-//! 5. `federation`: the other clusters of a super-cluster;
-//! 6. `router`: leader lookup, buffering, forwarding and retry;
-//! 7. `api`: the handlers of requests;
-//! 8. [`Engine`]: assembles them and runs the background controllers.
+//! 5. `recovery` and `health`: lost or corrupt stores, and the reports for monitoring;
+//! 6. `federation`: the other clusters of a super-cluster;
+//! 7. `router`: leader lookup, buffering, forwarding and retry;
+//! 8. `api`: the handlers of requests;
+//! 9. [`Engine`]: assembles them and runs the background controllers.
 //!
 //! The crate knows neither sockets nor the hub: the server gives it a [`bus::Bus`], a clock, a file
 //! system and a way to ask its peers, and so does the simulation.
@@ -25,11 +26,14 @@ mod engine;
 pub mod env;
 mod federation;
 mod format;
+mod health;
+mod identity;
 mod leader;
 pub mod level;
 pub mod meta;
 pub mod peer;
 pub mod random;
+mod recovery;
 mod replica;
 mod router;
 mod tasks;
@@ -39,14 +43,14 @@ pub mod testing;
 pub use cluster::info::MetaCluster;
 pub use cluster::meta_group::MetaGroup;
 pub use cluster::offline::OfflineReplica;
-pub use cluster::quorum::QuorumReport;
-pub use cluster::reliance::{Blocker, Reliance};
 pub use encrypt::encrypt_files;
 pub use engine::{
     ConsumerNumbers, Engine, Founding, Queue, RaftGroup, Remains, Running, Start, check_store,
-    load_identity,
 };
 pub use federation::Membership;
+pub use health::quorum::QuorumReport;
+pub use health::stop_safety::{Blocker, StopSafety};
+pub use identity::load_identity;
 pub use leader::LocalStream;
 pub use meta::allowance::Allowance;
 pub use replica::Replica;

@@ -217,12 +217,12 @@ fn health(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRe
 async fn safety(sources: &Sources, query: &Query) -> Response<Body> {
     let server = query.text("server");
     let options = SafezOptions { server };
-    let Some(reliance) = safez::safez(sources, &options).await else {
+    let Some(safety) = safez::safez(sources, &options).await else {
         let text = format!("server {:?} not found in the cluster\n", options.server);
         return answer(StatusCode::NOT_FOUND, TEXT, text.into_bytes());
     };
-    let mut response = json(&reliance);
-    if !reliance.safe {
+    let mut response = json(&safety);
+    if !safety.safe {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     }
     response

@@ -4,13 +4,13 @@
 //! may be away. The status is 200 if it can be stopped, 503 if not, 404 if there is no such server;
 //! the body is the same JSON in both of the first cases. In the system account it is
 //! `$SYS.REQ.SERVER.<id>.SAFEZ`, or `PING` instead of the id, with the optional body
-//! `{"server":"NAME"}`. The fields are those of [`engine::Reliance`].
+//! `{"server":"NAME"}`. The fields are those of [`engine::StopSafety`].
 //!
 //! Who rolls a cluster waits for `safe` before a server is stopped, and after it started again for
 //! `current` before the next one. Who takes a server away for good has it evacuated first and waits
 //! for `replicas` and `leaders` to be 0.
 
-use engine::Reliance;
+use engine::StopSafety;
 use serde::Deserialize;
 
 use crate::Sources;
@@ -24,14 +24,14 @@ pub struct SafezOptions {
 }
 
 /// What relies on the server; `None` if the cluster has no such server.
-pub async fn safez(sources: &Sources, options: &SafezOptions) -> Option<Reliance> {
+pub async fn safez(sources: &Sources, options: &SafezOptions) -> Option<StopSafety> {
     let own = &sources.hub.options().server.server_name;
     let named = Some(options.server.as_str()).filter(|name| !name.is_empty());
     match sources.engine() {
-        Some(engine) => engine.reliance(named).await,
+        Some(engine) => engine.stop_safety(named).await,
         // Without JetStream there is nothing that could rely on it.
         None => named
             .is_none_or(|name| name == own)
-            .then(|| Reliance::nothing(own.clone())),
+            .then(|| StopSafety::unconstrained(own.clone())),
     }
 }

@@ -3,7 +3,8 @@
 use consensus::{ChangeError, NodeId};
 use jetstream::ApiError;
 use jetstream::api::{
-    ApiRequest, EvacuateRequest, FenceRequest, Initiated, PeerRequest, SUCCESS, Verb,
+    ApiRequest, EvacuateRequest, FenceRequest, Initiated, PeerRequest, RescueResponse, SUCCESS,
+    Verb,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +15,8 @@ use crate::cluster::candidates::Candidates;
 use crate::cluster::meta_group::MetaGroup;
 use crate::level::Level;
 use crate::meta::MetaCommand;
+use crate::recovery::rescue;
+use crate::recovery::streams::Losses;
 
 /// Takes a server that is gone for good out of the cluster.
 pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
@@ -52,13 +55,31 @@ pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     }
 }
 
+/// Every server answers `META.RESCUE`.
+pub async fn rescue(cluster: &Cluster, job: &Job) -> Outcome {
+    let Some(group) = cluster.meta.group() else {
+        return Outcome::Silent;
+    };
+    let error = match job.read(jetstream::json::parse) {
+        _ if jetstream::json::says_nothing(&job.payload) => ApiError::BAD_REQUEST,
+        Ok(request) => rescue::handle(cluster, &group, request).await,
+        Err(error) => error,
+    };
+    let response = RescueResponse {
+        error,
+        server: cluster.env.options.server_name.clone(),
+        server_id: cluster.env.options.server_id.clone(),
+    };
+    Outcome::respond(Verb::MetaRescue, &response)
+}
+
 /// Gives up stores that streams without a quorum are waiting for. Those streams then continue without them.
-pub fn fence(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+pub fn fence(cluster: &Arc<Cluster>, losses: &Losses, job: &Job) -> Outcome {
     if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let fenced = job.read(jetstream::json::parse).and_then(|body| {
-        let nodes = lost_stores(cluster, &body)?;
+        let nodes = lost_stores(cluster, losses, &body)?;
         let proposed = cluster.meta.propose(&MetaCommand::FenceStores { nodes });
         proposed.map_err(|_| ApiError::CLUSTER_NOT_AVAIL)?;
         tracing::warn!(peer_ids = body.peer_ids.join(","), "fencing lost stores");
@@ -70,7 +91,11 @@ pub fn fence(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     }
 }
 
-fn lost_stores(cluster: &Cluster, body: &FenceRequest) -> Result<BTreeSet<NodeId>, ApiError> {
+fn lost_stores(
+    cluster: &Cluster,
+    losses: &Losses,
+    body: &FenceRequest,
+) -> Result<BTreeSet<NodeId>, ApiError> {
     let refusal = |reason: &str| {
         ApiError::cluster_no_peers(format_args!(
             "{reason}; send the peer_ids of lost_quorum on the meta leader's /quorumz"
@@ -80,7 +105,7 @@ fn lost_stores(cluster: &Cluster, body: &FenceRequest) -> Result<BTreeSet<NodeId
         return Err(ApiError::cluster_no_peers("fencing needs feature level 2"));
     }
     let fenced = cluster.meta.read(|meta| meta.fenced_stores().clone());
-    let losses = cluster.losses.lock().clone();
+    let losses = losses.lock().clone();
     let lost = losses.iter().flat_map(|loss| &loss.stream.gone);
     let lost: BTreeSet<NodeId> = lost.chain(&fenced).copied().collect();
     let named = body.peer_ids.iter().map(|id| {

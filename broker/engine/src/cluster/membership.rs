@@ -1,18 +1,13 @@
 //! Servers that leave the cluster.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
+use consensus::NodeId;
 use consensus::formation::Event;
-use consensus::{MachineError, NodeId};
-use storage::fs::write_file_atomic;
 
 use super::candidates::Candidates;
 use crate::cluster::Cluster;
-use crate::env::Env;
 use crate::meta::{Assignment, MetaCommand};
-
-const STANDALONE_PERMIT: &str = "others-are-lost";
 
 pub(crate) fn tell(cluster: &Arc<Cluster>, event: Event) {
     if let Some(formation) = &*cluster.formation.lock() {
@@ -84,16 +79,4 @@ pub fn replace_everywhere(cluster: &Arc<Cluster>, old: NodeId, new: Option<NodeI
         };
         plan.propose(&command).ok();
     }
-}
-
-/// Writes down that a person says that the other servers are lost for good.
-pub(crate) async fn permit_standalone(env: &Arc<Env>) -> Result<(), MachineError> {
-    let files = env.clone();
-    let write =
-        move || write_file_atomic(&*files.fs, &permit_file(&files), b"").map_err(MachineError::new);
-    env.consensus.blocking(write).await
-}
-
-pub(crate) fn permit_file(env: &Env) -> PathBuf {
-    env.options.store_dir.join(STANDALONE_PERMIT)
 }

@@ -48,6 +48,8 @@ pub struct MetaGroup {
     held: RwLock<Held>,
     /// A command could not be read, so that nothing after it is applied.
     has_failed: AtomicBool,
+    /// This replica was corrupt, and has been released from the group to join it again.
+    pub(crate) is_rejoining: AtomicBool,
     /// Locked before `held`.
     underway: Mutex<Underway>,
     /// Commands that were proposed and will never be applied.
@@ -88,6 +90,7 @@ impl MetaGroup {
             stored_level: Mutex::new(held.state.level()),
             held: RwLock::new(held),
             has_failed: AtomicBool::new(false),
+            is_rejoining: AtomicBool::new(false),
             underway: Mutex::default(),
             refused: Mutex::default(),
             seal: Mutex::new(seal),

@@ -10,14 +10,13 @@ use jetstream::api::{SUCCESS, refuse, respond};
 use jetstream::command::Action;
 use jetstream::config::{Retention, StreamConfig};
 
-use super::catching_up::CatchingUp;
-use super::{Engine, alone, company, copied, supervisor};
+use super::{Engine, copied, supervisor};
 use crate::api::Api;
 use crate::api::{self, answer};
 use crate::cluster::Cluster;
 use crate::cluster::meta_group::Change;
 use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::offline::Reason;
+use crate::cluster::read_index::CatchingUp;
 use crate::cluster::succession;
 use crate::env::Env;
 use crate::leader::LocalStream;
@@ -402,13 +401,6 @@ impl Opening {
     }
 }
 
-/// Has the group of a stream, which is not open, be of the kind that this server keeps now: its own, or one that it has in common
-/// with others.
-pub(super) async fn suit(env: &Arc<Env>, assignment: &Assignment) -> Result<(), Reason> {
-    alone::keep_stream(env, assignment).await?;
-    company::bring_stream(env, assignment).await
-}
-
 async fn open(engine: &Engine, assignment: Assignment, opening: Opening, reply: Option<ReplyTo>) {
     let key = assignment.key();
     if engine.cluster.registry.get(&key.0, &key.1).is_some()
@@ -419,7 +411,9 @@ async fn open(engine: &Engine, assignment: Assignment, opening: Opening, reply: 
     let group_id = assignment.group_id();
     let start = opening.start(&assignment);
     let volatile = is_volatile(&engine.cluster.env, &assignment);
-    if let Err(reason) = suit(&engine.cluster.env, &assignment).await {
+    if let Err(reason) =
+        crate::recovery::replica::convert_group(&engine.cluster.env, &assignment).await
+    {
         return engine
             .cluster
             .registry

@@ -10,13 +10,13 @@ use consensus::{GroupId, MachineError};
 use futures::StreamExt;
 use tokio::time::Instant;
 
-use super::mending::stopped;
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
 use crate::env::Env;
 use crate::leader::LocalStream;
 use crate::level::Level;
 use crate::meta::META_GROUP;
+use crate::recovery::replica::stopped;
 use quiet::Quiet;
 
 const TICK: Duration = Duration::from_millis(250);

@@ -15,9 +15,9 @@ use jetstream::copier::Setup;
 
 use tokio::sync::Notify;
 
-use super::catching_up::CatchingUp;
 use crate::api::Api;
 use crate::cluster::Cluster;
+use crate::cluster::read_index::CatchingUp;
 use crate::federation::Federation;
 use crate::federation::wire::Refresh;
 use crate::leader::LocalStream;

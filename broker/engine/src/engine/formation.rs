@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::formation::{
@@ -10,12 +11,14 @@ use consensus::formation::{
 use consensus::{ChangeError, NodeId, Start as GroupStart};
 use tokio::sync::mpsc;
 
-use super::{Engine, company, identity::store_identity, mending};
+use super::Engine;
 use crate::cluster::Cluster;
 use crate::cluster::membership::{replace_everywhere, tell};
 use crate::cluster::meta_group::Change;
+use crate::identity::store_identity;
 use crate::meta::MetaCommand;
 use crate::peer::{Lineage, rpc};
+use crate::recovery::{self, migration};
 
 /// Time between two looks at what is missing.
 const TICK: Duration = Duration::from_millis(250);
@@ -86,7 +89,7 @@ pub(super) async fn run(
         waiting: mut events,
         ..
     } = founding;
-    let identity = company::bring_streams(&engine.cluster, settings.cluster, identity).await;
+    let identity = migration::migrate_store(&engine.cluster, settings.cluster, identity).await;
     announce(&engine.cluster, &identity);
     let mut formation = Formation::new(settings, identity);
     if is_join_only {
@@ -238,8 +241,7 @@ impl Driver {
                 true => GroupStart::Founding(membership.founders),
                 false => GroupStart::Join,
             };
-            let meta = engine.meta().clone();
-            mending::open_meta(&engine, &meta, start).await;
+            recovery::replica::open_meta(&engine.cluster, start).await;
             engine.run_meta(changes).await;
         });
     }
@@ -257,7 +259,10 @@ impl Driver {
         // A replica that joins anew has to be let in like a new server. It may not know any members
         // yet; one that was removed from them for good does.
         let joins_anew = members.voters.is_empty() || members.learners.contains(&here);
-        if joins_anew || !members.voters.contains(&here) && self.engine.rejoins() {
+        if joins_anew
+            || !members.voters.contains(&here)
+                && self.engine.meta().is_rejoining.load(Ordering::Relaxed)
+        {
             self.handle(Event::JoinsAnew);
         }
         let roster: Roster = self.engine.meta().read(|meta| {

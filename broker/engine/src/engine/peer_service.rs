@@ -3,9 +3,12 @@
 use bytes::Bytes;
 use consensus::{GroupId, NodeId};
 
-use super::{Engine, catching_up, dead_letters, formation, mending, stream_recovery, upgrade};
+use super::{Engine, dead_letters, formation, upgrade};
 use crate::api;
+use crate::cluster::read_index;
+use crate::health::stop_safety;
 use crate::peer::{Request, Rpc, UnsupportedRpc};
+use crate::recovery;
 use crate::replica::repair;
 use crate::router::{publishes, pulls, waiting_pulls};
 
@@ -32,8 +35,8 @@ impl Engine {
             Request::IsUnreachable(rpc) => rpc.reply(!cluster.is_online(rpc.node)),
             Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
             Request::Time(rpc) => rpc.reply(env.clock.credible_ns()),
-            Request::MetaReadIndex(rpc) => rpc.reply(catching_up::read_index(&cluster.meta)),
-            Request::ReportGroups(rpc) => rpc.reply(cluster.report_groups(rpc.node)),
+            Request::MetaReadIndex(rpc) => rpc.reply(read_index::read_index(&cluster.meta)),
+            Request::ReportGroups(rpc) => rpc.reply(stop_safety::report_groups(cluster, rpc.node)),
 
             Request::StreamInfos(rpc) => {
                 rpc.reply(api::local_stream_infos(cluster, &rpc.account, &rpc.names))
@@ -97,17 +100,19 @@ impl Engine {
             }
 
             Request::ReleaseReplica(rpc) => {
-                rpc.reply(mending::release(cluster, GroupId(rpc.group), from).await)
+                rpc.reply(recovery::replica::release(cluster, GroupId(rpc.group), from).await)
             }
             Request::FetchMessage(rpc) => rpc.reply(match local(rpc.group) {
                 Some(local) => repair::copy(&local, rpc.seq).await,
                 None => None,
             }),
-            Request::LogEnds(rpc) => {
-                rpc.reply(stream_recovery::log_ends(cluster, &rpc.groups, &rpc.fenced))
-            }
+            Request::LogEnds(rpc) => rpc.reply(recovery::streams::log_ends(
+                cluster,
+                &rpc.groups,
+                &rpc.fenced,
+            )),
             Request::ForceSingleVoter(rpc) => {
-                stream_recovery::continue_alone(&cluster.registry, rpc.groups.clone());
+                recovery::streams::force_single_voter(&cluster.registry, rpc.groups.clone());
                 rpc.reply(())
             }
         })

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use jetstream::command::{Action, Restore};
 
-use super::catching_up::CatchingUp;
 use crate::api::Api;
 use crate::cluster::Cluster;
+use crate::cluster::read_index::CatchingUp;
 use crate::leader::LocalStream;
 use crate::meta::{Departure, Ownership, Phase};
 

@@ -8,9 +8,9 @@ use tokio::sync::watch;
 use super::Engine;
 use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::offline::OfflineReplica;
-use crate::cluster::quorum::QuorumReport;
-use crate::cluster::reliance::Reliance;
 use crate::env::Env;
+use crate::health::quorum::{self, QuorumReport};
+use crate::health::stop_safety::{self, StopSafety};
 use crate::leader::LocalStream;
 use crate::peer::Lineage;
 
@@ -72,12 +72,12 @@ impl Engine {
     }
 
     /// Whether the server of this name, or this one, can be stopped; `None` if there is no such server.
-    pub async fn reliance(&self, server: Option<&str>) -> Option<Reliance> {
-        self.cluster.reliance(server).await
+    pub async fn stop_safety(&self, server: Option<&str>) -> Option<StopSafety> {
+        stop_safety::check(&self.cluster, server).await
     }
 
     /// Lists up to `listed` streams of each kind.
     pub fn quorum_report(&self, listed: usize) -> QuorumReport {
-        self.cluster.quorum_report(listed)
+        quorum::report(&self.cluster, &self.api.losses, listed)
     }
 }

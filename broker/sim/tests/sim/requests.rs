@@ -349,7 +349,7 @@ fn a_server_that_was_removed_and_still_runs_is_not_taken_in_again() {
         let [removed, other, ..] = &engines[..] else {
             panic!("there are three");
         };
-        let name = removed.reliance(None).await.expect("its own").server;
+        let name = removed.stop_safety(None).await.expect("its own").server;
         // The leader hands over before it can go.
         let mut answer = Value::Null;
         for _ in 0..TRIES {
@@ -362,7 +362,7 @@ fn a_server_that_was_removed_and_still_runs_is_not_taken_in_again() {
         // It has something new to say of itself, again and again.
         removed.set_tags(vec!["new".to_owned()]);
         tokio::time::sleep(PATIENCE).await;
-        assert!(other.reliance(Some(&name)).await.is_none());
+        assert!(other.stop_safety(Some(&name)).await.is_none());
     });
 }
 

@@ -23,13 +23,13 @@ const META_NAME: &str = "_meta_";
 
 /// What relies on one server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Reliance {
+pub struct StopSafety {
     pub server: String,
     /// Its node id, as replicas are listed with.
     pub peer: String,
     /// The server can be stopped: every replicated stream it holds, and the meta group, has a
     /// quorum of current replicas without it. Streams of one or two replicas do not count, see
-    /// [`Reliance::unreplicated`] and [`Reliance::paired`].
+    /// [`StopSafety::unreplicated`] and [`StopSafety::paired`].
     pub safe: bool,
     /// It has everything that the leaders of its groups have: after a start, it has caught up.
     pub current: bool,
@@ -65,89 +65,87 @@ pub struct Blocker {
     pub reason: String,
 }
 
-impl Cluster {
-    /// What relies on the server of this name, or on this one; `None` if the cluster has no such
-    /// server.
-    pub async fn reliance(&self, server: Option<&str>) -> Option<Reliance> {
-        let here = self.env.node();
-        let node = match server {
-            Some(name) if name != self.env.options.server_name => {
-                self.meta.read(|meta| meta.server_named(name))?
-            }
-            _ => here,
-        };
-        let expected = self.meta.read(|meta| expected(meta, node));
-        if !self.env.is_clustered() {
-            let replicas = expected.len() - 1;
-            return Some(Reliance {
-                peer: node.to_string(),
-                replicas,
-                leaders: replicas,
-                unreplicated: replicas,
-                full: self.is_full(),
-                ..Reliance::nothing(self.server_name(node))
-            });
+/// What relies on the server of this name, or on this one; `None` if the cluster has no such
+/// server.
+pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety> {
+    let here = cluster.env.node();
+    let node = match server {
+        Some(name) if name != cluster.env.options.server_name => {
+            cluster.meta.read(|meta| meta.server_named(name))?
         }
-        let reports = self.gather_reports(node).await;
-        let mut reliance = judge(&expected, node, &reports);
-        reliance.server = self.server_name(node);
-        reliance.online = self.is_online(node);
-        reliance.evacuating = self.meta.read(|meta| meta.is_evacuating(node));
-        if !self.is_ready() {
-            let reason = "JetStream is not ready on the queried server".to_owned();
-            reliance.block("", META_NAME, reason);
-        }
-        Some(reliance)
-    }
-
-    async fn gather_reports(&self, node: NodeId) -> BTreeMap<NodeId, GroupReports> {
-        let here = self.env.node();
-        let peers = &*self.env.peers;
-        let others: Vec<NodeId> = self.meta.read(|meta| {
-            let servers = meta.servers().keys().copied();
-            servers.filter(|server| *server != here).collect()
+        _ => here,
+    };
+    let expected = cluster.meta.read(|meta| expected(meta, node));
+    if !cluster.env.is_clustered() {
+        let replicas = expected.len() - 1;
+        return Some(StopSafety {
+            peer: node.to_string(),
+            replicas,
+            leaders: replicas,
+            unreplicated: replicas,
+            full: cluster.is_full(),
+            ..StopSafety::unconstrained(cluster.server_name(node))
         });
-        let request = rpc::ReportGroups { node };
-        let mut calls = JoinSet::new();
-        for server in others.into_iter().filter(|other| peers.is_online(*other)) {
-            let call = rpc::call(peers, server, &request, GATHER_TIMEOUT);
-            calls.spawn(async move { (server, call.await) });
-        }
-        let mut reports = BTreeMap::from([(here, self.report_groups(node))]);
-        while let Some(answered) = calls.join_next().await {
-            if let Ok((server, Some(report))) = answered {
-                reports.insert(server, report);
-            }
-        }
-        reports
     }
+    let reports = gather_reports(cluster, node).await;
+    let mut safety = judge(&expected, node, &reports);
+    safety.server = cluster.server_name(node);
+    safety.online = cluster.is_online(node);
+    safety.evacuating = cluster.meta.read(|meta| meta.is_evacuating(node));
+    if !cluster.is_ready() {
+        let reason = "JetStream is not ready on the queried server".to_owned();
+        safety.block("", META_NAME, reason);
+    }
+    Some(safety)
+}
 
-    /// What this server knows about the groups that `node` takes part in.
-    pub(crate) fn report_groups(&self, node: NodeId) -> GroupReports {
-        let mut reports = GroupReports {
-            is_full: self.is_full(),
-            ..GroupReports::default()
-        };
-        if let Some(group) = self.meta.group() {
-            reports.add(META_GROUP.0, &group, node);
-        }
-        let offline = self.registry.offline.list();
-        reports
-            .broken
-            .extend(offline.iter().map(|replica| replica.group));
-        for replica in self.registry.all() {
-            let id = replica.assignment.read().group;
-            if let Some(reason) = replica.failure() {
-                reports.broken.push(id);
-                if replica.is_leader() {
-                    reports.relying.push((id, reason));
-                }
-            } else if let Some(group) = replica.group() {
-                reports.add(id, group, node);
-            }
-        }
-        reports
+async fn gather_reports(cluster: &Cluster, node: NodeId) -> BTreeMap<NodeId, GroupReports> {
+    let here = cluster.env.node();
+    let peers = &*cluster.env.peers;
+    let others: Vec<NodeId> = cluster.meta.read(|meta| {
+        let servers = meta.servers().keys().copied();
+        servers.filter(|server| *server != here).collect()
+    });
+    let request = rpc::ReportGroups { node };
+    let mut calls = JoinSet::new();
+    for server in others.into_iter().filter(|other| peers.is_online(*other)) {
+        let call = rpc::call(peers, server, &request, GATHER_TIMEOUT);
+        calls.spawn(async move { (server, call.await) });
     }
+    let mut reports = BTreeMap::from([(here, report_groups(cluster, node))]);
+    while let Some(answered) = calls.join_next().await {
+        if let Ok((server, Some(report))) = answered {
+            reports.insert(server, report);
+        }
+    }
+    reports
+}
+
+/// What this server knows about the groups that `node` takes part in.
+pub(crate) fn report_groups(cluster: &Cluster, node: NodeId) -> GroupReports {
+    let mut reports = GroupReports {
+        is_full: cluster.is_full(),
+        ..GroupReports::default()
+    };
+    if let Some(group) = cluster.meta.group() {
+        reports.add(META_GROUP.0, &group, node);
+    }
+    let offline = cluster.registry.offline.list();
+    reports
+        .broken
+        .extend(offline.iter().map(|replica| replica.group));
+    for replica in cluster.registry.all() {
+        let id = replica.assignment.read().group;
+        if let Some(reason) = replica.failure() {
+            reports.broken.push(id);
+            if replica.is_leader() {
+                reports.relying.push((id, reason));
+            }
+        } else if let Some(group) = replica.group() {
+            reports.add(id, group, node);
+        }
+    }
+    reports
 }
 
 impl GroupReports {
@@ -221,7 +219,7 @@ fn judge(
     expected: &[Expected],
     node: NodeId,
     reports: &BTreeMap<NodeId, GroupReports>,
-) -> Reliance {
+) -> StopSafety {
     let all = reports.values();
     let holding: BTreeSet<u64> = all
         .clone()
@@ -236,42 +234,42 @@ fn judge(
     let others = reports.iter().filter(|(server, _)| **server != node);
     let broken: BTreeSet<u64> = others.flat_map(|(_, r)| r.broken.iter().copied()).collect();
     let own = reports.get(&node);
-    let mut reliance = Reliance {
+    let mut safety = StopSafety {
         peer: node.to_string(),
         replicas: expected.len() - 1,
         leaders: own.map_or(0, |report| report.leads),
         full: own.is_some_and(|report| report.is_full),
-        ..Reliance::nothing(String::new())
+        ..StopSafety::unconstrained(String::new())
     };
     for group in expected {
         let is_paired = paired.contains(&group.group);
         let is_known =
             is_paired || holding.contains(&group.group) || relying.contains_key(&group.group);
         if !group.is_leaving && (!is_known || behind.contains(&group.group)) {
-            reliance.behind += 1;
-            reliance.current = false;
+            safety.behind += 1;
+            safety.current = false;
         }
         let (account, stream) = (group.account.as_str(), group.stream.as_str());
         if !group.is_replicated {
-            reliance.unreplicated += usize::from(group.group != META_GROUP.0);
+            safety.unreplicated += usize::from(group.group != META_GROUP.0);
         } else if let Some(reason) = relying.get(&group.group) {
-            reliance.block(account, stream, (*reason).to_owned());
+            safety.block(account, stream, (*reason).to_owned());
         } else if broken.contains(&group.group) {
             let reason = "another replica stopped after an error".to_owned();
-            reliance.block(account, stream, reason);
+            safety.block(account, stream, reason);
         } else if is_paired {
-            reliance.paired += 1;
+            safety.paired += 1;
         } else if !is_known && !group.is_leaving {
-            reliance.block(account, stream, "Raft group has no leader".to_owned());
+            safety.block(account, stream, "Raft group has no leader".to_owned());
         }
     }
-    reliance
+    safety
 }
 
-impl Reliance {
+impl StopSafety {
     /// Of a server without JetStream, or before anything is known.
-    pub fn nothing(server: String) -> Reliance {
-        Reliance {
+    pub fn unconstrained(server: String) -> StopSafety {
+        StopSafety {
             server,
             peer: String::new(),
             safe: true,
@@ -336,11 +334,11 @@ mod tests {
             is_full: true,
             ..GroupReports::default()
         };
-        let reliance = judge(&expected, NodeId(2), &reports(&[(1, one), (2, two)]));
-        assert!(reliance.safe && reliance.current, "{reliance:?}");
-        let counts = (reliance.replicas, reliance.leaders, reliance.unreplicated);
+        let safety = judge(&expected, NodeId(2), &reports(&[(1, one), (2, two)]));
+        assert!(safety.safe && safety.current, "{safety:?}");
+        let counts = (safety.replicas, safety.leaders, safety.unreplicated);
         assert_eq!(counts, (2, 1, 1));
-        assert!(reliance.full, "it said so itself");
+        assert!(safety.full, "it said so itself");
     }
 
     #[test]
@@ -351,11 +349,11 @@ mod tests {
             relying: vec![(16, "too few".into())],
             ..GroupReports::default()
         };
-        let reliance = judge(&expected, NodeId(2), &reports(&[(1, one)]));
-        let reasons: Vec<_> = reliance.blockers.iter().map(|b| &b.reason[..]).collect();
+        let safety = judge(&expected, NodeId(2), &reports(&[(1, one)]));
+        let reasons: Vec<_> = safety.blockers.iter().map(|b| &b.reason[..]).collect();
         assert_eq!(reasons, ["too few", "Raft group has no leader"]);
-        assert!(!reliance.safe && !reliance.current);
-        assert_eq!((reliance.blocked, reliance.behind), (2, 1));
+        assert!(!safety.safe && !safety.current);
+        assert_eq!((safety.blocked, safety.behind), (2, 1));
     }
 
     #[test]
@@ -370,9 +368,9 @@ mod tests {
             broken: vec![16],
             ..GroupReports::default()
         };
-        let reliance = judge(&expected, NodeId(2), &reports(&[(1, leader.clone())]));
-        assert!(reliance.safe && reliance.current, "{reliance:?}");
-        assert_eq!((reliance.paired, reliance.blocked), (1, 0));
+        let safety = judge(&expected, NodeId(2), &reports(&[(1, leader.clone())]));
+        assert!(safety.safe && safety.current, "{safety:?}");
+        assert_eq!((safety.paired, safety.blocked), (1, 0));
         let all = reports(&[(1, leader), (3, broken)]);
         assert!(!judge(&expected, NodeId(2), &all).safe);
 
@@ -416,7 +414,7 @@ mod tests {
             behind: vec![16],
             ..GroupReports::default()
         };
-        let reliance = judge(&expected, NodeId(2), &reports(&[(1, leader)]));
-        assert!(reliance.safe && !reliance.current);
+        let safety = judge(&expected, NodeId(2), &reports(&[(1, leader)]));
+        assert!(safety.safe && !safety.current);
     }
 }

@@ -1,41 +1,52 @@
-//! A server of a cluster that goes on without it, because the others are lost for good.
+//! Continues a former cluster member as a standalone server, after the other members are permanently lost.
 //!
-//! Lost servers look like ones that cannot be reached, and those may be the majority that goes on. So a person has to say it,
-//! twice: with the call `META.RESCUE`, and by starting the server without a cluster. It then has all streams of which it
-//! has a replica, for itself. It never becomes a member again, and no lost server that comes back meets it: there are not
-//! two clusters of one name.
+//! Lost servers cannot be told from unreachable ones, which may still be a working majority. So an administrator
+//! confirms it twice: with `META.RESCUE`, and by starting the server without a cluster. The server keeps every stream
+//! that it has a replica of, and never rejoins its former cluster.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{GroupId, Machine, NodeId, OpenError, StorageError};
+use consensus::{GroupId, Machine, MachineError, NodeId, OpenError, StorageError};
+use storage::fs::write_file_atomic;
 
 use crate::cluster::Cluster;
-use crate::cluster::membership::permit_file;
 use crate::cluster::offline::Reason;
 use crate::env::Env;
 use crate::meta::{Assignment, MetaCommand};
 use crate::replica::{Replica, is_volatile};
 
-/// Streams that are made this server's own at a time.
+/// Streams that are reassigned at a time, and the pause between two batches.
 const BATCH: usize = 64;
-/// How long they may take until it is looked at what is left.
-const LOOK: Duration = Duration::from_millis(100);
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
+const PERMIT_FILE: &str = "others-are-lost";
 
-/// Whoever starts the server in its cluster again has other plans.
-pub(super) fn revoke(env: &Env) {
+/// Records the administrator's confirmation that the other members are lost.
+pub(super) async fn permit(env: &Arc<Env>) -> Result<(), MachineError> {
+    let files = env.clone();
+    let write =
+        move || write_file_atomic(&*files.fs, &permit_file(&files), b"").map_err(MachineError::new);
+    env.consensus.blocking(write).await
+}
+
+fn permit_file(env: &Env) -> PathBuf {
+    env.options.store_dir.join(PERMIT_FILE)
+}
+
+/// A start as a cluster member withdraws the confirmation.
+pub(crate) fn revoke_permit(env: &Env) {
     let is_permitted = env.fs.exists(&permit_file(env)).unwrap_or(false);
     if is_permitted && let Err(error) = env.fs.remove_file(&permit_file(env)) {
         tracing::warn!(%error, "cannot revoke the forced recovery permit; this server can still be started standalone");
     }
 }
 
-/// On a server that stands alone: makes a group its own that it had in common with others. The machine has to be opened
-/// anew after that.
+/// Converts a replicated group to a local one. The machine must be reopened afterwards.
 ///
 /// # Errors
-/// Also if nobody said that the others are lost.
-pub(super) async fn leave_others(
+/// Also if there is no [`permit`].
+pub(crate) async fn convert_group(
     env: &Env,
     group: GroupId,
     machine: Arc<dyn Machine>,
@@ -55,26 +66,26 @@ pub(super) async fn leave_others(
     env.consensus.leave_others(group, machine).await
 }
 
-/// The same for the group of a stream, which is not open.
-pub(super) async fn keep_stream(env: &Arc<Env>, assignment: &Assignment) -> Result<(), Reason> {
+/// Converts the group of a closed stream replica, if this server is standalone now.
+pub(crate) async fn convert_stream(env: &Arc<Env>, assignment: &Assignment) -> Result<(), Reason> {
     let group = assignment.group_id();
     if env.is_clustered() || is_volatile(env, assignment) || !env.consensus.is_replica(group) {
         return Ok(());
     }
     let replica = Replica::open(env.clone(), assignment.clone())?;
-    let left = leave_others(env, group, replica).await;
+    let left = convert_group(env, group, replica).await;
     left.map_err(|error| Reason::from(error.to_string()))
 }
 
-/// Has the state of the cluster say what is true now: there are no other servers, and this one has the only replicas.
-/// Streams that only others had stay known, to be deleted by who knows that they are lost.
-pub(super) async fn forget_others(cluster: Arc<Cluster>) {
+/// Removes the other servers from the meta state, and assigns each stream that is here to this server alone. Streams
+/// that only others had stay listed until an administrator deletes them.
+pub(crate) async fn remove_other_servers(cluster: Arc<Cluster>) {
     let here = cluster.env.node();
     let gone: Vec<NodeId> = cluster
         .meta
         .read(|meta| meta.servers().keys().copied().collect());
     for node in gone {
-        // Who is listed does no harm to a server that asks nobody.
+        // A failure is harmless: a standalone server contacts none of them.
         let command = MetaCommand::RemoveServer { node };
         cluster.meta.propose(&command).ok();
     }
@@ -91,17 +102,17 @@ pub(super) async fn forget_others(cluster: Arc<Cluster>) {
             return;
         }
         for stream in shared {
-            for command in keep_alone(stream, here) {
-                // What is not taken now is in the next batch.
+            for command in assign_to_survivor(stream, here) {
+                // The next batch repeats a proposal that fails.
                 cluster.meta.propose(&command).ok();
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(BATCH_INTERVAL).await;
     }
 }
 
-/// What makes a server the only one that holds a stream.
-fn keep_alone(stream: Assignment, here: NodeId) -> [MetaCommand; 2] {
+/// The commands that make `here` the only holder of a stream.
+fn assign_to_survivor(stream: Assignment, here: NodeId) -> [MetaCommand; 2] {
     let finish = MetaCommand::FinishMove {
         account: stream.account.clone(),
         name: stream.config.name.clone(),
@@ -146,7 +157,7 @@ mod tests {
             stream: moved,
             reply,
         });
-        for command in keep_alone(stream(&meta), NodeId(1)) {
+        for command in assign_to_survivor(stream(&meta), NodeId(1)) {
             meta.apply(command);
         }
         let kept = stream(&meta);

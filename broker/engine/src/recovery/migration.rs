@@ -1,33 +1,32 @@
-//! A server that stood alone, and is started as one of a cluster.
+//! Migrates a standalone store to a cluster.
 //!
-//! Its streams come along: at first it is a cluster of its own, which fresh servers join like any other. Without streams there
-//! is nothing to bring, and it forms a cluster as if it were fresh itself. Two servers that both have some are two clusters,
-//! and refuse each other.
+//! A store with streams becomes a cluster of one, which empty servers then join. A store without streams bootstraps
+//! like an empty one. Two stores with streams are two clusters, and refuse each other.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::formation::{ClusterId, Identity, Membership};
 
-use super::identity::store_identity;
 use crate::cluster::Cluster;
 use crate::cluster::offline::Reason;
 use crate::env::Env;
+use crate::identity::store_identity;
 use crate::meta::{Assignment, META_GROUP};
 use crate::peer::Lineage;
 use crate::replica::{Replica, is_volatile};
 
-/// Until the next try, when the disk refused what has to be written.
+/// Pause after a failed write.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Who this server is in its cluster, given what it stored alone. `id` is that of a cluster that it brings.
-pub(super) async fn bring_streams(
+/// Migrates the store if it is a standalone one, and returns the server's identity. `id` names the cluster that results.
+pub(crate) async fn migrate_store(
     cluster: &Arc<Cluster>,
     id: ClusterId,
     identity: Identity,
 ) -> Identity {
     loop {
-        match try_bring(cluster, id, identity.clone()).await {
+        match try_migrate(cluster, id, identity.clone()).await {
             Ok(identity) => return identity,
             Err(error) => tracing::error!(
                 error,
@@ -38,7 +37,7 @@ pub(super) async fn bring_streams(
     }
 }
 
-async fn try_bring(
+async fn try_migrate(
     cluster: &Arc<Cluster>,
     id: ClusterId,
     mut identity: Identity,
@@ -47,13 +46,13 @@ async fn try_bring(
     if !env.consensus.is_local(META_GROUP) {
         return Ok(identity);
     }
-    let alone = env.consensus.local(META_GROUP, meta.clone()).await;
-    let alone = alone.map_err(|error| error.to_string())?;
-    let kept = alone.checkpoint().await;
-    alone.shutdown().await;
+    let local = env.consensus.local(META_GROUP, meta.clone()).await;
+    let local = local.map_err(|error| error.to_string())?;
+    let kept = local.checkpoint().await;
+    local.shutdown().await;
     kept.map_err(|error| error.to_string())?;
     let streams = meta.read(|meta| meta.streams().iter().count());
-    // One that was a member once must not meet its former cluster as somebody new.
+    // A former member must not appear to its old cluster as a new server.
     if streams == 0 && identity.cluster.is_none() {
         meta.forget().map_err(|error| error.to_string())?;
         let removed = env.consensus.remove(META_GROUP);
@@ -79,8 +78,8 @@ async fn try_bring(
     Ok(identity)
 }
 
-/// The same for the group of a stream, which is not open.
-pub(super) async fn bring_stream(env: &Arc<Env>, assignment: &Assignment) -> Result<(), Reason> {
+/// Converts the local group of a closed stream replica to a replicated one, if this server is clustered now.
+pub(crate) async fn convert_stream(env: &Arc<Env>, assignment: &Assignment) -> Result<(), Reason> {
     let group = assignment.group_id();
     if !env.is_clustered() || is_volatile(env, assignment) || !env.consensus.is_local(group) {
         return Ok(());

@@ -1,6 +1,6 @@
-//! Recovers streams whose quorum is lost for good, by the rules of [`crate::cluster::lost_quorum`].
+//! Recovers streams whose quorum is lost for good, by the rules of [`super::lost_quorum`].
 //!
-//! The meta leader compares the remaining replicas and has the newest one continue alone. It keeps no progress: a round
+//! The meta leader compares the remaining replicas and has the newest one continue as the only voter. It keeps no progress: a round
 //! that is interrupted is repeated, also by the next leader.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,9 +10,9 @@ use std::time::Duration;
 use consensus::NodeId;
 use futures::future::join_all;
 
+use super::lost_quorum::{Affected, Loss};
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
-use crate::cluster::lost_quorum::{Affected, Loss};
 use crate::cluster::meta_group::MetaGroup;
 use crate::meta::MetaCommand;
 use crate::peer::{LogEnd, rpc};
@@ -23,9 +23,11 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const GROUPS_PER_RPC: usize = 1000;
 const CONTINUING: &str = "its quorum is permanently lost; reopening it as the only replica";
 
+/// On the meta leader: the streams without a quorum that cannot continue yet.
+pub(crate) type Losses = parking_lot::Mutex<Vec<Loss>>;
 type VoterSets = Vec<BTreeSet<NodeId>>;
 
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(crate) async fn run(cluster: Arc<Cluster>, losses: Arc<Losses>) {
     loop {
         tokio::time::sleep(ROUND_INTERVAL).await;
         let waiting = match cluster.meta.is_leader() {
@@ -34,7 +36,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         };
         let count = |losses: &[Loss]| losses.iter().filter(|it| it.silent.is_empty()).count();
         let streams = count(&waiting);
-        let before = std::mem::replace(&mut *cluster.losses.lock(), waiting);
+        let before = std::mem::replace(&mut *losses.lock(), waiting);
         if streams > count(&before) {
             tracing::error!(
                 streams,
@@ -132,7 +134,7 @@ async fn ask(
 
 async fn tell(cluster: &Cluster, node: NodeId, groups: Vec<(u64, VoterSets)>) {
     if node == cluster.env.node() {
-        return continue_alone(&cluster.registry, groups);
+        return force_single_voter(&cluster.registry, groups);
     }
     for groups in groups.chunks(GROUPS_PER_RPC) {
         let groups = groups.to_vec();
@@ -161,7 +163,7 @@ fn remove(meta: &MetaGroup, stream: Affected) {
 }
 
 /// Answers [`rpc::LogEnds`]. A fenced store could otherwise still extend one of the logs that are compared.
-pub(super) fn log_ends(
+pub(crate) fn log_ends(
     cluster: &Cluster,
     groups: &[u64],
     fenced: &BTreeSet<NodeId>,
@@ -185,8 +187,8 @@ pub(super) fn log_ends(
     groups.iter().filter_map(end_of).collect()
 }
 
-/// Has [`super::mending`] open these replicas again, each as its group's only voter.
-pub(super) fn continue_alone(registry: &Registry, groups: Vec<(u64, VoterSets)>) {
+/// Takes these replicas out of service, to be reopened each as its group's only voter.
+pub(crate) fn force_single_voter(registry: &Registry, groups: Vec<(u64, VoterSets)>) {
     for (group, voter_sets) in groups {
         if let Some(replica) = registry.of_group(group)
             && !registry.offline.is_known(&replica.key())

@@ -1,40 +1,17 @@
-//! The call for servers that have lost most of the others for good. Every server answers it.
+//! `META.RESCUE`: a minority never continues as the cluster, but a survivor may continue [standalone].
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use consensus::{Group, NodeId};
 use jetstream::ApiError;
-use jetstream::api::{RescueRequest, RescueResponse, Verb};
+use jetstream::api::RescueRequest;
 
-use super::{Job, Outcome};
+use super::standalone;
 use crate::cluster::Cluster;
-use crate::cluster::membership::permit_standalone;
 
-/// Tells why this server does not go on in its cluster without a majority, and lets it go on alone.
-pub async fn rescue(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
-    let Some(group) = cluster.meta.group() else {
-        return Outcome::Silent;
-    };
-    let options = &cluster.env.options;
-    let response = RescueResponse {
-        error: refusal(cluster, job, &group).await,
-        server: options.server_name.clone(),
-        server_id: options.server_id.clone(),
-    };
-    Outcome::respond(Verb::MetaRescue, &response)
-}
-
-async fn refusal(cluster: &Arc<Cluster>, job: &Job, group: &Group) -> ApiError {
-    if jetstream::json::says_nothing(&job.payload) {
-        return ApiError::BAD_REQUEST;
-    }
-    let request: RescueRequest = match job.read(jetstream::json::parse) {
-        Ok(request) => request,
-        Err(error) => return error,
-    };
+/// Always an error. If the quorum is lost, it permits a standalone start, and the error explains the steps.
+pub(crate) async fn handle(cluster: &Cluster, group: &Group, request: RescueRequest) -> ApiError {
     let voters = group.members().voters;
-    // Who is left alone goes on knowing who led last.
     let has_leader = cluster.meta_leader().is_some();
     if let Some(reason) = reason(&request, &voters, has_leader, cluster.env.node()) {
         return ApiError::cluster_rescue(reason);
@@ -46,13 +23,13 @@ async fn refusal(cluster: &Arc<Cluster>, job: &Job, group: &Group) -> ApiError {
             "a quorum is connected and will elect a leader without a rescue",
         );
     }
-    match permit_standalone(&cluster.env).await {
+    match standalone::permit(&cluster.env).await {
         Ok(()) => ApiError::cluster_rescue(advice(voters.len(), &missing)),
         Err(error) => ApiError::cluster_rescue(error),
     }
 }
 
-/// Why nats-server would refuse, too.
+/// The refusals that nats-server has too.
 fn reason(
     request: &RescueRequest,
     voters: &BTreeSet<NodeId>,
@@ -70,8 +47,7 @@ fn reason(
     }
 }
 
-/// What a person can do. A minority does not go on as the cluster: nothing keeps the lost servers from coming back and
-/// going on without it, and clients would find two clusters of one name.
+/// The recovery steps. The missing servers could return and form a quorum, so this server must leave the cluster.
 fn advice(members: usize, missing: &[String]) -> String {
     let (present, needed) = (members - missing.len(), quorum(members));
     format!(

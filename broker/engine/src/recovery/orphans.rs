@@ -1,5 +1,4 @@
-//! Deletes what a crash left of streams that were removed, or moved to other servers: the command that said so was
-//! applied, and is not told again.
+//! Deletes the files and logs that a crash left of removed replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::replica::{Replica, groups_with_files};
 
 /// To be called once everything is applied that was committed when the server started.
-pub(super) async fn delete(cluster: &Arc<Cluster>) {
+pub(crate) async fn delete(cluster: &Arc<Cluster>) {
     let env = &cluster.env;
     let logs = env.wal.groups().into_iter().map(|group| group.0);
     let stored: BTreeSet<u64> = logs.chain(groups_with_files(env)).collect();

@@ -14,13 +14,13 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How far the meta state has to get, once that is known.
 #[derive(Debug, Default)]
-pub(super) struct CatchingUp {
+pub(crate) struct CatchingUp {
     target: Option<u64>,
 }
 
 impl CatchingUp {
     /// Whether everything is applied here that was committed when the leader was first reached.
-    pub(super) async fn is_done(&mut self, cluster: &Arc<Cluster>) -> bool {
+    pub(crate) async fn is_done(&mut self, cluster: &Arc<Cluster>) -> bool {
         if self.target.is_none() {
             self.target = ask(cluster).await;
         }
@@ -41,7 +41,7 @@ async fn ask(cluster: &Arc<Cluster>) -> Option<u64> {
 }
 
 /// On the meta leader: the end of its log; `None` if it may have been replaced already.
-pub(super) fn read_index(meta: &MetaGroup) -> Option<u64> {
+pub(crate) fn read_index(meta: &MetaGroup) -> Option<u64> {
     let group = meta.group()?;
     let is_sure = meta.is_leader() && group.hears_majority()?;
     is_sure.then(|| group.applied_index() + group.commit_lag())

@@ -1,0 +1,182 @@
+//! This server's own view of the meta group, and what a forced recovery from its store would keep. It asks no
+//! other server, so it works without a quorum.
+
+use std::collections::BTreeSet;
+
+use consensus::NodeId;
+use consensus::formation::ClusterId;
+use jetstream::timestamp::Timestamp;
+use serde::Serialize;
+
+use crate::cluster::Cluster;
+use crate::cluster::candidates::wanted_replicas;
+use crate::meta::Assignment;
+use crate::recovery::streams::Losses;
+
+/// Streams that are listed of each kind; the rest is only counted.
+const LISTED_MAX: usize = 10_000;
+
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct QuorumReport {
+    pub server: String,
+    /// The store's node ID. Empty while JetStream is off.
+    pub peer: String,
+    /// Empty until the server has joined a cluster.
+    pub cluster_id: String,
+    /// The clusters that forced recoveries replaced with this one.
+    pub fenced: Vec<String>,
+    /// The peer IDs of former members that streams have continued without.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fenced_stores: Vec<String>,
+    /// This server leads the meta group and hears a majority.
+    pub leads: bool,
+    /// The index of the last entry in its meta log.
+    pub meta_index: u64,
+    /// The voters of the meta group.
+    pub members: Vec<Member>,
+    /// Streams that have fewer replicas than they ask for, or are still adding some.
+    pub under_replicated: usize,
+    /// Streams of which this server has a replica, and streams of which it has none.
+    pub held_count: usize,
+    pub missing_count: usize,
+    /// The lists are given only on request.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub held: Vec<StreamReport>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<StreamReport>,
+    /// Only the meta leader knows this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_quorum: Option<LostQuorum>,
+}
+
+/// The streams that have permanently lost their quorum, and what fencing their lost stores would do.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct LostQuorum {
+    pub peer_ids: BTreeSet<String>,
+    /// Streams that continue from their newest remaining replica, and streams that have none and are removed.
+    pub kept_count: usize,
+    pub removed_count: usize,
+    /// Streams that are in neither group until these servers have answered.
+    pub undecided_count: usize,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub waiting_for: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<StreamReport>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removed: Vec<StreamReport>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct Member {
+    pub name: String,
+    pub peer: String,
+    pub online: bool,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct StreamReport {
+    pub account: String,
+    pub name: String,
+    /// The last message that this server has applied. Its log may hold more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_seq: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_ts: Option<Timestamp>,
+}
+
+/// Lists up to `listed` streams of each kind.
+pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport {
+    let lineage = cluster.lineage.borrow().clone();
+    let group = cluster.meta.group();
+    let voters = group.iter().flat_map(|group| group.members().voters);
+    let members = voters.map(|node| Member {
+        name: cluster.server_name(node),
+        peer: node.to_string(),
+        online: cluster.is_online(node),
+    });
+    let mut report = QuorumReport {
+        server: cluster.env.options.server_name.clone(),
+        peer: cluster.env.node().to_string(),
+        cluster_id: lineage.cluster.map(|id| id.to_string()).unwrap_or_default(),
+        fenced: lineage.fenced.iter().map(ClusterId::to_string).collect(),
+        fenced_stores: lineage
+            .fenced_stores
+            .iter()
+            .map(NodeId::to_string)
+            .collect(),
+        leads: group.as_ref().and_then(|group| group.hears_majority()) == Some(true),
+        meta_index: group.as_ref().map_or(0, |group| {
+            group.progress().last_index.max(group.applied_index())
+        }),
+        members: members.collect(),
+        lost_quorum: lost_quorum(cluster, losses, listed.min(LISTED_MAX)),
+        ..QuorumReport::default()
+    };
+    let streams: Vec<_> = cluster.meta.read(|meta| {
+        let brief = |stream: &Assignment| {
+            let is_member = |node: &&NodeId| meta.servers().contains_key(node);
+            let is_short =
+                stream.replicas.iter().filter(is_member).count() < wanted_replicas(&stream.config);
+            (
+                stream.key(),
+                stream.group,
+                is_short || stream.moving.is_some(),
+            )
+        };
+        meta.streams().iter().map(brief).collect()
+    });
+    for ((account, name), id, is_short) in streams {
+        report.under_replicated += usize::from(is_short);
+        // A replica that was being added may have received nothing.
+        let replica = cluster.registry.of_group(id).filter(|replica| {
+            let group = replica.group();
+            group.is_none_or(|group| !group.members().voters.is_empty())
+        });
+        let (count, list) = match replica {
+            Some(_) => (&mut report.held_count, &mut report.held),
+            None => (&mut report.missing_count, &mut report.missing),
+        };
+        *count += 1;
+        if list.len() < listed.min(LISTED_MAX) {
+            let state = replica.map(|replica| replica.read(|machine| machine.store().state()));
+            list.push(StreamReport {
+                account,
+                name,
+                last_seq: state.as_ref().map(|state| state.last_seq),
+                last_ts: state.map(|state| Timestamp(state.last_time_ns)),
+            });
+        }
+    }
+    report
+}
+
+fn lost_quorum(cluster: &Cluster, losses: &Losses, listed: usize) -> Option<LostQuorum> {
+    let losses = losses.lock();
+    let mut report = LostQuorum::default();
+    for loss in losses.iter() {
+        if !loss.silent.is_empty() {
+            report.undecided_count += 1;
+            let silent = loss.silent.iter().map(|node| cluster.server_name(*node));
+            report.waiting_for.extend(silent);
+            continue;
+        }
+        let gone = loss.stream.gone.iter();
+        report.peer_ids.extend(gone.map(NodeId::to_string));
+        let end = loss.survivor.as_ref().map(|(_, end)| end);
+        let (count, list) = match end {
+            Some(_) => (&mut report.kept_count, &mut report.kept),
+            None => (&mut report.removed_count, &mut report.removed),
+        };
+        *count += 1;
+        if list.len() < listed {
+            let (account, name) = loss.stream.key.clone();
+            list.push(StreamReport {
+                account,
+                name,
+                last_seq: end.map(|end| end.last_seq),
+                last_ts: end.map(|end| Timestamp(end.last_time_ns)),
+            });
+        }
+    }
+    (!losses.is_empty()).then_some(report)
+}

@@ -1,0 +1,19 @@
+//! Recovery from lost, corrupt or converted stores. `docs/internals/replication.md` explains why each is safe.
+//!
+//! | Situation | Module |
+//! |---|---|
+//! | A replica on this server has failed or is corrupt | [`replica`] |
+//! | A crash left files of a removed replica | [`orphans`] |
+//! | A stream has permanently lost its quorum | [`streams`], by the rules of [`lost_quorum`] |
+//! | The meta group has, and one survivor becomes a new cluster | [`forced`] |
+//! | The same, but the survivor continues standalone | [`rescue`], then [`standalone`] |
+//! | A standalone server starts as a cluster member | [`migration`] |
+
+pub(crate) mod forced;
+pub(crate) mod lost_quorum;
+pub(crate) mod migration;
+pub(crate) mod orphans;
+pub(crate) mod replica;
+pub(crate) mod rescue;
+pub(crate) mod standalone;
+pub(crate) mod streams;
