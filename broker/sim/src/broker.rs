@@ -31,10 +31,12 @@ use crate::clock::SimClock;
 use crate::dice::Dice;
 use crate::disk::{self, Pace};
 use crate::network::Network;
+use crate::topology;
 use crate::trace::Trace;
 
 /// The account all clients are of.
 pub const ACCOUNT: &str = "A";
+pub const SYSTEM_ACCOUNT: &str = "$SYS";
 const STORE: &str = "/store";
 /// Small, so that a short run goes through several segments and checkpoints.
 const WAL_SEGMENT_BYTES: u64 = 128 << 10;
@@ -54,8 +56,8 @@ const ARCHIVING: Rules = Rules {
 /// What a broker offers to streams before it stores anything, on the disk and in memory.
 pub const OFFERED_BYTES: u64 = 1 << 30;
 const SETTLE: Duration = Duration::from_secs(1);
-/// The cluster that all brokers are of if they need not found one.
-const READY_MADE: ClusterId = ClusterId(77);
+/// The ID of the first cluster, if the brokers need not found it.
+const READY_MADE: u64 = 77;
 
 /// What is set for a broker once.
 #[derive(Debug, Clone)]
@@ -74,6 +76,10 @@ pub struct Setup {
     pub is_archiving: bool,
     /// A bug on purpose: what was voted is forgotten in a crash.
     pub forgets_votes: bool,
+    /// Whether the cluster is part of a super-cluster.
+    pub is_federated: bool,
+    /// Most replicated streams on the broker; 0 for no limit.
+    pub max_ha_assets: usize,
 }
 
 /// What all brokers share.
@@ -131,6 +137,19 @@ impl Broker {
         }
     }
 
+    /// The same machine with an empty store, and therefore another node ID. It is not started.
+    pub fn with_empty_store(&self) -> Broker {
+        let setup = Setup {
+            node: topology::successor(self.setup.node),
+            is_founded: false,
+            ..self.setup.clone()
+        };
+        Broker {
+            clock: self.clock.clone(),
+            ..Broker::new(setup, self.world.clone())
+        }
+    }
+
     pub fn node(&self) -> NodeId {
         self.setup.node
     }
@@ -154,11 +173,26 @@ impl Broker {
         if self.up.is_some() {
             return Ok(());
         }
-        let (engine, start, identity) = self.boot(Some("C"))?;
         let node = self.setup.node;
+        let cluster_name = topology::cluster_name(topology::site(node));
+        let (engine, start, identity) = self.boot(Some(cluster_name))?;
         let cluster = Dice::of(self.setup.seed ^ node.0, "cluster").draw() ^ self.lives;
-        let founding = Founding::new(name(node), self.setup.nodes.len(), SETTLE, cluster);
+        let founding = Founding::new(
+            topology::name(node),
+            self.setup.nodes.len(),
+            SETTLE,
+            cluster,
+        );
         engine.start_clustered(start, founding, identity);
+        if self.setup.is_federated {
+            engine.federate(engine::Membership {
+                standalone_name: cluster_name.to_owned(),
+                votes: true,
+                initiates: true,
+                has_gateway: true,
+                awaits_hub: false,
+            });
+        }
         Ok(())
     }
 
@@ -206,7 +240,10 @@ impl Broker {
             offer: RwLock::new(Offer {
                 max_file_bytes: OFFERED_BYTES,
                 max_memory_bytes: OFFERED_BYTES,
-                ceilings: Ceilings::default(),
+                ceilings: Ceilings {
+                    max_replicated_streams: self.setup.max_ha_assets,
+                    ..Ceilings::default()
+                },
             }),
             bus: self.world.bus.plug(node),
             clock: SteadyClock::new(self.clock.clone()),
@@ -222,6 +259,7 @@ impl Broker {
             archive: self.archive(),
         })?;
         self.world.network.plug(consensus, engine.clone());
+        engine.enable_system_account(SYSTEM_ACCOUNT);
         engine.enable_account(ACCOUNT, AccountLimits::default());
         let writer = tokio::spawn(disk::write(wal.clone(), self.pace.clone()));
         self.up = Some(Up {
@@ -338,11 +376,11 @@ impl Broker {
     fn engine_options(&self, cluster: Option<&str>) -> Options {
         let node = self.setup.node;
         Options {
-            server_name: name(node),
+            server_name: topology::name(node),
             server_id: format!("N{}", node.0),
             cluster: cluster.map(str::to_owned),
             domain: String::new(),
-            tags: Vec::new(),
+            tags: topology::tags(node),
             unique_tag: None,
             store_dir: STORE.into(),
             offers_free_space: true,
@@ -355,7 +393,7 @@ impl Broker {
     fn ready_made_identity(&self) -> Identity {
         let mut identity = Identity::fresh(self.setup.node);
         identity.cluster = Some(Membership {
-            cluster: READY_MADE,
+            cluster: ClusterId(READY_MADE + topology::site(self.setup.node)),
             founders: self.setup.nodes.iter().copied().collect(),
             fenced: Default::default(),
         });
@@ -385,8 +423,4 @@ impl FirstVotes {
         }
         Ok(())
     }
-}
-
-fn name(node: NodeId) -> String {
-    format!("broker-{}", node.0)
 }

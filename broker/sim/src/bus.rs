@@ -20,6 +20,7 @@ use tokio::time::Instant;
 pub use self::socket::Socket;
 use self::subscriptions::{Subscription, Subscriptions};
 use crate::network::{Kind, Network, Way, digest_of};
+use crate::topology;
 use crate::trace::Trace;
 use crate::workload::CONSUMER;
 
@@ -381,11 +382,22 @@ impl Switch {
     }
 }
 
+/// As with servers, each cluster handles management requests by itself. Pulls and direct gets cross.
+fn crosses_gateways(subject: &[u8]) -> bool {
+    match subject.strip_prefix(b"$JS.API.") {
+        Some(call) => call.starts_with(b"CONSUMER.MSG.NEXT.") || call.starts_with(b"DIRECT."),
+        None => !subject.starts_with(b"$JS.LEADER."),
+    }
+}
+
 impl State {
     /// Who wants a message, as far as `node` has heard; by broker.
     fn wanting(&self, node: NodeId, account: &str, subject: &[u8]) -> Vec<Wanting<'_>> {
         let now = Instant::now();
-        let everywhere = self.subscriptions.iter().flat_map(|(there, all)| {
+        let crosses = crosses_gateways(subject);
+        let reached = (self.subscriptions.iter())
+            .filter(|(there, _)| crosses || topology::are_peers(node, **there));
+        let everywhere = reached.flat_map(|(there, all)| {
             let wanting = all.wanting(account, subject);
             wanting.map(|(id, one)| (*there, id, one))
         });

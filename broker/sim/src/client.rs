@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use crate::broker::ACCOUNT;
 use crate::bus::Switch;
 use crate::dice::Dice;
+use crate::topology;
 
 /// Messages that may wait in an inbox; more are dropped, as for any slow reader.
 const INBOX_MAX: usize = 1024;
@@ -29,6 +30,9 @@ pub struct Received {
 pub struct Client {
     bus: Switch,
     name: String,
+    account: &'static str,
+    /// The only cluster that it connects to, if it is bound to one.
+    site: Option<u64>,
     dice: Dice,
     inboxes: u64,
     broker: Option<NodeId>,
@@ -47,10 +51,28 @@ impl Client {
         Client {
             bus,
             name: name.to_owned(),
+            account: ACCOUNT,
+            site: None,
             dice: Dice::of(seed, name),
             inboxes: 0,
             broker: None,
         }
+    }
+
+    pub fn in_account(self, account: &'static str) -> Self {
+        Client { account, ..self }
+    }
+
+    /// Connects only to the brokers of one cluster.
+    pub fn at_site(self, site: u64) -> Self {
+        let site = Some(site);
+        Client { site, ..self }
+    }
+
+    fn running(&self) -> Vec<NodeId> {
+        let mut running = self.bus.brokers();
+        running.retain(|node| self.site.is_none_or(|site| topology::site(*node) == site));
+        running
     }
 
     pub fn name(&self) -> &str {
@@ -63,7 +85,7 @@ impl Client {
 
     /// The broker this client is connected to; another one when that one is gone.
     pub fn broker(&mut self) -> Option<NodeId> {
-        let running = self.bus.brokers();
+        let running = self.running();
         if self.broker.is_none_or(|broker| !running.contains(&broker)) {
             self.broker = self.dice.pick(&running);
         }
@@ -72,11 +94,8 @@ impl Client {
 
     /// Connects to another broker next time.
     pub fn turn_away(&mut self) {
-        let others: Vec<NodeId> = self.bus.brokers();
-        let others: Vec<NodeId> = others
-            .into_iter()
-            .filter(|broker| Some(*broker) != self.broker)
-            .collect();
+        let mut others = self.running();
+        others.retain(|broker| Some(*broker) != self.broker);
         self.broker = self.dice.pick(&others);
     }
 
@@ -92,7 +111,7 @@ impl Client {
         let (sender, incoming) = mpsc::channel(INBOX_MAX);
         let handler = Arc::new(Mailbox(sender));
         Inbox {
-            id: self.bus.subscribe(broker, ACCOUNT, &subject, handler),
+            id: self.bus.subscribe(broker, self.account, &subject, handler),
             bus: self.bus.clone(),
             subject,
             incoming,
@@ -100,7 +119,7 @@ impl Client {
     }
 
     pub fn publish(&self, broker: NodeId, message: &Outgoing) {
-        self.bus.publish(broker, ACCOUNT, message);
+        self.bus.publish(broker, self.account, message);
     }
 
     /// Sends a message and waits for the first answer.

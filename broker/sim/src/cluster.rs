@@ -1,4 +1,4 @@
-//! Three brokers that can be broken, and the tasks that keep their world going.
+//! The brokers of a run, which can be crashed and replaced, and the tasks that drive their network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,27 +15,30 @@ use crate::bus::Switch;
 use crate::disk;
 use crate::network::Network;
 use crate::observer::Observer;
-use crate::run::Plan;
+use crate::run::{Plan, Workload};
+use crate::topology;
 use crate::trace::Trace;
 use crate::workload;
 
 /// How often connections between brokers are looked at, and brokers whose log failed.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// The brokers, by their number.
+/// The engines that run, for background tasks.
+pub type Engines = Arc<Mutex<BTreeMap<NodeId, Engine>>>;
+
+/// The brokers of one cluster or super-cluster, by node ID.
 pub struct Cluster {
     pub world: World,
     pub brokers: BTreeMap<NodeId, Broker>,
     pub observer: Observer,
     /// The streams that clients create.
     pub streams: Vec<&'static str>,
-    /// The engines that run, for the tasks of the world.
-    running: Arc<Mutex<BTreeMap<NodeId, Engine>>>,
+    running: Engines,
     tasks: JoinSet<()>,
 }
 
 impl Cluster {
-    /// Sets up brokers 1 to 3; none is started.
+    /// Sets up the brokers; none is started.
     pub fn new(plan: &Plan) -> Self {
         let trace = Trace::new();
         let network = Network::new(plan.seed, trace.clone());
@@ -45,18 +48,21 @@ impl Cluster {
             bus,
             trace,
         };
-        let nodes: Vec<NodeId> = (1..=3).map(NodeId).collect();
+        let founders = |site| topology::founders(site, plan.brokers);
+        let nodes: Vec<NodeId> = (0..plan.clusters).flat_map(founders).collect();
         let broker = |node: &NodeId| {
             let setup = Setup {
                 node: *node,
                 seed: plan.seed,
-                nodes: nodes.clone(),
+                nodes: founders(topology::site(*node)),
                 is_founded: plan.is_founded,
                 sync: plan.sync,
                 timing: plan.timing.clone(),
                 is_encrypted: plan.is_encrypted,
                 is_archiving: plan.is_archiving,
                 forgets_votes: plan.forgets_votes,
+                is_federated: plan.clusters > 1,
+                max_ha_assets: plan.max_ha_assets,
             };
             (*node, Broker::new(setup, world.clone()))
         };
@@ -73,13 +79,34 @@ impl Cluster {
         cluster.tasks.spawn(watch(
             cluster.world.clone(),
             cluster.running.clone(),
-            cluster.observer.clone(),
+            (plan.workload == Workload::Messaging).then(|| cluster.observer.clone()),
         ));
         cluster
     }
 
     pub fn nodes(&self) -> Vec<NodeId> {
         self.brokers.keys().copied().collect()
+    }
+
+    /// The brokers of one cluster.
+    pub fn nodes_at(&self, site: u64) -> Vec<NodeId> {
+        let nodes = self.brokers.keys().copied();
+        nodes.filter(|node| topology::site(*node) == site).collect()
+    }
+
+    pub fn sites(&self) -> BTreeSet<u64> {
+        self.brokers.keys().copied().map(topology::site).collect()
+    }
+
+    /// The running engines of one cluster.
+    pub fn engines_at(&self, site: u64) -> impl Iterator<Item = &Engine> {
+        let brokers = self.brokers.values();
+        let there = brokers.filter(move |broker| topology::site(broker.node()) == site);
+        there.filter_map(Broker::engine)
+    }
+
+    pub fn engines(&self) -> Engines {
+        self.running.clone()
     }
 
     pub fn running(&self) -> Vec<NodeId> {
@@ -114,6 +141,19 @@ impl Cluster {
             self.world.trace.say(format!("broker {} crashes", node.0));
             broker.crash().await;
         }
+    }
+
+    /// Crashes a broker and empties its store. Returns its new node ID; it is not started.
+    pub async fn replace_store(&mut self, node: NodeId) -> NodeId {
+        self.crash(node).await;
+        let empty = self.brokers[&node].with_empty_store();
+        let successor = empty.node();
+        self.brokers.remove(&node);
+        self.brokers.insert(successor, empty);
+        let trace = &self.world.trace;
+        trace.say(format!("store {} is replaced by {}", node.0, successor.0));
+        trace.count("stores replaced");
+        successor
     }
 
     /// All machines lose their power in the same moment.
@@ -161,6 +201,17 @@ impl Cluster {
                 Role::Follower { .. } => None,
             }
         });
+        leading.max().map(|(_, node)| node)
+    }
+
+    /// The broker that leads a cluster's meta group in the latest term.
+    pub fn meta_leader(&self, site: u64) -> Option<NodeId> {
+        let leading =
+            self.engines_at(site)
+                .filter_map(|engine| match engine.meta().group()?.role() {
+                    Role::Leader { term } => Some((term, engine.env().node())),
+                    Role::Follower { .. } => None,
+                });
         leading.max().map(|(_, node)| node)
     }
 
@@ -217,17 +268,19 @@ impl Drop for Cluster {
 }
 
 /// Tells brokers who can be reached, as routes would, and looks at what they apply.
-async fn watch(world: World, running: Arc<Mutex<BTreeMap<NodeId, Engine>>>, observer: Observer) {
+async fn watch(world: World, running: Engines, observer: Option<Observer>) {
     // By the start of the asking broker, so that one that was started again is told anew.
     let mut links: BTreeMap<(u64, NodeId, NodeId), bool> = BTreeMap::new();
+    let mut known = BTreeSet::new();
     loop {
         tokio::time::sleep(LOOK).await;
         let engines: Vec<Engine> = running.lock().values().cloned().collect();
+        known.extend(engines.iter().map(|engine| engine.env().node()));
         for engine in &engines {
             let life = engine.env().options.start_id;
-            for other in (1..=3).map(NodeId) {
+            for other in known.iter().copied() {
                 let here = engine.env().node();
-                if other == here {
+                if other == here || !topology::are_peers(here, other) {
                     continue;
                 }
                 let is_up = world.network.is_connected(here, other);
@@ -239,8 +292,10 @@ async fn watch(world: World, running: Arc<Mutex<BTreeMap<NodeId, Engine>>>, obse
                     }
                 }
             }
-            observer.look(engine, &world.trace);
-            observer.look_at_identity(engine);
+            if let Some(observer) = &observer {
+                observer.look(engine, &world.trace);
+                observer.look_at_identity(engine);
+            }
         }
     }
 }

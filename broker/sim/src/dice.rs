@@ -40,6 +40,22 @@ impl Dice {
         self.roll(100) < chance
     }
 
+    /// One of several, each as likely as its weight says; `None` if there are none.
+    pub fn weighted<T: Copy>(&mut self, from: &[(T, u64)]) -> Option<T> {
+        let total: u64 = from.iter().map(|(_, weight)| weight).sum();
+        if total == 0 {
+            return None;
+        }
+        let mut point = self.roll(total);
+        for (choice, weight) in from {
+            if point < *weight {
+                return Some(*choice);
+            }
+            point -= weight;
+        }
+        None
+    }
+
     /// One of several; `None` if there are none.
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
         if from.is_empty() {

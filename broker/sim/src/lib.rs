@@ -1,4 +1,4 @@
-//! Three brokers on a simulated network, disk and clock, in one thread and the same for one seed.
+//! Brokers on a simulated network, disk and clock, in one thread and the same for one seed.
 //!
 //! Everything of JetStream but the sockets runs here as it does in production: the engine, its
 //! Raft groups, the write-ahead log, the message stores. What they are given from outside is made
@@ -10,13 +10,15 @@
 //! ([`nemesis`]), then everything is healed, must make progress, and is compared with what the
 //! clients were promised ([`invariants`]).
 //!
-//! `cargo test -p sim` plays many seeds, `SIM_SEEDS` says how many and `SIM_FIRST` from which; `SIM_SEED` plays one of them and
-//! tells what happened. The example `sim` plays any range of seeds.
+//! [`administration`] is the other workload: it changes streams and brokers under faults, and checks that all converge.
+//! [`mix`] plays ranges of seeds with all plans; `docs/internals/testing.md` has the commands.
 //!
-//! The crate knows no sockets, no threads and no wall clock. All randomness is drawn from the seed
+//! The crate uses no sockets and no wall clock, and a run has one thread. All randomness is drawn from the seed
 //! of the plan by a [`dice::Dice`].
 
+pub mod administration;
 pub mod archive;
+pub mod backup;
 pub mod broker;
 pub mod bus;
 pub mod client;
@@ -26,11 +28,14 @@ pub mod dice;
 pub mod disk;
 pub mod history;
 pub mod invariants;
+pub mod mix;
 pub mod nemesis;
 pub mod network;
 pub mod observer;
+mod panics;
 pub mod rot;
 pub mod run;
 pub mod scenario;
+pub mod topology;
 pub mod trace;
 pub mod workload;

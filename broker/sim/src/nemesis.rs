@@ -9,13 +9,18 @@ use tokio::time::Instant;
 use crate::broker::ACCOUNT;
 use crate::cluster::Cluster;
 use crate::dice::Dice;
-use crate::network::Weather;
+use crate::network::{Kind, Way, Weather};
+use crate::topology;
 use crate::workload::EVENTS;
 
 /// Longest jump of a clock in one direction.
 const JUMP_MAX_S: u64 = 60;
 /// How long an isolated leader waits to be replaced.
 const USURPING_MAX: Duration = Duration::from_secs(8);
+
+/// Longest time for which all brokers are switched off.
+const OUTAGE_MAX_DAYS: u64 = 60;
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Something that goes wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,6 +30,12 @@ pub enum Fault {
     Isolate,
     CutLink,
     CutOneWay,
+    /// One connection between two brokers silently loses everything.
+    DropConnection,
+    /// One cluster of a super-cluster is cut off from the others.
+    IsolateCluster,
+    /// All brokers are off for days.
+    LongOutage,
     BadWeather,
     SlowLink,
     SlowDisk,
@@ -46,6 +57,7 @@ pub const ALL: &[(Fault, u64)] = &[
     (Fault::Isolate, 3),
     (Fault::CutLink, 2),
     (Fault::CutOneWay, 2),
+    (Fault::DropConnection, 2),
     (Fault::BadWeather, 2),
     (Fault::SlowLink, 2),
     (Fault::SlowDisk, 2),
@@ -58,6 +70,24 @@ pub const ALL: &[(Fault, u64)] = &[
     (Fault::FlipBit, 1),
     (Fault::Checkpoint, 3),
     (Fault::Heal, 6),
+];
+
+/// The faults that accompany administration, which also crashes leaders and replaces stores by itself.
+pub const CONTROL_PLANE: &[(Fault, u64)] = &[
+    (Fault::Crash, 10),
+    (Fault::PowerFailure, 1),
+    (Fault::LongOutage, 1),
+    (Fault::Isolate, 4),
+    (Fault::IsolateCluster, 3),
+    (Fault::CutLink, 2),
+    (Fault::CutOneWay, 2),
+    (Fault::DropConnection, 5),
+    (Fault::BadWeather, 1),
+    (Fault::SlowLink, 2),
+    (Fault::SlowDisk, 1),
+    (Fault::ClockJump, 1),
+    (Fault::Checkpoint, 4),
+    (Fault::Heal, 12),
 ];
 
 /// What brings out that votes do not last.
@@ -96,29 +126,14 @@ pub async fn rage(cluster: &mut Cluster, faults: &[(Fault, u64)], seed: u64, las
         tokio::time::sleep(pause.min(end - Instant::now())).await;
         cluster.bury_broken().await;
         restart_some(cluster, &mut dice);
-        if let Some(fault) = draw(faults, &mut dice) {
+        if let Some(fault) = dice.weighted(faults) {
             strike(cluster, fault, &mut dice).await;
         }
     }
 }
 
-fn draw(faults: &[(Fault, u64)], dice: &mut Dice) -> Option<Fault> {
-    let total: u64 = faults.iter().map(|(_, weight)| weight).sum();
-    if total == 0 {
-        return None;
-    }
-    let mut point = dice.roll(total);
-    for (fault, weight) in faults {
-        if point < *weight {
-            return Some(*fault);
-        }
-        point -= weight;
-    }
-    None
-}
-
 /// Most crashed brokers come back soon.
-fn restart_some(cluster: &mut Cluster, dice: &mut Dice) {
+pub(crate) fn restart_some(cluster: &mut Cluster, dice: &mut Dice) {
     for node in cluster.nodes() {
         if !cluster.brokers[&node].is_up() && dice.percent(60) {
             cluster.start(node);
@@ -126,7 +141,7 @@ fn restart_some(cluster: &mut Cluster, dice: &mut Dice) {
     }
 }
 
-async fn strike(cluster: &mut Cluster, fault: Fault, dice: &mut Dice) {
+pub(crate) async fn strike(cluster: &mut Cluster, fault: Fault, dice: &mut Dice) {
     let nodes = cluster.nodes();
     let running = cluster.running();
     let (Some(one), Some(other)) = (dice.pick(&nodes), dice.pick(&nodes)) else {
@@ -149,7 +164,18 @@ async fn strike(cluster: &mut Cluster, fault: Fault, dice: &mut Dice) {
             network.cut(other, one);
         }
         Fault::CutOneWay if one != other => network.cut(one, other),
-        Fault::CutLink | Fault::CutOneWay => {}
+        Fault::DropConnection if one != other => drop_connection(cluster, one, other, dice),
+        Fault::CutLink | Fault::CutOneWay | Fault::DropConnection => {}
+        Fault::IsolateCluster => {
+            let (inside, outside): (Vec<NodeId>, Vec<NodeId>) =
+                (nodes.iter()).partition(|node| topology::are_peers(one, **node));
+            (inside.iter()).for_each(|node| network.isolate(*node, &outside));
+        }
+        Fault::LongOutage => {
+            cluster.power_failure().await;
+            tokio::time::advance(DAY * dice.between(1, OUTAGE_MAX_DAYS) as u32).await;
+            cluster.world.trace.count("long outages");
+        }
         Fault::BadWeather => network.set_weather(Weather {
             loss_percent: dice.roll(20),
             delay_max: Duration::from_millis(dice.between(1, 200)),
@@ -166,6 +192,18 @@ async fn strike(cluster: &mut Cluster, fault: Fault, dice: &mut Dice) {
         Fault::SlowDisk | Fault::ClockJump | Fault::DiskFull | Fault::SyncFailure => {
             hurt_machine(cluster, fault, victim, dice);
         }
+    }
+}
+
+fn drop_connection(cluster: &Cluster, from: NodeId, to: NodeId, dice: &mut Dice) {
+    use Kind::*;
+    if let Some(kind) = dice.pick(&[Consensus, Engine, Answer, Bus, Entries, Snapshots]) {
+        let world = &cluster.world;
+        world.network.drop_connection(Way { from, to, kind });
+        world
+            .trace
+            .say(format!("the connection for {kind:?} is dropped"));
+        world.trace.count("connections dropped");
     }
 }
 

@@ -19,10 +19,14 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::dice::Dice;
+use crate::topology;
 use crate::trace::Trace;
 
 /// Shortest time between two brokers.
 const DELAY_MIN_US: u64 = 100;
+
+/// In fair weather, every broker has heard of a subscription after this time.
+pub const PROPAGATION: Duration = Duration::from_millis(5);
 
 /// The wires between all brokers. A handle: clones mean the same network.
 #[derive(Clone)]
@@ -40,6 +44,8 @@ struct Wires {
     up: BTreeMap<NodeId, Station>,
     /// Directions in which nothing passes.
     cut: BTreeSet<(NodeId, NodeId)>,
+    /// Connections that lose everything without either end being told.
+    dropped: BTreeSet<Way>,
     weather: Weather,
     /// Directions that are slower than the others, by their longest delay.
     slow: BTreeMap<(NodeId, NodeId), Duration>,
@@ -173,6 +179,11 @@ impl Network {
         self.0.wires.lock().cut.insert((from, to));
     }
 
+    /// Silently loses everything on one connection. The other connections of the two brokers keep working.
+    pub fn drop_connection(&self, way: Way) {
+        self.0.wires.lock().dropped.insert(way);
+    }
+
     /// Lets nothing pass between a broker and the others.
     pub fn isolate(&self, node: NodeId, all: &[NodeId]) {
         for other in all.iter().filter(|other| **other != node) {
@@ -185,6 +196,7 @@ impl Network {
     pub fn heal(&self) {
         let mut wires = self.0.wires.lock();
         wires.cut.clear();
+        wires.dropped.clear();
         wires.slow.clear();
         wires.bandwidth = None;
         wires.weather = Weather::default();
@@ -213,7 +225,7 @@ impl Network {
         let copies = wires.copies.entry((way, digest)).or_default();
         *copies += 1;
         let copy = *copies;
-        if wires.cut.contains(&(way.from, way.to)) {
+        if wires.cut.contains(&(way.from, way.to)) || wires.dropped.contains(&way) {
             return None;
         }
         let mut dice = Dice::new(digest_of(&(self.0.seed, way, digest, copy)));
@@ -415,6 +427,7 @@ impl PeerCalls for Port {
     }
 
     fn is_online(&self, node: NodeId) -> bool {
-        node == self.node || self.network.is_connected(self.node, node)
+        node == self.node
+            || topology::are_peers(self.node, node) && self.network.is_connected(self.node, node)
     }
 }

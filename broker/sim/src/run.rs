@@ -7,12 +7,16 @@ use consensus::{NodeId, Timing};
 use engine::LocalStream;
 use storage::wal::SyncPolicy;
 
+use crate::administration;
 use crate::broker::{ACCOUNT, Broker};
 use crate::cluster::Cluster;
+use crate::dice::Dice;
 use crate::history::{History, Recorder};
 use crate::invariants::{self, Evidence};
 use crate::nemesis::{self, Fault};
 use crate::observer::{self, StreamView};
+use crate::panics;
+use crate::trace::Counts;
 use crate::workload::{self, EVENTS, JOBS, KEYS, NEWS, copying};
 
 /// How long a healed cluster may take to work as if nothing had been.
@@ -23,10 +27,26 @@ const POLL: Duration = Duration::from_millis(100);
 /// One of so many runs has streams that copy others: it takes longer.
 const COPYING_SHARE: u64 = 5;
 
+/// What the clients of a run do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    /// Many publishers and consumers on streams that do not change; see [`workload`].
+    Messaging,
+    /// Few messages, and many changes to streams and brokers; see [`administration`].
+    Administration,
+}
+
 /// What a run is made of.
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub seed: u64,
+    pub workload: Workload,
+    /// More than one form a super-cluster.
+    pub clusters: u64,
+    /// Brokers in each cluster.
+    pub brokers: u64,
+    /// Most replicated streams on one broker; 0 for no limit.
+    pub max_ha_assets: usize,
     /// How long things break, in simulated time.
     pub raging: Duration,
     pub faults: &'static [(Fault, u64)],
@@ -49,6 +69,10 @@ impl Plan {
     pub fn new(seed: u64) -> Self {
         Plan {
             seed,
+            workload: Workload::Messaging,
+            clusters: 1,
+            brokers: 3,
+            max_ha_assets: 0,
             raging: Duration::from_secs(8),
             faults: nemesis::ALL,
             is_founded: true,
@@ -58,6 +82,32 @@ impl Plan {
             is_archiving: seed.is_multiple_of(2),
             is_copying: seed % COPYING_SHARE == 1,
             forgets_votes: false,
+        }
+    }
+
+    /// Administration under faults, in one cluster of three or five brokers.
+    pub fn administration(seed: u64) -> Self {
+        let mut dice = Dice::of(seed, "plan");
+        Plan {
+            workload: Workload::Administration,
+            brokers: if dice.percent(60) { 5 } else { 3 },
+            max_ha_assets: if dice.percent(15) { 4 } else { 0 },
+            faults: nemesis::CONTROL_PLANE,
+            raging: Duration::from_secs(10),
+            is_encrypted: false,
+            is_archiving: false,
+            is_copying: false,
+            ..Plan::new(seed)
+        }
+    }
+
+    /// Administration under faults, in two or three clusters of three brokers.
+    pub fn super_cluster(seed: u64) -> Self {
+        Plan {
+            clusters: Dice::of(seed, "clusters").between(2, 3),
+            brokers: 3,
+            max_ha_assets: 0,
+            ..Plan::administration(seed)
         }
     }
 
@@ -99,7 +149,7 @@ impl Plan {
 }
 
 /// How a run ended.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Report {
     pub seed: u64,
     /// Equal for equal runs.
@@ -113,6 +163,7 @@ pub struct Report {
     pub visits: usize,
     /// Objects that were stored in the archives.
     pub archived: usize,
+    pub counts: Counts,
     /// Promises that were broken.
     pub violations: Vec<String>,
     /// What happened, for the reader of a failure.
@@ -124,8 +175,7 @@ impl Report {
     pub fn expect_no_violation(&self) {
         assert!(
             self.violations.is_empty(),
-            "seed {seed} broke promises:\n  {violations}\nwhat happened:\n  {lines}\n\
-             run it again: SIM_SEED={seed} cargo test -p sim",
+            "seed {seed} broke promises:\n  {violations}\nwhat happened:\n  {lines}",
             seed = self.seed,
             violations = self.violations.join("\n  "),
             lines = self.lines.join("\n  "),
@@ -139,7 +189,14 @@ pub fn run(plan: &Plan) -> std::io::Result<Report> {
         .enable_time()
         .start_paused(true)
         .build()?;
-    Ok(runtime.block_on(play(plan)))
+    let (report, panics) = panics::collect(|| match plan.workload {
+        Workload::Messaging => runtime.block_on(play(plan)),
+        Workload::Administration => runtime.block_on(administration::play(plan)),
+    });
+    let mut report = report.unwrap_or_default();
+    report.seed = plan.seed;
+    report.violations.extend(panics);
+    Ok(report)
 }
 
 async fn play(plan: &Plan) -> Report {
@@ -188,6 +245,7 @@ async fn play(plan: &Plan) -> Report {
             .values()
             .map(|broker| broker.archive.stored())
             .sum(),
+        counts: cluster.world.trace.counts(),
         violations,
         lines: cluster.world.trace.lines(),
     }

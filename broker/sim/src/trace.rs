@@ -1,6 +1,6 @@
 //! What happened, as a number to compare runs by and as text to read after a failure.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -9,6 +9,9 @@ use tokio::time::Instant;
 
 /// Lines kept for the reader of a failure.
 const LINES_KEPT: usize = 400;
+
+/// How often each kind of fault, operation and recovery happened.
+pub type Counts = BTreeMap<&'static str, u64>;
 
 /// Takes note of events. A handle: clones mean the same trace.
 #[derive(Clone)]
@@ -19,6 +22,7 @@ struct Notes {
     hasher: DefaultHasher,
     events: u64,
     lines: VecDeque<String>,
+    counts: Counts,
 }
 
 impl Trace {
@@ -28,6 +32,7 @@ impl Trace {
             hasher: DefaultHasher::new(),
             events: 0,
             lines: VecDeque::new(),
+            counts: Counts::new(),
         })))
     }
 
@@ -52,6 +57,14 @@ impl Trace {
             notes.lines.pop_front();
         }
         notes.lines.push_back(format!("{at:>7} ms  {line}"));
+    }
+
+    pub fn count(&self, what: &'static str) {
+        *self.0.lock().counts.entry(what).or_default() += 1;
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.0.lock().counts.clone()
     }
 
     /// A number that two equal runs share.

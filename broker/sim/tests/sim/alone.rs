@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use sim::broker::{ACCOUNT, OFFERED_BYTES};
-use sim::scenario::{PATIENCE, ask, client, play, publish};
+use sim::scenario::{PATIENCE, ask, client, play, publish, system_client};
 
 /// Until clients are told that nobody leads.
 const LEADERLESS: Duration = Duration::from_secs(15);
@@ -31,14 +31,11 @@ fn the_last_server_goes_on_alone_with_its_replicas_once_a_person_said_so() {
         cluster.crash(last).await;
 
         cluster.start(last);
-        let engine = cluster.brokers[&last].engine().expect("it runs").clone();
-        engine.enable_system_account(ACCOUNT);
         tokio::time::sleep(LEADERLESS).await;
         let rescue = json!({ "quorum_needed": 1 });
-        let answer = ask(&mut client, "META.RESCUE", &rescue).await;
+        let answer = ask(&mut system_client(cluster), "META.RESCUE", &rescue).await;
         let words = answer["error"]["description"].as_str().unwrap_or_default();
         assert!(words.contains("runs standalone"), "{answer}");
-        drop(engine);
         cluster.crash(last).await;
 
         for life in 0..2 {

@@ -6,10 +6,9 @@ use consensus::NodeId;
 use engine::Engine;
 use engine::bus::Outgoing;
 use serde_json::{Value, json};
-use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::cluster::Cluster;
-use sim::scenario::{PATIENCE, TRIES, ask, client, play, publish};
+use sim::scenario::{PATIENCE, TRIES, ask, client, play, publish, system_client};
 use tokio::time::Instant;
 
 const LOOK: Duration = Duration::from_millis(10);
@@ -343,9 +342,7 @@ fn a_server_that_was_removed_and_still_runs_is_not_taken_in_again() {
         let engines: Vec<Engine> = engines.collect();
         let mut client = client(cluster, "one");
         create(&mut client, "FIRST", "first").await;
-        for engine in &engines {
-            engine.enable_system_account(ACCOUNT);
-        }
+        let mut client = system_client(cluster);
         let [removed, other, ..] = &engines[..] else {
             panic!("there are three");
         };

@@ -1,19 +1,18 @@
-//! Many short runs, each with its own seed.
+//! Seeded runs with random faults.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use serde_json::json;
 use sim::broker::Broker;
+use sim::mix::{self, Summary};
 use sim::run::{Plan, Report, run};
 use sim::scenario;
 use storage::wal::SyncPolicy;
-use tokio::time::Instant;
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::time::FormatTime;
 
-/// Runs unless `SIM_SEEDS` says otherwise.
+/// Runs of the messaging workload, unless `SIM_SEEDS` says otherwise.
 const SEEDS: u64 = 50;
+/// Runs of the mix, unless `SIM_MIX_SEEDS` says otherwise.
+const MIX_SEEDS: u64 = 300;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
@@ -27,52 +26,20 @@ fn play(plan: &Plan) -> Report {
     run(plan).expect("a runtime")
 }
 
-/// Gives what is logged the time of the simulation, in milliseconds.
-struct SimulatedTime(OnceLock<Instant>);
-
-impl FormatTime for SimulatedTime {
-    fn format_time(&self, line: &mut Writer<'_>) -> std::fmt::Result {
-        let start = self.0.get_or_init(Instant::now);
-        write!(line, "{:>9} ms ", start.elapsed().as_millis())
-    }
-}
-
-/// Plays one plan and tells everything about it. What the brokers log helps to understand a failure:
-/// RUST_LOG=info.
-fn play_one(plan: &Plan) {
-    tracing_subscriber::fmt()
-        .with_timer(SimulatedTime(OnceLock::new()))
-        .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
-        .with_writer(std::io::stderr)
-        .init();
-    let report = play(plan);
-    println!("{}", report.lines.join("\n"));
-    report.expect_no_violation();
-}
-
-/// Plays the plans of many seeds on all cores; the reports are in the order of the seeds.
-fn play_all(seeds: std::ops::Range<u64>, plan: impl Fn(u64) -> Plan + Sync) -> Vec<Report> {
-    let next = AtomicU64::new(seeds.start);
-    let cores = std::thread::available_parallelism().map_or(2, |cores| cores.get());
-    let work = || {
-        let mut reports = Vec::new();
-        loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds.end {
-                return reports;
-            }
-            reports.push(play(&plan(seed)));
-        }
-    };
-    let mut reports: Vec<Report> = std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
-        let done = workers
-            .into_iter()
-            .map(|worker| worker.join().expect("a worker"));
-        done.flatten().collect()
-    });
-    reports.sort_by_key(|report| report.seed);
-    reports
+/// Plays so many seeds from `SIM_FIRST` on, and fails with all that broke a promise.
+fn play_all(count: u64, plan: fn(u64) -> Plan) -> Summary {
+    let first = number("SIM_FIRST").unwrap_or(1);
+    let summary = mix::play(first..first + count, plan, |_| {});
+    println!(
+        "{:#?}\nfailed seeds: {:?}",
+        summary.counts,
+        summary.failed_seeds()
+    );
+    summary
+        .failures
+        .iter()
+        .for_each(Report::expect_no_violation);
+    summary
 }
 
 /// Whether some of the seeds breaks a promise.
@@ -103,49 +70,60 @@ fn nothing_breaks_when_nothing_is_broken() {
 #[test]
 #[ignore = "needs optimisation: .ci/full test-sim"]
 fn promises_are_kept_whatever_breaks() {
-    if let Some(seed) = number("SIM_SEED") {
-        return play_one(&Plan::new(seed));
-    }
-    let first = number("SIM_FIRST").unwrap_or(1);
-    let reports = play_all(first..first + seeds(), Plan::new);
-    for report in &reports {
-        report.expect_no_violation();
-    }
-    let acked: usize = reports.iter().map(|report| report.acked).sum();
-    assert!(
-        acked > 50 * reports.len(),
-        "the clients got too little done: {acked} acknowledged in {} runs",
-        reports.len()
-    );
-    let archived: usize = reports.iter().map(|report| report.archived).sum();
-    assert!(
-        archived > reports.len(),
-        "only {archived} segments archived"
-    );
+    let summary = play_all(seeds(), Plan::new);
+    assert!(summary.count("messages acknowledged") > 50 * seeds());
+    assert!(summary.count("segments archived") > seeds());
 }
 
 #[test]
 #[ignore = "needs optimisation: .ci/full test-sim"]
 fn strangers_become_one_cluster_whatever_breaks() {
-    if let Some(seed) = number("SIM_FOUNDING_SEED") {
-        return play_one(&Plan::founding(seed));
-    }
-    for report in play_all(1..1 + seeds().div_ceil(2), Plan::founding) {
-        report.expect_no_violation();
+    play_all(seeds().div_ceil(2), Plan::founding);
+}
+
+#[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
+fn brokers_converge_on_what_was_acknowledged() {
+    let summary = play_all(number("SIM_MIX_SEEDS").unwrap_or(MIX_SEEDS), mix::plan);
+    let exercised = [
+        "concurrent creations",
+        "connections dropped",
+        "evacuations",
+        "fences",
+        "leaders crashed at a step",
+        "long outages",
+        "meta snapshots installed",
+        "moves between clusters",
+        "moves by request",
+        "moves by tag",
+        "moves cancelled",
+        "peers removed",
+        "promotions",
+        "restores",
+        "scale-downs",
+        "scale-ups",
+        "seals",
+        "servers removed",
+        "stores replaced",
+        "updates",
+    ];
+    for what in exercised {
+        assert_ne!(summary.count(what), 0, "no {what}");
     }
 }
 
 #[test]
 #[ignore = "needs optimisation: .ci/full test-sim"]
 fn the_same_seed_gives_the_same_run() {
-    let runs = || {
-        let reports = play_all(1..1 + (seeds() / 10).max(2), Plan::new);
-        let traces = reports.iter().map(|it| (it.trace_hash, it.events));
-        traces.collect::<Vec<_>>()
-    };
-    let (first, second) = (runs(), runs());
-    assert_eq!(first, second);
-    assert_ne!(first[0], first[1]);
+    for plan in [Plan::new, Plan::administration, Plan::super_cluster] {
+        let runs = || {
+            let reports = (1..4).map(|seed| play(&plan(seed)));
+            Vec::from_iter(reports.map(|it| (it.trace_hash, it.events)))
+        };
+        let (first, second) = (runs(), runs());
+        assert_eq!(first, second);
+        assert_ne!(first[0], first[1]);
+    }
 }
 
 /// Thousands of them are played in one process.

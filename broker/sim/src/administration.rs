@@ -1,0 +1,83 @@
+//! Administration under faults: streams are updated, scaled, moved and restored, and brokers are replaced, evacuated and removed.
+//!
+//! An [`Administrator`] sends the requests and records in a ledger which were acknowledged. Once the faults have ended, every
+//! stream must serve again, all brokers must converge on the acknowledged state, and the health reports must tell whether they have.
+
+mod convergence;
+mod health;
+mod ledger;
+mod monitor;
+mod operations;
+mod recovery;
+mod schedule;
+pub mod steps;
+mod stores;
+mod traffic;
+
+use tokio::task::JoinSet;
+
+use self::ledger::Ledger;
+pub use self::operations::{Change, Operation};
+use crate::backup::Backup;
+use crate::broker::World;
+use crate::client::Client;
+use crate::cluster::Cluster;
+use crate::run::{Plan, Report};
+use crate::scenario;
+
+pub struct Administrator {
+    world: World,
+    seed: u64,
+    max_ha_assets: usize,
+    ledger: Ledger,
+    backup: Option<Backup>,
+    /// Clients created so far; each request has its own.
+    clients: u64,
+    monitor: JoinSet<()>,
+}
+
+impl Administrator {
+    /// Starts the brokers and waits until they are ready.
+    pub async fn start(cluster: &mut Cluster, plan: &Plan) -> Self {
+        for node in cluster.nodes() {
+            cluster.start(node);
+        }
+        scenario::until_ready(cluster).await;
+        let mut administrator = Administrator {
+            world: cluster.world.clone(),
+            seed: plan.seed,
+            max_ha_assets: plan.max_ha_assets,
+            ledger: Ledger::default(),
+            backup: None,
+            clients: 0,
+            monitor: JoinSet::new(),
+        };
+        let (ledger, trace) = (administrator.ledger.clone(), cluster.world.trace.clone());
+        (administrator.monitor).spawn(monitor::run(cluster.engines(), ledger, trace));
+        administrator
+    }
+
+    fn client(&mut self) -> Client {
+        self.clients += 1;
+        let name = format!("admin-{}", self.clients);
+        Client::new(self.world.bus.clone(), &name, self.seed)
+    }
+}
+
+pub(crate) async fn play(plan: &Plan) -> Report {
+    let mut cluster = Cluster::new(plan);
+    let mut administrator = Administrator::start(&mut cluster, plan).await;
+    schedule::run(&mut administrator, &mut cluster, plan).await;
+    let violations = administrator.heal_and_check(&mut cluster).await;
+    let trace = &cluster.world.trace;
+    Report {
+        seed: plan.seed,
+        trace_hash: trace.hash(),
+        events: trace.events(),
+        acked: administrator.ledger.lock().acknowledged_messages(),
+        counts: trace.counts(),
+        violations,
+        lines: trace.lines(),
+        ..Report::default()
+    }
+}
