@@ -88,10 +88,18 @@ impl Plan {
     /// Administration under faults, in one cluster of three or five brokers.
     pub fn administration(seed: u64) -> Self {
         let mut dice = Dice::of(seed, "plan");
+        let brokers = if dice.percent(60) { 5 } else { 3 };
+        Plan {
+            max_ha_assets: if dice.percent(15) { 4 } else { 0 },
+            ..Plan::administration_of(seed, brokers)
+        }
+    }
+
+    /// The same with so many brokers, and no limit.
+    pub fn administration_of(seed: u64, brokers: u64) -> Self {
         Plan {
             workload: Workload::Administration,
-            brokers: if dice.percent(60) { 5 } else { 3 },
-            max_ha_assets: if dice.percent(15) { 4 } else { 0 },
+            brokers,
             faults: nemesis::CONTROL_PLANE,
             raging: Duration::from_secs(10),
             is_encrypted: false,
@@ -105,9 +113,7 @@ impl Plan {
     pub fn super_cluster(seed: u64) -> Self {
         Plan {
             clusters: Dice::of(seed, "clusters").between(2, 3),
-            brokers: 3,
-            max_ha_assets: 0,
-            ..Plan::administration(seed)
+            ..Plan::administration_of(seed, 3)
         }
     }
 

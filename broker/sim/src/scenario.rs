@@ -1,4 +1,7 @@
-//! One story with three brokers, told step by step instead of drawn from a seed.
+//! Scripted scenarios, as opposed to seeded runs.
+//!
+//! A healthy cluster answers the first request, so nothing here retries. A scenario that has caused a fault waits for the event
+//! that it needs: [`until_ready`], [`until_serving`] or [`until`].
 
 use std::time::Duration;
 
@@ -6,9 +9,10 @@ use engine::bus::Outgoing;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::broker::SYSTEM_ACCOUNT;
+use crate::broker::{ACCOUNT, SYSTEM_ACCOUNT};
 use crate::client::Client;
 use crate::cluster::Cluster;
+use crate::network;
 use crate::run::Plan;
 
 /// How long an answer may take.
@@ -16,15 +20,14 @@ pub const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a cluster may take to recover from a fault.
 const RECOVERY_MAX: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(20);
-/// Tries until the brokers have a leader.
-pub const TRIES: usize = 20;
 
-/// Plays a scenario with a cluster that has just been started.
+/// Plays a scenario with three brokers that are ready.
 pub fn play(scenario: impl AsyncFnOnce(&mut Cluster)) {
     play_plan(&Plan::new(1), async |cluster| {
         for node in cluster.nodes() {
             cluster.start(node);
         }
+        until_ready(cluster).await;
         scenario(cluster).await;
     });
 }
@@ -87,6 +90,25 @@ pub async fn until_ready(cluster: &Cluster) {
     .await;
 }
 
+/// Waits until a broker that hears its quorum leads the stream, and all have heard that it listens.
+pub async fn until_serving(cluster: &Cluster, stream: &str) {
+    until(&format!("{stream} has a leader"), || {
+        let engine = cluster.brokers[&cluster.leader_of(stream)?].engine()?;
+        let replica = engine.replica(ACCOUNT, stream)?;
+        let voters = replica.group()?.members().voters;
+        replica.leadership().filter(|_| {
+            voters
+                .iter()
+                .filter(|node| engine.env().peers.is_online(**node))
+                .count()
+                * 2
+                > voters.len()
+        })
+    })
+    .await;
+    tokio::time::sleep(network::PROPAGATION).await;
+}
+
 /// A user of the system account.
 pub fn system_client(cluster: &Cluster) -> Client {
     client(cluster, "system").in_account(SYSTEM_ACCOUNT)
@@ -97,24 +119,29 @@ pub fn client(cluster: &Cluster, name: &str) -> Client {
     Client::new(cluster.world.bus.clone(), name, 1)
 }
 
-/// Asks the API until somebody answers.
+/// Sends one request to the API, which has to answer.
 pub async fn ask(client: &mut Client, subject: &str, body: &Value) -> Value {
-    for _ in 0..TRIES {
-        if let Some(answer) = client.api(subject, body, PATIENCE).await {
-            return answer;
-        }
-    }
-    panic!("nobody answers {subject}");
+    let answer = client.api(subject, body, PATIENCE).await;
+    answer.unwrap_or_else(|| panic!("nobody answers {subject}"))
 }
 
-/// Publishes to the subject `s` until it is acknowledged; the message's sequence.
+/// Sends one request to the API, which has to grant it.
+pub async fn perform(client: &mut Client, subject: &str, body: &Value) -> Value {
+    let answer = ask(client, subject, body).await;
+    assert!(answer.get("error").is_none(), "{subject}: {answer}");
+    answer
+}
+
+/// Publishes a message once, which has to be stored. Returns its sequence.
+pub async fn store(client: &mut Client, message: Outgoing) -> u64 {
+    let ack = client.request(message, PATIENCE).await;
+    let ack = ack.expect("nobody answers a publish");
+    let ack: Value = serde_json::from_slice(&ack.payload).expect("it is JSON");
+    let seq = ack["seq"].as_u64().filter(|_| ack.get("error").is_none());
+    seq.unwrap_or_else(|| panic!("a publish is refused: {ack}"))
+}
+
+/// The same with some message for the subject `s`.
 pub async fn publish(client: &mut Client) -> u64 {
-    for _ in 0..TRIES {
-        let ack = client.request(Outgoing::new("s", "x"), PATIENCE).await;
-        let ack = ack.and_then(|ack| serde_json::from_slice::<Value>(&ack.payload).ok());
-        if let Some(seq) = ack.and_then(|ack| ack["seq"].as_u64()) {
-            return seq;
-        }
-    }
-    panic!("nobody stores a message");
+    store(client, Outgoing::new("s", "x")).await
 }

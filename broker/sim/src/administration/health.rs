@@ -28,7 +28,7 @@ async fn complaint_of(engine: &Engine) -> Option<String> {
     if quorum.under_replicated > 0 || quorum.lost_quorum.is_some() || !are_online {
         return Some(format!("{quorum:?}"));
     }
-    match engine.reliance(None).await {
+    match engine.stop_safety(None).await {
         Some(report) if report.safe && report.current => None,
         report => Some(format!("{report:?}")),
     }

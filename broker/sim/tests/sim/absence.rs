@@ -10,7 +10,7 @@ use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::cluster::Cluster;
 use sim::run::Plan;
-use sim::scenario::{PATIENCE, TRIES, ask, client, play, play_plan};
+use sim::scenario::{PATIENCE, ask, client, perform, play, play_plan, until_ready};
 
 const LOOK: Duration = Duration::from_millis(500);
 const LOOKS: usize = 240;
@@ -30,18 +30,6 @@ async fn publish(client: &mut Client, subject: &str) -> bool {
     ack.is_some_and(|ack| ack["seq"].is_u64())
 }
 
-/// Asks until the brokers have a leader again, and expects no error.
-async fn change(client: &mut Client, subject: &str, config: &Value) {
-    let mut answer = Value::Null;
-    for _ in 0..TRIES {
-        answer = ask(client, subject, config).await;
-        if answer.get("error").is_none() {
-            return;
-        }
-    }
-    panic!("{subject}: {answer}");
-}
-
 #[test]
 fn a_stream_gets_more_replicas_though_one_of_the_brokers_is_away() {
     play(async |cluster| {
@@ -50,11 +38,12 @@ fn a_stream_gets_more_replicas_though_one_of_the_brokers_is_away() {
         let nodes = cluster.nodes();
         let away = nodes[0];
         cluster.crash(away).await;
+        until_ready(cluster).await;
         let config =
             |replicas: u8| json!({ "name": "S", "subjects": ["S"], "num_replicas": replicas });
-        change(&mut client, "STREAM.CREATE.S", &config(1)).await;
+        perform(&mut client, "STREAM.CREATE.S", &config(1)).await;
         assert!(publish(&mut client, "S").await);
-        change(&mut client, "STREAM.UPDATE.S", &config(3)).await;
+        perform(&mut client, "STREAM.UPDATE.S", &config(3)).await;
         let voters = |cluster: &Cluster, node: NodeId| {
             let asset = cluster.brokers[&node].engine()?.replica(ACCOUNT, "S")?;
             let voters = asset.group()?.members().voters.len();
@@ -81,15 +70,10 @@ fn replicated_streams_are_made_without_a_broker_that_joins_them_later() {
         create(&mut client, "FIRST").await;
         let away = cluster.nodes()[0];
         cluster.crash(away).await;
+        until_ready(cluster).await;
         let names: Vec<String> = (0..STREAMS).map(|number| format!("S{number}")).collect();
         for name in &names {
-            let mut answer = Value::Null;
-            for _ in 0..TRIES {
-                answer = create(&mut client, name).await;
-                if answer.get("error").is_none() {
-                    break;
-                }
-            }
+            let answer = create(&mut client, name).await;
             assert_eq!(answer["config"]["name"], *name, "{answer}");
             assert!(publish(&mut client, name).await);
         }

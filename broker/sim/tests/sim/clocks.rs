@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use sim::broker::ACCOUNT;
-use sim::scenario::{PATIENCE, TRIES, ask, client, play, publish};
+use sim::scenario::{PATIENCE, ask, client, play, publish};
 
 const STREAM: &str = "S";
 const MAX_AGE: Duration = Duration::from_secs(3600);
@@ -25,7 +25,7 @@ fn a_broker_that_starts_days_ahead_and_then_leads_has_nothing_expire() {
         let broker = cluster.broker(wrong).expect("it is there");
         broker.clock.set_offset_ns(10 * DAY_NS);
         cluster.start(wrong);
-        for _ in 0..TRIES {
+        for _ in 0..20 {
             tokio::time::sleep(PATIENCE).await;
             let leader = cluster.leader_of(STREAM).filter(|leader| *leader != wrong);
             let engine = leader.and_then(|leader| cluster.brokers[&leader].engine());

@@ -1,39 +1,15 @@
 //! What becomes of streams when a server that stood alone is started in a cluster.
 
-use std::time::Duration;
-
 use serde_json::json;
-use sim::cluster::Cluster;
+use sim::broker::ACCOUNT;
 use sim::run::Plan;
-use sim::scenario::{TRIES, ask, client, play_plan, publish};
-
-const LOOK: Duration = Duration::from_secs(1);
+use sim::scenario::{ask, client, play_plan, publish, until, until_ready, until_serving};
 
 fn strangers() -> Plan {
     Plan {
         is_founded: false,
         ..Plan::new(1)
     }
-}
-
-/// Waits until all three brokers are members of one cluster.
-async fn until_joined(cluster: &Cluster) {
-    for _ in 0..TRIES {
-        let engines = cluster
-            .brokers
-            .values()
-            .filter_map(|broker| broker.engine());
-        let groups = engines.filter_map(|engine| engine.meta().group());
-        if groups
-            .filter(|group| group.members().voters.len() == 3)
-            .count()
-            == 3
-        {
-            return;
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-    panic!("they do not become a cluster");
 }
 
 #[test]
@@ -61,7 +37,8 @@ fn its_streams_are_those_of_the_cluster_and_get_replicas() {
             for node in &nodes {
                 cluster.start(*node);
             }
-            until_joined(cluster).await;
+            until_ready(cluster).await;
+            until_serving(cluster, "S").await;
             assert_eq!(publish(&mut client).await, 6 + life);
         }
 
@@ -73,20 +50,21 @@ fn its_streams_are_those_of_the_cluster_and_get_replicas() {
             let updated = ask(&mut client, &format!("STREAM.UPDATE.{name}"), &config).await;
             assert_eq!(updated["config"]["num_replicas"], 3, "{updated}");
         }
-        let mut info = json!(null);
-        for _ in 0..TRIES {
-            info = ask(&mut client, "STREAM.INFO.S", &json!({})).await;
-            let replicas = info["cluster"]["replicas"].as_array();
-            if replicas.is_some_and(|replicas| {
-                replicas.len() == 2 && replicas.iter().all(|replica| replica["current"] == true)
-            }) {
-                break;
-            }
-            tokio::time::sleep(LOOK).await;
-        }
+        until("all replicas have the messages", || {
+            let has_all = |node| {
+                let replica = cluster.brokers[node].engine()?.replica(ACCOUNT, "S")?;
+                let is_complete = replica.group()?.voter_sets()
+                    == [nodes.iter().copied().collect()]
+                    && replica.read(|machine| machine.store().last_seq()) == 7;
+                is_complete.then_some(())
+            };
+            nodes.iter().try_for_each(has_all)
+        })
+        .await;
         cluster.crash(first).await;
+        until_serving(cluster, "S").await;
         let left = ask(&mut client, "STREAM.INFO.S", &json!({})).await;
-        assert_eq!(left["state"]["messages"], 7, "{left} after {info}");
+        assert_eq!(left["state"]["messages"], 7, "{left}");
         assert_eq!(publish(&mut client).await, 8);
     });
 }
@@ -107,7 +85,7 @@ fn servers_without_streams_form_a_cluster_as_if_they_were_fresh() {
         for node in cluster.nodes() {
             cluster.start(node);
         }
-        until_joined(cluster).await;
+        until_ready(cluster).await;
         let mut client = client(cluster, "two");
         let config = json!({ "name": "S", "subjects": ["s"], "num_replicas": 3 });
         ask(&mut client, "STREAM.CREATE.S", &config).await;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use sim::client::Client;
 use sim::cluster::Cluster;
 
-use sim::scenario::{PATIENCE, TRIES, ask, client, play};
+use sim::scenario::{PATIENCE, ask, client, perform, play, store, until_ready, until_serving};
 
 /// Longer than a consumer that nobody keeps would live.
 const ABSENCE: Duration = Duration::from_secs(60);
@@ -63,16 +63,7 @@ async fn until(client: &mut Client, subject: &str, is_met: impl Fn(&Value) -> bo
 
 async fn publish(client: &mut Client, count: u64) {
     for _ in 0..count {
-        let mut ack = None;
-        for _ in 0..TRIES {
-            ack = client.request(Outgoing::new("o", "x"), PATIENCE).await;
-            if ack.is_some() {
-                break;
-            }
-        }
-        let ack = ack.expect("nobody stores a message");
-        let ack: Value = serde_json::from_slice(&ack.payload).expect("it is JSON");
-        assert!(ack["seq"].is_u64(), "{ack}");
+        store(client, Outgoing::new("o", "x")).await;
     }
 }
 
@@ -104,6 +95,7 @@ fn what_a_mirror_lacks_waits_for_it() {
             publish(&mut client, 3).await;
             let (holder, mut client) = elsewhere(cluster).await;
             cluster.crash(holder).await;
+            until_serving(cluster, "O").await;
             publish(&mut client, 4).await;
             tokio::time::sleep(ABSENCE).await;
             publish(&mut client, 3).await;
@@ -121,6 +113,7 @@ fn what_a_mirror_lacks_waits_while_it_is_cut_off() {
         let (holder, mut client) = elsewhere(cluster).await;
         let nodes = cluster.nodes();
         cluster.world.network.isolate(holder, &nodes);
+        until_serving(cluster, "O").await;
         publish(&mut client, 4).await;
         tokio::time::sleep(ABSENCE).await;
         publish(&mut client, 3).await;
@@ -136,6 +129,7 @@ fn what_a_mirror_lacks_waits_once_its_origin_keeps_only_that() {
         create_and_change(&mut client).await;
         let (holder, mut client) = elsewhere(cluster).await;
         cluster.crash(holder).await;
+        until_serving(cluster, "O").await;
         publish(&mut client, 4).await;
         tokio::time::sleep(ABSENCE).await;
         publish(&mut client, 3).await;
@@ -173,10 +167,8 @@ fn nothing_waits_for_a_mirror_that_was_deleted_while_its_origin_was_away() {
         .await;
         let holder = cluster.leader_of("O").expect("the origin has a leader");
         cluster.crash(holder).await;
-        until(&mut client, "STREAM.DELETE.M", |answer| {
-            answer["success"] == true || answer["error"]["err_code"] == 10059
-        })
-        .await;
+        until_ready(cluster).await;
+        perform(&mut client, "STREAM.DELETE.M", &json!({})).await;
         cluster.start(holder);
         until(&mut client, "CONSUMER.NAMES.O", |answer| {
             answer["total"] == 0
@@ -196,13 +188,7 @@ async fn publish_id(client: &mut Client, subject: &'static str, id: u64) -> u64 
         headers: format!("NATS/1.0\r\nNats-Msg-Id: {id}\r\n\r\n").into(),
         ..Outgoing::new(subject, "x")
     };
-    for _ in 0..TRIES {
-        if let Some(ack) = client.request(message.clone(), PATIENCE).await {
-            let ack: Value = serde_json::from_slice(&ack.payload).expect("it is JSON");
-            return ack["seq"].as_u64().expect("it is accepted");
-        }
-    }
-    panic!("nobody stores a message");
+    store(client, message).await
 }
 
 /// Creates a mirror of messages with the ids 1 to 3. Returns the configuration that promotes it.
@@ -212,8 +198,6 @@ async fn mirror_with_ids(client: &mut Client, replicas: u64, mut mirror: Value) 
     for id in 1..=3 {
         publish_id(client, "o", id).await;
     }
-    // A new cluster first raises its feature level.
-    tokio::time::sleep(PATIENCE).await;
     mirror["name"] = "M".into();
     mirror["mirror"] = json!({ "name": "O" });
     mirror["num_replicas"] = replicas.into();
@@ -245,6 +229,8 @@ fn a_promoted_mirror_detects_duplicates() {
 
                 cluster.power_failure().await;
                 cluster.heal().await;
+                until_ready(cluster).await;
+                until_serving(cluster, "M").await;
                 assert_ids_are_known(&mut client).await;
 
                 promoted["num_replicas"] = 3.into();
@@ -252,6 +238,7 @@ fn a_promoted_mirror_detects_duplicates() {
                 tokio::time::sleep(PATIENCE * 2).await;
                 let leader = cluster.leader_of("M").expect("it has a leader");
                 cluster.crash(leader).await;
+                until_serving(cluster, "M").await;
                 assert_ids_are_known(&mut client).await;
             });
         }
@@ -281,6 +268,11 @@ fn the_next_leader_completes_an_interrupted_promotion() {
             .await
             .expect("the promotion begins");
         cluster.crash(leader).await;
+        until_serving(cluster, "M").await;
+        until(&mut client, "STREAM.INFO.M", |m| {
+            m["config"]["subjects"][0] == "m"
+        })
+        .await;
         assert_ids_are_known(&mut client).await;
     });
 }

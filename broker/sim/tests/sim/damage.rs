@@ -7,14 +7,14 @@ use bytes::Bytes;
 use consensus::{GroupId, NodeId};
 use engine::Engine;
 use engine::bus::Outgoing;
-use serde_json::{Value, json};
+use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::cluster::Cluster;
 use storage::fs::{FileSystem, OpenMode, SimFs, read_exact_at};
 use storage::wal::Loss;
 
-use sim::scenario::{PATIENCE, TRIES, ask, client, play};
+use sim::scenario::{client, perform, play, store, until_ready};
 
 const LOOK: Duration = Duration::from_millis(500);
 const LOOKS: usize = 240;
@@ -31,31 +31,12 @@ async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     panic!("not so in time: {what}");
 }
 
-/// Asks until it is done.
-async fn insist(client: &mut Client, subject: &str, body: &Value) {
-    for _ in 0..TRIES {
-        if ask(client, subject, body).await.get("error").is_none() {
-            return;
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-    panic!("refused: {subject}");
-}
-
-/// Publishes until it is acknowledged.
 async fn publish(client: &mut Client, subject: &str, headers: &'static str, payload: &[u8]) {
-    for _ in 0..TRIES {
-        let message = Outgoing {
-            headers: Bytes::from_static(headers.as_bytes()),
-            ..Outgoing::new(subject.to_owned(), payload.to_vec())
-        };
-        let ack = client.request(message, PATIENCE).await;
-        let ack = ack.and_then(|ack| serde_json::from_slice::<Value>(&ack.payload).ok());
-        if ack.is_some_and(|ack| ack.get("error").is_none()) {
-            return;
-        }
-    }
-    panic!("nobody stores a message of {subject}");
+    let message = Outgoing {
+        headers: Bytes::from_static(headers.as_bytes()),
+        ..Outgoing::new(subject.to_owned(), payload.to_vec())
+    };
+    store(client, message).await;
 }
 
 fn engine(cluster: &Cluster, node: NodeId) -> &Engine {
@@ -137,7 +118,7 @@ fn a_replica_comes_back_although_a_rule_needs_its_damaged_message() {
                 "allow_msg_counter": true,
                 "max_msgs_per_subject": kept,
             });
-            insist(&mut client, "STREAM.CREATE.S", &config).await;
+            perform(&mut client, "STREAM.CREATE.S", &config).await;
             let increment = "NATS/1.0\r\nNats-Incr: 1\r\n\r\n";
             publish(&mut client, "count", increment, b"").await;
             let leader = cluster.leader_of(STREAM);
@@ -177,7 +158,7 @@ fn a_stream_with_a_damaged_message_can_be_replicated() {
                 "subject_delete_marker_ttl": 2 * MAX_AGE.as_nanos() as u64,
             })
         };
-        insist(&mut client, "STREAM.CREATE.S", &config(1)).await;
+        perform(&mut client, "STREAM.CREATE.S", &config(1)).await;
         for subject in ["s.1", "s.2", "s.3"] {
             publish(&mut client, subject, "", b"content").await;
         }
@@ -189,7 +170,8 @@ fn a_stream_with_a_damaged_message_can_be_replicated() {
         let asset = engine(cluster, node).replica(ACCOUNT, STREAM);
         assert!(asset.expect("it is open").checkpoint().await);
         tokio::time::sleep(LOOK).await;
-        insist(&mut client, "STREAM.UPDATE.S", &config(3)).await;
+        until_ready(cluster).await;
+        perform(&mut client, "STREAM.UPDATE.S", &config(3)).await;
         let nodes = cluster.nodes();
         until("all have all of it", || {
             nodes.iter().all(|node| last_seq(cluster, *node) == 3)
@@ -249,7 +231,7 @@ fn a_stream_that_lost_a_part_of_its_log_does_not_keep_the_log_of_all() {
     play(async |cluster| {
         let mut client = client(cluster, "one");
         let config = json!({ "name": STREAM, "subjects": ["s"], "num_replicas": 1 });
-        insist(&mut client, "STREAM.CREATE.S", &config).await;
+        perform(&mut client, "STREAM.CREATE.S", &config).await;
         publish(&mut client, "s", "", b"a needle").await;
         // Damage to the very last record looks like a write that the crash tore.
         for _ in 0..5 {
@@ -264,8 +246,9 @@ fn a_stream_that_lost_a_part_of_its_log_does_not_keep_the_log_of_all() {
         cluster.start(node);
         let is_offline = |cluster: &Cluster| engine(cluster, node).offline_replicas().len() == 1;
         until("the damage is noticed", || is_offline(cluster)).await;
+        until_ready(cluster).await;
         let config = json!({ "name": "T", "subjects": ["t"], "num_replicas": 3 });
-        insist(&mut client, "STREAM.CREATE.T", &config).await;
+        perform(&mut client, "STREAM.CREATE.T", &config).await;
         for _ in 0..LOOKS {
             publish(&mut client, "t", "", &[7; 30_000]).await;
             tokio::time::sleep(LOOK).await;
@@ -286,10 +269,10 @@ fn what_a_crash_left_of_a_removed_stream_is_deleted() {
     play(async |cluster| {
         let mut client = client(cluster, "one");
         let config = json!({ "name": STREAM, "subjects": ["s"], "num_replicas": 3 });
-        insist(&mut client, "STREAM.CREATE.S", &config).await;
+        perform(&mut client, "STREAM.CREATE.S", &config).await;
         until("all hold it", || holders(cluster).len() == 3).await;
         let (node, group) = (cluster.nodes()[0], group_of(cluster));
-        insist(&mut client, "STREAM.DELETE.S", &json!({})).await;
+        perform(&mut client, "STREAM.DELETE.S", &json!({})).await;
         until("nobody holds it", || holders(cluster).is_empty()).await;
         let dir = PathBuf::from(format!("/store/streams/{group:016x}"));
         let fs = cluster.brokers[&node].fs.clone();

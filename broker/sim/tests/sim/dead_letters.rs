@@ -12,7 +12,7 @@ use sim::client::{Client, Received};
 use sim::cluster::Cluster;
 use sim::nemesis;
 use sim::run::Plan;
-use sim::scenario::{ask, client, play, play_plan};
+use sim::scenario::{ask, client, perform, play, play_plan, until_ready, until_serving};
 use sim::workload::EVENTS;
 use tokio::time::{Instant, sleep};
 
@@ -25,6 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const RAGING: Duration = Duration::from_secs(15);
 const HEALING_MAX: Duration = Duration::from_secs(120);
 
+/// For requests that are sent while faults are injected.
 async fn insist(client: &mut Client, subject: &str, body: &Value) -> Value {
     loop {
         match client.api(subject, body, 3 * PATIENCE).await {
@@ -46,13 +47,13 @@ async fn create_origin(admin: &mut Client, retention: &str) {
         "name": EVENTS, "subjects": ["events"], "num_replicas": 3, "retention": retention,
         "duplicate_window": 3_600_000_000_000u64,
     });
-    insist(admin, "STREAM.CREATE.EVENTS", &stream).await;
+    perform(admin, "STREAM.CREATE.EVENTS", &stream).await;
     let config = json!({
         "durable_name": "c", "ack_policy": "explicit", "ack_wait": 1_000_000_000, "max_deliver": 2,
         "metadata": {"weir.dev/dead-letter-stream": DEAD},
     });
     let consumer = json!({"stream_name": EVENTS, "config": config});
-    insist(admin, "CONSUMER.CREATE.EVENTS.c", &consumer).await;
+    perform(admin, "CONSUMER.CREATE.EVENTS.c", &consumer).await;
 }
 
 async fn publish(client: &mut Client, number: u64) {
@@ -130,7 +131,7 @@ fn a_lost_confirmation_repeats_nothing_after_the_duplicate_window() {
     play(async |cluster| {
         let mut admin = client(cluster, "admin");
         create_origin(&mut admin, "workqueue").await;
-        insist(&mut admin, "STREAM.CREATE.DEAD", &target(-1)).await;
+        perform(&mut admin, "STREAM.CREATE.DEAD", &target(-1)).await;
         publish(&mut admin, 1).await;
         let (_, ack) = fetch(&mut admin).await.expect("the message");
         answer(&mut admin, ack, "+TERM");
@@ -142,7 +143,8 @@ fn a_lost_confirmation_repeats_nothing_after_the_duplicate_window() {
         cluster.power_failure().await;
         sleep(Duration::from_secs(300)).await;
         until_origin_is_empty(cluster, 1).await;
-        let info = insist(&mut admin, "STREAM.INFO.DEAD", &json!({})).await;
+        until_serving(cluster, DEAD).await;
+        let info = perform(&mut admin, "STREAM.INFO.DEAD", &json!({})).await;
         assert_eq!(info["state"]["last_seq"], 1);
         let info = ask(&mut admin, "CONSUMER.INFO.EVENTS.c", &json!({})).await;
         let expected = json!({"stream": DEAD, "pending": 0, "copied": 1, "dropped": 0});
@@ -163,6 +165,7 @@ fn a_failed_message_is_copied_exactly_once_whatever_breaks() {
 
 async fn run(cluster: &mut Cluster, seed: u64) {
     cluster.heal().await;
+    until_ready(cluster).await;
     cluster.streams = vec![EVENTS, DEAD];
     let [mut admin, mut writer, mut worker] =
         ["admin", "writer", "worker"].map(|name| client(cluster, name));

@@ -8,6 +8,7 @@ mod company;
 mod copying;
 mod damage;
 mod dead_letters;
+mod handover;
 mod jepsen;
 mod mqtt;
 mod readers;

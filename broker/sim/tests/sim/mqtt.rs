@@ -14,7 +14,7 @@ use serde_json::json;
 use sim::client::Client;
 use sim::nemesis;
 use sim::run::Plan;
-use sim::scenario::{ask, client, play_plan};
+use sim::scenario::{client, perform, play_plan, until_ready};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -278,9 +278,8 @@ fn qos_2_is_delivered_exactly_once_whatever_fails() {
             let config =
                 json!({"name": "$MQTT_state", "subjects": ["$MQTT.state"], "num_replicas": 3});
             let mut admin = client(cluster, "admin");
-            while ask(&mut admin, "STREAM.CREATE.$MQTT_state", &config).await["error"].is_object() {
-                tokio::time::sleep(PACE).await;
-            }
+            until_ready(cluster).await;
+            perform(&mut admin, "STREAM.CREATE.$MQTT_state", &config).await;
             let mut reader = Reader {
                 is_subscribed: watch::Sender::new(false),
                 unreleased: BTreeSet::new(),

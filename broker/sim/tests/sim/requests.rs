@@ -8,11 +8,13 @@ use engine::bus::Outgoing;
 use serde_json::{Value, json};
 use sim::client::Client;
 use sim::cluster::Cluster;
-use sim::scenario::{PATIENCE, TRIES, ask, client, play, publish, system_client};
+use sim::run::Plan;
+use sim::scenario::{
+    PATIENCE, ask, client, perform, play, play_plan, publish, system_client, until,
+};
 use tokio::time::Instant;
 
 const LOOK: Duration = Duration::from_millis(10);
-const LOOKS: usize = 3000;
 
 async fn create(client: &mut Client, name: &str, subjects: &str) -> Value {
     let config = json!({ "name": name, "subjects": [subjects], "num_replicas": 3 });
@@ -110,44 +112,29 @@ fn a_long_answer_comes_whole_and_in_order() {
     });
 }
 
-/// The broker that leads all streams, once there is one.
-async fn leader(cluster: &mut Cluster) -> NodeId {
-    for _ in 0..LOOKS {
-        for node in cluster.nodes() {
-            let engine = cluster.broker(node).and_then(|broker| broker.engine());
-            if engine.is_some_and(|engine| engine.meta().is_leader()) {
-                return node;
-            }
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-    panic!("no leader");
-}
-
-/// Asks once, as clients do that give up after this time.
-async fn ask_once(client: &mut Client, subject: &str, body: &Value) -> Value {
-    let answer = client.api(subject, body, PATIENCE).await;
-    answer.unwrap_or_else(|| panic!("nobody answers {subject}"))
+async fn leader(cluster: &Cluster) -> NodeId {
+    until("there is a meta leader", || cluster.meta_leader(0)).await
 }
 
 #[test]
 fn who_asks_while_nobody_leads_is_answered_by_the_next_leader() {
-    play(async |cluster| {
+    play_plan(&Plan::new(1), async |cluster| {
+        cluster.heal().await;
         let mut client = client(cluster, "one");
         // The brokers have heard of each other, and the cluster is just being founded.
         tokio::time::sleep(LOOK).await;
-        ask_once(&mut client, "INFO", &json!({})).await;
+        ask(&mut client, "INFO", &json!({})).await;
         create(&mut client, "KEPT", "kept").await;
         for number in 0..6 {
             let gone = leader(cluster).await;
             cluster.crash(gone).await;
             let answer = match number % 3 {
-                0 => ask_once(&mut client, "INFO", &json!({})).await,
-                1 => ask_once(&mut client, "STREAM.INFO.KEPT", &json!({})).await,
+                0 => ask(&mut client, "INFO", &json!({})).await,
+                1 => ask(&mut client, "STREAM.INFO.KEPT", &json!({})).await,
                 _ => {
                     let name = format!("S{number}");
                     let config = json!({ "name": name, "subjects": [name] });
-                    ask_once(&mut client, &format!("STREAM.CREATE.{name}"), &config).await
+                    ask(&mut client, &format!("STREAM.CREATE.{name}"), &config).await
                 }
             };
             assert!(answer.get("error").is_none(), "{answer}");
@@ -168,7 +155,7 @@ fn who_reads_a_message_while_the_leader_steps_down_gets_it() {
         for delay in 0..60 {
             let read = async {
                 tokio::time::sleep(Duration::from_millis(delay % 20)).await;
-                ask_once(&mut reader, "STREAM.MSG.GET.S", &json!({ "seq": 1 })).await
+                ask(&mut reader, "STREAM.MSG.GET.S", &json!({ "seq": 1 })).await
             };
             let none = json!({});
             let step_down = ask(&mut operator, "STREAM.LEADER.STEPDOWN.S", &none);
@@ -190,10 +177,10 @@ fn who_changes_something_while_the_leader_steps_down_is_answered() {
                 tokio::time::sleep(Duration::from_millis(delay % 30)).await;
                 let create = json!({ "stream_name": "S", "config": { "durable_name": name } });
                 let call = format!("CONSUMER.DURABLE.CREATE.S.{name}");
-                let created = ask_once(&mut asker, &call, &create).await;
+                let created = ask(&mut asker, &call, &create).await;
                 assert_eq!(created["name"], *name, "after {delay} ms: {created}");
                 let call = format!("CONSUMER.DELETE.S.{name}");
-                let deleted = ask_once(&mut asker, &call, &Value::Null).await;
+                let deleted = ask(&mut asker, &call, &Value::Null).await;
                 assert_eq!(deleted["success"], true, "after {delay} ms: {deleted}");
             };
             let none = json!({});
@@ -277,13 +264,13 @@ fn who_creates_streams_while_the_leader_of_all_steps_down_is_answered() {
             let change = async {
                 tokio::time::sleep(Duration::from_millis(delay % 20)).await;
                 let config = json!({ "name": name, "subjects": [name], "num_replicas": 3 });
-                let created = ask_once(&mut asker, &format!("STREAM.CREATE.{name}"), &config).await;
+                let created = ask(&mut asker, &format!("STREAM.CREATE.{name}"), &config).await;
                 assert_eq!(
                     created["config"]["name"], *name,
                     "after {delay} ms: {created}"
                 );
                 let call = format!("STREAM.DELETE.{name}");
-                let deleted = ask_once(&mut asker, &call, &Value::Null).await;
+                let deleted = ask(&mut asker, &call, &Value::Null).await;
                 assert_eq!(deleted["success"], true, "after {delay} ms: {deleted}");
             };
             let step_down = async {
@@ -304,7 +291,7 @@ fn requests_that_wait_for_lost_replicas_hold_up_no_others() {
         create(&mut client, "SHARED", "shared").await;
         let left = cluster.leader_of("SHARED").expect("it was created");
         let mut alone = None;
-        for number in 0..TRIES {
+        for number in 0..20 {
             let name = format!("S{number}");
             let config = json!({ "name": name, "subjects": [name] });
             ask(&mut client, &format!("STREAM.CREATE.{name}"), &config).await;
@@ -326,7 +313,7 @@ fn requests_that_wait_for_lost_replicas_hold_up_no_others() {
             };
             client.publish(left, &purge);
         }
-        let info = ask_once(&mut client, &format!("STREAM.INFO.{alone}"), &Value::Null).await;
+        let info = ask(&mut client, &format!("STREAM.INFO.{alone}"), &Value::Null).await;
         assert_eq!(info["config"]["name"], alone, "{info}");
     });
 }
@@ -343,19 +330,12 @@ fn a_server_that_was_removed_and_still_runs_is_not_taken_in_again() {
         let mut client = client(cluster, "one");
         create(&mut client, "FIRST", "first").await;
         let mut client = system_client(cluster);
-        let [removed, other, ..] = &engines[..] else {
-            panic!("there are three");
-        };
+        let meta_leader = leader(cluster).await;
+        let (leading, following): (Vec<_>, Vec<_>) =
+            (engines.iter()).partition(|it| it.env().node() == meta_leader);
+        let (other, removed) = (leading[0], following[0]);
         let name = removed.stop_safety(None).await.expect("its own").server;
-        // The leader hands over before it can go.
-        let mut answer = Value::Null;
-        for _ in 0..TRIES {
-            answer = ask(&mut client, "SERVER.REMOVE", &json!({ "peer": name })).await;
-            if answer["success"] == true {
-                break;
-            }
-        }
-        assert_eq!(answer["success"], true, "{answer}");
+        perform(&mut client, "SERVER.REMOVE", &json!({ "peer": name })).await;
         // It has something new to say of itself, again and again.
         removed.set_tags(vec!["new".to_owned()]);
         tokio::time::sleep(PATIENCE).await;

@@ -10,16 +10,14 @@ use sim::client::Client;
 use sim::cluster::Cluster;
 use sim::dice::Dice;
 use sim::run::Plan;
-use sim::scenario::{PATIENCE, ask, client, play, play_plan};
+use sim::scenario::{PATIENCE, client, perform, play, play_plan, until_ready};
 use subject::work;
 use tokio::time::{Instant, sleep};
 
 const OPERATIONS: usize = 20;
 
 async fn api(client: &mut Client, subject: &str, body: Value) -> Value {
-    let answer = ask(client, subject, &body).await;
-    assert!(answer.get("error").is_none(), "{subject}: {answer}");
-    answer
+    perform(client, subject, &body).await
 }
 
 async fn stream(cluster: &Cluster, mut config: Value) -> Client {
@@ -306,6 +304,7 @@ fn a_replica_that_missed_purged_entries_is_sent_only_the_missing_messages() {
             .nodes()
             .into_iter()
             .for_each(|node| cluster.start(node));
+        until_ready(cluster).await;
         let mut client = stream(cluster, json!({})).await;
         for n in 0..200 {
             put(&mut client, format!("s.{n}"), "", SIZE).await;
