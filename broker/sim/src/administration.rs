@@ -52,8 +52,8 @@ impl Administrator {
             clients: 0,
             monitor: JoinSet::new(),
         };
-        let (ledger, trace) = (administrator.ledger.clone(), cluster.world.trace.clone());
-        (administrator.monitor).spawn(monitor::run(cluster.engines(), ledger, trace));
+        let (ledger, world) = (administrator.ledger.clone(), cluster.world.clone());
+        (administrator.monitor).spawn(monitor::run(cluster.engines(), ledger, world));
         administrator
     }
 

@@ -32,6 +32,8 @@ pub enum Fault {
     CutOneWay,
     /// One connection between two brokers silently loses everything.
     DropConnection,
+    /// All connections of one broker do.
+    Silence,
     /// One cluster of a super-cluster is cut off from the others.
     IsolateCluster,
     /// All brokers are off for days.
@@ -77,7 +79,8 @@ pub const CONTROL_PLANE: &[(Fault, u64)] = &[
     (Fault::Crash, 10),
     (Fault::PowerFailure, 1),
     (Fault::LongOutage, 1),
-    (Fault::Isolate, 4),
+    (Fault::Isolate, 3),
+    (Fault::Silence, 2),
     (Fault::IsolateCluster, 3),
     (Fault::CutLink, 2),
     (Fault::CutOneWay, 2),
@@ -166,6 +169,7 @@ pub(crate) async fn strike(cluster: &mut Cluster, fault: Fault, dice: &mut Dice)
         Fault::CutOneWay if one != other => network.cut(one, other),
         Fault::DropConnection if one != other => drop_connection(cluster, one, other, dice),
         Fault::CutLink | Fault::CutOneWay | Fault::DropConnection => {}
+        Fault::Silence => network.silence(one, &nodes),
         Fault::IsolateCluster => {
             let (inside, outside): (Vec<NodeId>, Vec<NodeId>) =
                 (nodes.iter()).partition(|node| topology::are_peers(one, **node));
@@ -196,8 +200,7 @@ pub(crate) async fn strike(cluster: &mut Cluster, fault: Fault, dice: &mut Dice)
 }
 
 fn drop_connection(cluster: &Cluster, from: NodeId, to: NodeId, dice: &mut Dice) {
-    use Kind::*;
-    if let Some(kind) = dice.pick(&[Consensus, Engine, Answer, Bus, Entries, Snapshots]) {
+    if let Some(kind) = dice.pick(&Kind::ALL) {
         let world = &cluster.world;
         world.network.drop_connection(Way { from, to, kind });
         world

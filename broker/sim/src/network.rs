@@ -55,6 +55,7 @@ struct Wires {
     busy_until: BTreeMap<Way, Instant>,
     /// Bytes sent between brokers so far.
     sent_bytes: u64,
+    got_snapshot: BTreeSet<NodeId>,
     /// How many equal messages were sent, so that each has a fate of its own.
     copies: HashMap<(Way, u64), u64>,
     on_the_way: BTreeMap<Stamp, Delivery>,
@@ -93,6 +94,17 @@ pub enum Kind {
     Bus,
     Entries,
     Snapshots,
+}
+
+impl Kind {
+    pub const ALL: [Kind; 6] = [
+        Kind::Consensus,
+        Kind::Engine,
+        Kind::Answer,
+        Kind::Bus,
+        Kind::Entries,
+        Kind::Snapshots,
+    ];
 }
 
 /// From where to where, and on which kind of connection.
@@ -182,6 +194,21 @@ impl Network {
     /// Silently loses everything on one connection. The other connections of the two brokers keep working.
     pub fn drop_connection(&self, way: Way) {
         self.0.wires.lock().dropped.insert(way);
+    }
+
+    /// Drops all connections of a broker, as if it had frozen. The others still take it for connected.
+    pub fn silence(&self, node: NodeId, all: &[NodeId]) {
+        for other in all.iter().copied().filter(|other| *other != node) {
+            for (from, to) in [(node, other), (other, node)] {
+                (Kind::ALL.into_iter())
+                    .for_each(|kind| self.drop_connection(Way { from, to, kind }));
+            }
+        }
+    }
+
+    /// Whether a part of a snapshot has reached the broker since this was last asked.
+    pub fn take_snapshot_arrival(&self, node: NodeId) -> bool {
+        self.0.wires.lock().got_snapshot.remove(&node)
     }
 
     /// Lets nothing pass between a broker and the others.
@@ -321,6 +348,9 @@ impl Network {
         let Some(station) = self.0.wires.lock().up.get(&way.to).cloned() else {
             return;
         };
+        if way.kind == Kind::Snapshots {
+            self.0.wires.lock().got_snapshot.insert(way.to);
+        }
         self.0.trace.event("request", &[&way.label(), &request]);
         let answer: BoxFuture<'static, Bytes> = match way.kind {
             Kind::Consensus | Kind::Entries | Kind::Snapshots => {

@@ -1,12 +1,13 @@
 //! Watches the replicas throughout a run: no stream's log may go back to an older acknowledged configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use consensus::{GroupId, NodeId};
 use engine::Engine;
 
 use super::ledger::{Ledger, Records, revision_of};
+use crate::broker::World;
 use crate::cluster::Engines;
 use crate::topology;
 use crate::trace::Trace;
@@ -18,17 +19,19 @@ struct Monitor {
     /// The revision at each applied index that was seen, by cluster and group. A restarted replica replays its log, so the
     /// order is that of the log and not that of time.
     revisions: BTreeMap<(u64, GroupId), BTreeMap<u64, usize>>,
+    /// The streams that were reported already.
+    reverted: BTreeSet<String>,
     /// Where each broker's meta log ended.
     meta_log_ends: BTreeMap<NodeId, u64>,
 }
 
-pub async fn run(engines: Engines, ledger: Ledger, trace: Trace) {
+pub async fn run(engines: Engines, ledger: Ledger, world: World) {
     let mut monitor = Monitor::default();
     loop {
         tokio::time::sleep(INTERVAL).await;
         for engine in engines.lock().values() {
-            monitor.check_revisions(engine, &mut ledger.lock(), &trace);
-            monitor.count_meta_snapshots(engine, &trace);
+            monitor.check_revisions(engine, &mut ledger.lock(), &world.trace);
+            monitor.count_meta_snapshots(engine, &world);
         }
     }
 }
@@ -52,6 +55,7 @@ impl Monitor {
             if let Some(before) = before.filter(|before| *before > revision)
                 && record.is_acknowledged(revision)
                 && !record.lost_quorum
+                && self.reverted.insert(name.clone())
             {
                 let violation = format!(
                     "reverted: {name} went from revision {before} back to {revision} by index {index}"
@@ -62,14 +66,14 @@ impl Monitor {
         }
     }
 
-    /// A log that begins after its former end was replaced by a snapshot.
-    fn count_meta_snapshots(&mut self, engine: &Engine, trace: &Trace) {
+    /// A snapshot was the meta group's if that log now begins after its former end. The first of an empty store is not counted.
+    fn count_meta_snapshots(&mut self, engine: &Engine, World { network, trace, .. }: &World) {
         let Some(progress) = engine.meta().group().map(|group| group.progress()) else {
             return;
         };
         let node = engine.env().node();
         let end = self.meta_log_ends.entry(node).or_default();
-        if *end > 0 && progress.first_index > *end + 1 {
+        if network.take_snapshot_arrival(node) && *end > 0 && progress.first_index > *end + 1 {
             trace.say(format!("broker {} installed a meta snapshot", node.0));
             trace.count("meta snapshots installed");
         }

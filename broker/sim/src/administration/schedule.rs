@@ -156,6 +156,7 @@ impl Schedule<'_> {
                 return Some(());
             }
             Action::Create => self.create(),
+            Action::SilenceAndScaleDown => return self.silence_and_scale_down().await,
             Action::ReplaceStore => {
                 let (_, successor) = self.replace_store().await?;
                 self.cluster.start(successor);
@@ -181,6 +182,32 @@ impl Schedule<'_> {
             self.crash_a_leader(&stream).await;
         }
         Some(())
+    }
+
+    /// The follower may never return, if its groups could do without it when it went silent.
+    async fn silence_and_scale_down(&mut self) -> Option<()> {
+        let stream = self.idle_stream(Action::Scale)?;
+        let mut followers = self.holders(&stream);
+        followers.retain(|node| Some(*node) != self.cluster.leader_of(&stream));
+        let follower = self.dice.pick(&followers)?;
+        let is_lost = self.is_dispensable(follower) && self.dice.percent(60);
+        let world = &self.cluster.world;
+        world
+            .trace
+            .say(format!("broker {} goes silent", follower.0));
+        world.network.silence(follower, &self.cluster.nodes());
+        let change = Change::Scale(1);
+        self.administrator
+            .submit(Operation::Update { stream, change });
+        if is_lost {
+            tokio::time::sleep(STEP_MAX).await;
+            self.cluster.replace_store(follower).await;
+        }
+        Some(())
+    }
+
+    fn is_dispensable(&self, node: NodeId) -> bool {
+        stores::casualties(self.cluster, &[node]).is_some_and(|streams| streams.is_empty())
     }
 
     async fn crash_a_leader(&mut self, stream: &str) {
@@ -213,16 +240,6 @@ impl Schedule<'_> {
             Action::Tag => Change::Tag(self.dice.pick(&topology::TAGS)?.0),
             Action::Promote => Change::Promote,
             Action::ChangeCluster => Change::Site(self.site()),
-            Action::SilenceAndScaleDown => {
-                let leader = self.cluster.leader_of(&stream);
-                let follower = holder.filter(|node| Some(*node) != leader)?;
-                let world = &self.cluster.world;
-                world
-                    .trace
-                    .say(format!("broker {} goes silent", follower.0));
-                world.network.isolate(follower, &self.cluster.nodes());
-                Change::Scale(1)
-            }
             Action::Move => {
                 return Some(Operation::Move {
                     stream,
@@ -300,9 +317,7 @@ impl Schedule<'_> {
     /// Empties a store that every quorum can do without. Returns its node ID and that of the new store.
     async fn replace_store(&mut self) -> Option<(NodeId, NodeId)> {
         let mut nodes = self.cluster.nodes();
-        nodes.retain(|node| {
-            stores::casualties(self.cluster, &[*node]).is_some_and(|it| it.is_empty())
-        });
+        nodes.retain(|node| self.is_dispensable(*node));
         let node = self.dice.pick(&nodes)?;
         Some((node, self.cluster.replace_store(node).await))
     }

@@ -10,7 +10,7 @@ use sim::client::Client;
 use sim::cluster::Cluster;
 use sim::dice::Dice;
 use sim::run::Plan;
-use sim::scenario::{PATIENCE, client, perform, play, play_plan, until_ready};
+use sim::scenario::{PATIENCE, ask, client, perform, play, play_plan, until_ready};
 use subject::work;
 use tokio::time::{Instant, sleep};
 
