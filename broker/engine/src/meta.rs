@@ -51,6 +51,9 @@ pub struct MetaState {
     evacuating: BTreeSet<NodeId>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     fenced_stores: BTreeSet<NodeId>,
+    /// Servers whose removal has begun.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    retiring: BTreeSet<NodeId>,
     streams: Streams,
     #[serde(default)]
     level: Level,
@@ -80,6 +83,11 @@ impl MetaState {
 
     pub fn evacuating(&self) -> &BTreeSet<NodeId> {
         &self.evacuating
+    }
+
+    /// Servers whose removal has begun. Any meta leader completes it.
+    pub fn retiring(&self) -> &BTreeSet<NodeId> {
+        &self.retiring
     }
 
     /// Former members that an administrator has declared lost for good.
@@ -114,6 +122,7 @@ impl MetaState {
     pub(crate) fn keep_only(&mut self, node: NodeId, has: impl Fn(&Assignment) -> bool) {
         self.servers.retain(|server, _| *server == node);
         self.evacuating.clear();
+        self.retiring.clear();
         let streams = std::mem::take(&mut self.streams);
         for stream in streams.iter().filter(|stream| has(stream)) {
             self.streams.insert(Assignment {
@@ -140,7 +149,16 @@ impl MetaState {
             MetaCommand::RemoveServer { node } => {
                 self.servers.remove(&node);
                 self.evacuating.remove(&node);
+                self.retiring.remove(&node);
                 MetaEvent::ServerRemoved(node)
+            }
+            MetaCommand::SetRetiring { node, retiring } => {
+                if retiring && self.servers.contains_key(&node) {
+                    self.retiring.insert(node);
+                    return MetaEvent::ServerRemoved(node);
+                }
+                self.retiring.remove(&node);
+                MetaEvent::ServerChanged
             }
             MetaCommand::SetEvacuating { node, evacuating } => {
                 if evacuating && self.servers.contains_key(&node) {
@@ -224,7 +242,10 @@ impl MetaState {
         match self.stream(&key.0, &key.1) {
             Some(existing) => {
                 let group = existing.group;
-                self.streams.insert(existing.changed_to(stream));
+                let mut updated = existing.changed_to(stream);
+                // This level is replicated state, so every server counts the same updates.
+                updated.version += u64::from(self.level >= Level::V3);
+                self.streams.insert(updated);
                 MetaEvent::Updated { key, group, reply }
             }
             None => MetaEvent::Missing { key, reply },
@@ -261,6 +282,7 @@ mod tests {
             account: "A".into(),
             config,
             group: 0,
+            version: 0,
             replicas: vec![NodeId(1)],
             founders: vec![NodeId(1)],
             created_ns: 7,
@@ -383,6 +405,20 @@ mod tests {
         assert_eq!(finish(&mut state, &[3, 4]), over);
         assert_eq!(holders(&state), [3, 4]);
         assert_eq!(state.stream("A", "one").map(|s| s.founders.len()), Some(0));
+    }
+
+    #[test]
+    fn updates_are_counted_from_level_3_on() {
+        let mut state = MetaState::default();
+        add(&mut state, "one");
+        move_to(&mut state, &[2], true);
+        let stored = serde_json::to_string(&state).unwrap();
+        assert!(!stored.contains("version") && !stored.contains("retiring"));
+        state.apply(MetaCommand::RaiseLevel { level: Level::V3 });
+        move_to(&mut state, &[3], true);
+        move_to(&mut state, &[3], true);
+        finish(&mut state, &[3]);
+        assert_eq!(state.stream("A", "one").unwrap().version, 2);
     }
 
     #[test]

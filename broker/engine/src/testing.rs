@@ -154,6 +154,7 @@ pub fn assignment(config: StreamConfig) -> Assignment {
         account: ACCOUNT.into(),
         config,
         group: 16,
+        version: 0,
         replicas: vec![NODE],
         founders: vec![NODE],
         created_ns: 0,

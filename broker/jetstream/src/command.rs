@@ -73,6 +73,8 @@ pub enum Action {
     Purge(Purge),
     /// Replace the stream's configuration; it was validated by the proposer.
     UpdateConfig(Box<StreamConfig>),
+    /// Record which version of its assignment the stream follows from here on. Needs feature level 3.
+    SetAssignmentVersion(u64),
     /// Add a consumer; its configuration was validated and completed by the proposer.
     CreateConsumer {
         name: String,

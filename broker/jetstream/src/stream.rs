@@ -61,6 +61,7 @@ const TTL_BYTES: u64 = 64;
 /// A stream: configuration, messages, consumers, and the rules that change them.
 pub struct StreamMachine {
     config: StreamConfig,
+    assignment_version: u64,
     created_ns: i64,
     store: Box<dyn MessageStore>,
     consumers: ConsumerSet,
@@ -99,6 +100,7 @@ impl StreamMachine {
         let mut machine = StreamMachine {
             begins_at_one: config.first_seq > 0,
             config,
+            assignment_version: 0,
             created_ns,
             store,
             consumers: ConsumerSet::default(),
@@ -173,6 +175,11 @@ impl StreamMachine {
 
     pub fn config(&self) -> &StreamConfig {
         &self.config
+    }
+
+    /// The version of the last assignment that a leader has acted on; 0 if there was none.
+    pub fn assignment_version(&self) -> u64 {
+        self.assignment_version
     }
 
     /// When the stream was created, nanoseconds since 1970.

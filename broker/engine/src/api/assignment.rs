@@ -53,6 +53,7 @@ pub fn assign(
         account: account.to_string(),
         config,
         group: 0,
+        version: 0,
         founders: replicas.clone(),
         replicas,
         created_ns: env.now_ns(),

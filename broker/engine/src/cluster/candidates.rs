@@ -215,6 +215,7 @@ mod tests {
                 ..StreamConfig::default()
             },
             group: 0,
+            version: 0,
             replicas: replicas.iter().copied().map(NodeId).collect(),
             founders: Vec::new(),
             created_ns: 0,

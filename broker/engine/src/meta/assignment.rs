@@ -20,6 +20,9 @@ pub struct Assignment {
     #[serde(with = "stored")]
     pub config: StreamConfig,
     pub group: u64,
+    /// Counts the updates at feature level 3 and above.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub version: u64,
     pub replicas: Vec<NodeId>,
     /// The replicas the stream's group began with; replicas added later join it.
     pub founders: Vec<NodeId>,
@@ -40,6 +43,10 @@ pub struct Assignment {
     /// Only in a super-cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ownership: Option<Ownership>,
+}
+
+fn is_zero(version: &u64) -> bool {
+    *version == 0
 }
 
 /// A change of servers that the stream's leader has not finished.

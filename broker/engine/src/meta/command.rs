@@ -61,6 +61,11 @@ pub enum MetaCommand {
         node: NodeId,
         evacuating: bool,
     },
+    /// Begins or cancels a server's removal, which [`MetaCommand::RemoveServer`] ends. Needs feature level 3.
+    SetRetiring {
+        node: NodeId,
+        retiring: bool,
+    },
     /// These stores are lost for good, and may never take part again. Needs feature level 2.
     FenceStores {
         nodes: BTreeSet<NodeId>,
@@ -125,6 +130,7 @@ impl MetaCommand {
             }
             MetaCommand::PutServer { .. }
             | MetaCommand::RemoveServer { .. }
+            | MetaCommand::SetRetiring { .. }
             | MetaCommand::FenceStores { .. }
             | MetaCommand::RaiseLevel { .. }
             | MetaCommand::ChangeDirectory { .. }

@@ -38,6 +38,7 @@ const FAST_BATCH: u8 = 13;
 const COPY_REMEMBERING_IDS: u8 = 14;
 const REMEMBER_IDS: u8 = 15;
 const STORE_DEAD_LETTERS: u8 = 16;
+const SET_ASSIGNMENT_VERSION: u8 = 18;
 
 const RESTORE_BEGIN: u8 = 1;
 const RESTORE_CONSUMER: u8 = 2;
@@ -145,6 +146,7 @@ impl Action {
             Action::DeleteMsg { .. } => DELETE_MSG,
             Action::Purge(_) => PURGE,
             Action::UpdateConfig(_) => UPDATE_CONFIG,
+            Action::SetAssignmentVersion(_) => SET_ASSIGNMENT_VERSION,
             Action::CreateConsumer { .. } => CREATE_CONSUMER,
             Action::UpdateConsumer { .. } => UPDATE_CONSUMER,
             Action::DeleteConsumer { .. } => DELETE_CONSUMER,
@@ -187,6 +189,7 @@ fn write_action(out: &mut Writer, action: &Action) {
             out.u64(purge.keep);
         }
         Action::UpdateConfig(config) => write_json(out, config),
+        Action::SetAssignmentVersion(version) => out.u64(*version),
         Action::CreateConsumer { name, config } | Action::UpdateConsumer { name, config } => {
             out.str(name);
             write_json(out, config);
@@ -224,6 +227,7 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
             upto_seq: input.u64("purge sequence")?,
             keep: input.u64("purge keep")?,
         }),
+        SET_ASSIGNMENT_VERSION => Action::SetAssignmentVersion(input.u64("assignment version")?),
         UPDATE_CONFIG => Action::UpdateConfig(Box::new(read_json(input)?)),
         CREATE_CONSUMER => {
             let (name, config) = read_consumer(input)?;

@@ -23,6 +23,12 @@ const VERSION_PAGED: u8 = 7;
 /// Both again, if the state of a consumer has dead letters. They need feature level 2.
 const VERSION_DEAD_LETTERS: u8 = 8;
 const VERSION_DEAD_LETTERS_PAGED: u8 = 9;
+/// Says in a second byte whether it is paged, and ends with tagged fields. It is written only if one of them is set,
+/// which takes a command of feature level 3.
+const VERSION_TAGGED: u8 = 10;
+const TAG_ASSIGNMENT_VERSION: u8 = 2;
+/// Largest tagged field, bytes.
+const MAX_TAGGED_BYTES: usize = 1024 * 1024;
 /// The first version, which knew no sources.
 const VERSION_WITHOUT_SOURCES: u8 = 1;
 /// The last version that knew no schedules.
@@ -55,12 +61,17 @@ impl StreamMachine {
         let mut out = Writer::with_capacity(4096);
         let has_dead_letters =
             (self.consumers.iter()).any(|(_, one)| one.state.dead_letters().is_some());
+        let tagged = self.tagged_fields();
         out.u8(match (has_dead_letters, page_keys.is_empty()) {
+            _ if !tagged.is_empty() => VERSION_TAGGED,
             (false, true) => VERSION,
             (false, false) => VERSION_PAGED,
             (true, true) => VERSION_DEAD_LETTERS,
             (true, false) => VERSION_DEAD_LETTERS_PAGED,
         });
+        if !tagged.is_empty() {
+            out.bool(!page_keys.is_empty());
+        }
         write_json(&mut out, &self.config);
         out.i64(self.created_ns);
         out.i64(self.now_ns);
@@ -81,7 +92,35 @@ impl StreamMachine {
         self.encode_restoration(&mut out);
         self.batches.encode(&mut out);
         out.u8(u8::from(self.begins_at_one));
+        for (tag, field) in tagged {
+            out.u8(tag);
+            out.bytes(&field);
+        }
         out.finish()
+    }
+
+    /// The optional fields that are set.
+    fn tagged_fields(&self) -> Vec<(u8, Bytes)> {
+        let version = (self.assignment_version > 0).then(|| {
+            let mut out = Writer::default();
+            out.u64(self.assignment_version);
+            out.finish()
+        });
+        let fields = [(TAG_ASSIGNMENT_VERSION, version)];
+        let set = fields
+            .into_iter()
+            .filter_map(|(tag, field)| Some((tag, field?)));
+        set.collect()
+    }
+
+    fn read_tagged_field(&mut self, input: &mut Reader) -> Result<(), Damaged> {
+        let tag = input.u8("field tag")?;
+        let mut field = Reader::new(input.bytes(MAX_TAGGED_BYTES, "tagged field")?);
+        match tag {
+            TAG_ASSIGNMENT_VERSION => self.assignment_version = field.u64("assignment version")?,
+            _ => return Err(input.newer("stream state")),
+        }
+        field.finish("end of tagged field")
     }
 
     /// The machine that [`encode_state`](StreamMachine::encode_state) described. `store` must hold
@@ -104,17 +143,18 @@ impl StreamMachine {
     ) -> Result<StreamMachine, Damaged> {
         let mut input = Reader::new(input);
         let version = input.u8("stream state version")?;
-        let pages = pages.filter(|_| matches!(version, VERSION_PAGED | VERSION_DEAD_LETTERS_PAGED));
-        if pages.is_none()
-            && !matches!(
-                version,
-                VERSION_WITHOUT_SOURCES..=VERSION | VERSION_DEAD_LETTERS
-            )
-        {
+        let is_paged = match version {
+            VERSION_TAGGED => input.bool("paging")?,
+            _ => matches!(version, VERSION_PAGED | VERSION_DEAD_LETTERS_PAGED),
+        };
+        let pages = pages.filter(|_| is_paged);
+        let is_known = (VERSION_WITHOUT_SOURCES..=VERSION_TAGGED).contains(&version);
+        if !is_known || (is_paged && pages.is_none()) {
             return Err(input.newer("stream state"));
         }
         let mut machine = StreamMachine {
             config: read_json(&mut input)?,
+            assignment_version: 0,
             created_ns: input.i64("creation time")?,
             store,
             now_ns: input.i64("stream time")?,
@@ -148,6 +188,9 @@ impl StreamMachine {
             transform: None,
             republish: None,
         };
+        while version == VERSION_TAGGED && input.remaining() > 0 {
+            machine.read_tagged_field(&mut input)?;
+        }
         input.finish("end of stream state")?;
         machine.prepare_transforms();
         Ok(machine)

@@ -21,13 +21,19 @@ impl StreamMachine {
         changes: &mut Changes,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, messages::Error> {
-        if self.is_frozen() && !matches!(action, Action::Restore(_)) {
+        if self.is_frozen()
+            && !matches!(action, Action::Restore(_) | Action::SetAssignmentVersion(_))
+        {
             return Ok(Err(ApiError::STREAM_MOVE_IN_PROGRESS));
         }
         match action {
             Action::DeleteMsg { seq, no_erase } => self.delete_msg(*seq, *no_erase, changes),
             Action::Purge(purge) => self.purge(purge, changes, effects),
             Action::UpdateConfig(config) => self.update_config(config, changes, effects),
+            Action::SetAssignmentVersion(version) => {
+                self.assignment_version = *version;
+                Ok(Ok(Answer::ConfigUpdated))
+            }
             Action::CreateConsumer { name, config } => self.create_consumer(name, config, effects),
             Action::UpdateConsumer { name, config } => {
                 self.update_consumer(name, config, changes, effects)
