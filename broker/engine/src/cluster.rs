@@ -6,6 +6,7 @@ pub(crate) mod advisory;
 pub(crate) mod candidates;
 pub(crate) mod dead_letters;
 mod desired;
+pub(crate) mod drift;
 pub(crate) mod info;
 mod leaderless;
 pub(crate) mod membership;
@@ -141,25 +142,6 @@ impl Cluster {
             self.meta
                 .propose(&crate::meta::MetaCommand::PutServer { node, facts })
                 .ok();
-        }
-    }
-
-    /// On the meta leader: writes down that a stream's move is over, unless it has another goal now.
-    pub fn finish_move(&self, account: String, name: String, group: u64, replicas: Vec<NodeId>) {
-        let is_due = self.meta.read(|meta| {
-            meta.stream(&account, &name).is_some_and(|stream| {
-                stream.group == group && stream.moving.is_some() && stream.replicas == replicas
-            })
-        });
-        if is_due && self.meta.is_leader() {
-            let command = crate::meta::MetaCommand::FinishMove {
-                account,
-                name,
-                group,
-                replicas,
-            };
-            // The stream's leader reports it again until it is known.
-            self.meta.propose(&command).ok();
         }
     }
 

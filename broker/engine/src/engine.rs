@@ -3,9 +3,9 @@
 mod accounts;
 mod archiving;
 mod balance;
-mod changes;
 mod checkpoints;
 mod clocks;
+mod convergence;
 mod copied;
 mod dead_letters;
 mod federation;
@@ -15,9 +15,10 @@ mod inspect;
 mod leaving;
 mod mqtt_store;
 mod peer_service;
+mod reconciler;
 mod relocation;
 mod repacking;
-mod replica_checks;
+mod responses;
 mod running;
 mod stalls;
 mod supervisor;
@@ -38,16 +39,16 @@ use consensus::{NodeId, Role};
 use parking_lot::RwLock;
 use storage::fs::FileSystem;
 use tokio::sync::{Notify, mpsc};
-use tokio::task::yield_now;
 
 use crate::api::{self, Api};
-use crate::cluster::Cluster;
 use crate::cluster::meta_group::{Change, MetaGroup};
+use crate::cluster::{Cluster, membership};
 use crate::env::{Env, Offer};
 use crate::meta::{META_GROUP, ServerFacts};
 use crate::peer::Lineage;
 use crate::recovery::{self, forced, standalone};
 use crate::router::waiting_pulls;
+use reconciler::Reconciler;
 
 pub use formation::Founding;
 pub use inspect::{ConsumerNumbers, Queue, RaftGroup};
@@ -180,6 +181,10 @@ impl Engine {
             // Others lead its streams now, and count them.
             self.quotas.elsewhere.lock().remove(&node);
         }
+        if is_up {
+            // A recovery may have been waiting for this peer.
+            self.cluster.registry.offline.reset_backoff();
+        }
         self.env().consensus.set_reachable(node, is_up);
         formation::peer_changed(&self.cluster, node, is_up);
         if !is_up {
@@ -207,57 +212,33 @@ impl Engine {
         }
     }
 
-    /// Opens what the meta state assigns to this server, then follows its changes.
-    pub(crate) async fn run_meta(&self, mut changes: mpsc::UnboundedReceiver<Change>) {
+    /// Opens the assigned replicas, and starts the controllers.
+    pub(crate) async fn run_meta(&self, changes: mpsc::UnboundedReceiver<Change>) {
+        let (cluster, tasks) = (|| self.cluster.clone(), &self.cluster.tasks);
+        let (api, quotas) = (|| self.api.clone(), || self.quotas.clone());
         self.cluster.announce_fenced_stores();
         clocks::compare(&self.cluster).await;
-        // What was reported so far is in the state that is looked at now.
-        while changes.try_recv().is_ok() {}
-        changes::reconcile(self).await;
+        let reconciler =
+            Reconciler::start(api(), quotas(), self.streams_changed.clone(), changes).await;
         usage::settle_offer(&self.cluster);
         self.cluster.ready.send_replace(true);
+        tasks.spawn(reconciler.run());
+        tasks.spawn(housekeeping::run(cluster(), quotas()));
+        tasks.spawn(clocks::run(cluster()));
         let engine = self.clone();
-        self.cluster.tasks.spawn(async move {
-            while let Some(change) = changes.recv().await {
-                changes::follow(&engine, change).await;
-                // Many streams may come at once, and each opens its files.
-                yield_now().await;
-            }
-        });
-        self.cluster
-            .tasks
-            .spawn(housekeeping::run(self.api.clone(), self.quotas.clone()));
-        self.cluster.tasks.spawn(clocks::run(self.cluster.clone()));
-        let engine = self.clone();
-        self.cluster
-            .tasks
-            .spawn(async move { engine.tell_when_leading().await });
-        self.cluster
-            .tasks
-            .spawn(relocation::run(self.cluster.clone(), self.uplinks.clone()));
-        self.cluster.tasks.spawn(replica_checks::run(self.clone()));
-        self.cluster
-            .tasks
-            .spawn(repacking::run(self.cluster.clone()));
+        tasks.spawn(async move { engine.tell_when_leading().await });
+        tasks.spawn(relocation::run(cluster(), self.uplinks.clone()));
+        tasks.spawn(recovery::replica::run(cluster()));
+        tasks.spawn(repacking::run(cluster()));
         if self.env().is_clustered() {
-            self.cluster
-                .tasks
-                .spawn(waiting_pulls::run(self.cluster.clone()));
-            self.cluster.tasks.spawn(recovery::streams::run(
-                self.cluster.clone(),
-                self.api.losses.clone(),
-            ));
+            tasks.spawn(membership::run(cluster()));
+            tasks.spawn(waiting_pulls::run(cluster()));
+            tasks.spawn(recovery::streams::run(cluster(), self.api.losses.clone()));
         }
-        self.cluster
-            .tasks
-            .spawn(archiving::run(self.cluster.clone()));
-        self.cluster
-            .tasks
-            .spawn(copied::run(self.api.clone(), self.streams_changed.clone()));
-        self.cluster
-            .tasks
-            .spawn(checkpoints::run(self.cluster.clone()));
-        self.cluster.tasks.spawn(upgrade::run(self.cluster.clone()));
+        tasks.spawn(archiving::run(cluster()));
+        tasks.spawn(copied::run(api(), self.streams_changed.clone()));
+        tasks.spawn(checkpoints::run(cluster()));
+        tasks.spawn(upgrade::run(cluster()));
     }
 }
 

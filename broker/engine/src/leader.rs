@@ -17,6 +17,7 @@ mod pacing;
 mod remote_pulls;
 mod stream;
 mod subscriptions;
+mod updates;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ pub use copying::Copying;
 pub use direct::direct_get;
 pub use stream::LocalStream;
 pub use subscriptions::DIRECT_GROUP;
+pub(crate) use updates::Update;
 
 use consumers::Rest;
 use outbox::Outbox;

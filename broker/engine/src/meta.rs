@@ -255,15 +255,14 @@ impl MetaState {
     fn finish_move(&mut self, key: StreamKey, group: u64, replicas: &[NodeId]) -> MetaEvent {
         // It may have been told to move elsewhere meanwhile.
         let is_meant = |stream: &&Assignment| stream.group == group && stream.replicas == replicas;
-        let mut left = Vec::new();
         if let Some(finished) = self.stream(&key.0, &key.1).filter(is_meant) {
             let mut stream = finished.clone();
             // The group exists: nobody may found it again, least of all who left it.
             stream.founders.clear();
-            left = stream.moving.take().unwrap_or_default().leaving;
+            stream.moving = None;
             self.streams.insert(stream);
         }
-        MetaEvent::Moved { key, group, left }
+        MetaEvent::Moved(key)
     }
 }
 
@@ -392,17 +391,9 @@ mod tests {
             .and_then(|s| s.moving.clone()?.origin);
         assert_eq!(origin.map(|origin| origin.replicas), Some(vec![NodeId(1)]));
 
-        let key = ("A".to_owned(), "one".to_owned());
-        let group = FIRST_STREAM_GROUP;
-        let late = MetaEvent::Moved {
-            key: key.clone(),
-            group,
-            left: vec![],
-        };
-        assert_eq!(finish(&mut state, &[2, 3]), late, "that was taken back");
-        let left = vec![NodeId(2), NodeId(1)];
-        let over = MetaEvent::Moved { key, group, left };
-        assert_eq!(finish(&mut state, &[3, 4]), over);
+        finish(&mut state, &[2, 3]);
+        assert_eq!(holders(&state), [3, 4, 2, 1], "that was taken back");
+        finish(&mut state, &[3, 4]);
         assert_eq!(holders(&state), [3, 4]);
         assert_eq!(state.stream("A", "one").map(|s| s.founders.len()), Some(0));
     }

@@ -101,8 +101,7 @@ pub struct Replica {
     this: Weak<Replica>,
     /// Publishes that a leadership which ended here left over.
     pub unproposed: Unproposed,
-    /// Held while the group is being made what the assignment says.
-    pub(crate) conforming: tokio::sync::Mutex<()>,
+
     /// Held while a segment is stored anew, so that nobody else deletes or opens the files then.
     repacking: tokio::sync::Mutex<()>,
     /// Held while its damaged messages are got back from other replicas.
@@ -119,7 +118,7 @@ pub struct Replica {
     pub applied: Notify,
     /// The assignment has changed.
     pub reassigned: Notify,
-    ownership_changes: watch::Sender<()>,
+    assignment_changes: watch::Sender<()>,
 }
 
 /// Everything the log decides.
@@ -168,7 +167,7 @@ impl Replica {
         Ok(Arc::new_cyclic(|this| Replica {
             this: this.clone(),
             unproposed: Unproposed::default(),
-            conforming: tokio::sync::Mutex::default(),
+
             repacking: tokio::sync::Mutex::default(),
             repairing: tokio::sync::Mutex::default(),
             archiving: archive::Archiving::default(),
@@ -195,7 +194,7 @@ impl Replica {
             ended: watch::Sender::new(false),
             applied: Notify::new(),
             reassigned: Notify::new(),
-            ownership_changes: watch::Sender::new(()),
+            assignment_changes: watch::Sender::new(()),
             env,
         }))
     }
@@ -224,16 +223,28 @@ impl Replica {
         self.assignment.read().key()
     }
 
-    /// Takes note of what the cluster wants of the stream now.
-    pub fn reassign(&self, assignment: Assignment) {
-        *self.assignment.write() = assignment;
+    /// Replaces the replica's copy of its assignment. One of another group, or an older one, stops the replica.
+    pub(crate) fn reassign(&self, assignment: Assignment) {
+        let before = std::mem::replace(&mut *self.assignment.write(), assignment.clone());
+        if before.group != assignment.group || before.version > assignment.version {
+            let describe =
+                |it: &Assignment| format!("version {} of group {}", it.version, it.group);
+            let (before, after) = (describe(&before), describe(&assignment));
+            let reason = format!("invariant violated: assignment {after} follows {before}");
+            self.fail(&mut blocking::write(&self.state), reason);
+        }
         self.reassigned.notify_one();
-        self.ownership_changes.send_replace(());
+        self.wake_convergence();
     }
 
-    /// Changes whenever [`Assignment::ownership`] may have.
-    pub(crate) fn ownership_changes(&self) -> watch::Receiver<()> {
-        self.ownership_changes.subscribe()
+    /// Has the leader, if it is here, compare the log with the assignment again.
+    pub(crate) fn wake_convergence(&self) {
+        self.assignment_changes.send_replace(());
+    }
+
+    /// Changes whenever the assignment may have.
+    pub(crate) fn assignment_changes(&self) -> watch::Receiver<()> {
+        self.assignment_changes.subscribe()
     }
 
     pub fn account(&self) -> String {
@@ -357,6 +368,15 @@ impl Replica {
     /// Why the replica is out of service, if it is.
     pub fn failure(&self) -> Option<String> {
         blocking::read(&self.state).failed.clone()
+    }
+
+    /// Why the state machine or its log has stopped, if either has.
+    pub(crate) fn stop_reason(&self) -> Option<String> {
+        let of_log = || {
+            let group = self.group().filter(|group| group.is_stopped())?;
+            group.is_stopped().then(|| "Raft log failed".to_owned())
+        };
+        self.failure().or_else(of_log)
     }
 
     fn mailbox(&self) -> Option<Arc<Mailbox>> {

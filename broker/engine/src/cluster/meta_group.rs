@@ -138,6 +138,11 @@ impl MetaGroup {
         self.held.read().applied
     }
 
+    /// Whether it has stopped applying, at a command of a newer release.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Acquire)
+    }
+
     pub fn is_leader(&self) -> bool {
         matches!(*self.role.borrow(), Role::Leader { .. })
     }
@@ -307,16 +312,15 @@ impl Machine for MetaGroup {
                 return self.fail();
             }
         };
-        let event = {
-            let mut underway = self.underway.lock();
-            let mut held = self.held.write();
-            if index <= held.applied {
-                return;
-            }
-            held.applied = index;
-            underway.settle(&command);
-            held.state.apply(command)
-        };
+        let mut underway = self.underway.lock();
+        let mut held = self.held.write();
+        if index <= held.applied {
+            return;
+        }
+        held.applied = index;
+        underway.settle(&command);
+        let event = held.state.apply(command);
+        // Under the lock: whoever reads the new state finds its event in the channel.
         self.changes.send(Change::Applied(event)).ok();
     }
 
@@ -396,6 +400,11 @@ impl SnapshotWriter for Writer {
 
     fn finish(&mut self, seal: Bytes) -> Result<(), MachineError> {
         let held = encoding::decode_snapshot(&self.received).map_err(MachineError::new)?;
+        // A replica that rejoins may be ahead of the snapshot. Its state never goes back.
+        let held = match self.group.applied_index() > held.applied {
+            true => self.group.held.read().clone(),
+            false => held,
+        };
         self.group.store(&seal, &held)?;
         *self.group.held.write() = held;
         self.group.has_failed.store(false, Ordering::Release);

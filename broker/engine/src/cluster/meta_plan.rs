@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use consensus::ProposeError;
+use consensus::{NodeId, ProposeError};
 use jetstream::StreamConfig;
 use jetstream::config::StreamSubjects;
 use parking_lot::MutexGuard;
@@ -15,6 +15,7 @@ use crate::cluster::meta_group::MetaGroup;
 use crate::meta::allowance::replicas_of;
 use crate::meta::directory::overlap;
 use crate::meta::{Assignment, MetaCommand, Promises, StreamKey};
+use crate::peer::rpc::ReportMoved;
 
 /// What was proposed and is not applied: by account, by stream and in its order; `None` removes the stream.
 #[derive(Debug, Default)]
@@ -189,6 +190,29 @@ impl<'a> Plan<'a> {
             self.underway.add(key, planned);
         }
         Ok(())
+    }
+
+    /// Records that a move is complete, unless the stream has been reassigned since its leader reported that.
+    pub fn finish_move(&mut self, report: &ReportMoved) {
+        let (account, name) = (report.account.clone(), report.name.clone());
+        let set = |nodes: &[NodeId]| nodes.iter().copied().collect::<BTreeSet<_>>();
+        let moved = self.stream(&account, &name).filter(|stream| {
+            (stream.group, stream.version) == (report.group, report.version)
+                && stream.moving.is_some()
+                && set(&stream.replicas) == set(&report.replicas)
+        });
+        if let Some(stream) = moved
+            && !self.is_underway(&stream.key())
+        {
+            let command = MetaCommand::FinishMove {
+                account,
+                name,
+                group: stream.group,
+                replicas: stream.replicas,
+            };
+            // The stream's leader repeats its report until it has been applied.
+            self.propose(&command).ok();
+        }
     }
 
     /// What a command makes of a stream.

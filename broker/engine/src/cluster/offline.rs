@@ -15,21 +15,21 @@ pub(crate) const FIRST_WAIT: Duration = Duration::from_secs(1);
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(60);
 /// Replicas of this server that are out of service, by stream.
 #[derive(Default)]
-pub(crate) struct OfflineReplicas(Mutex<BTreeMap<StreamKey, Trouble>>);
+pub(crate) struct OfflineReplicas(Mutex<BTreeMap<StreamKey, Entry>>);
 
-struct Trouble {
+struct Entry {
     group: u64,
     reason: Reason,
     attempts: u32,
     next_try: Instant,
-    is_tried_now: bool,
+    is_recovering: bool,
 }
 
 /// Why a replica is out of service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Reason {
     pub text: String,
-    /// A newer server wrote what this one does not know: no fault of this one, and nothing to be mended.
+    /// A newer release wrote it, so there is nothing to recover.
     pub is_unsupported: bool,
 }
 
@@ -71,22 +71,22 @@ pub struct OfflineReplica {
 }
 
 impl OfflineReplicas {
-    /// Notes that a replica does not work; it will be opened again.
+    /// Marks a replica as out of service, and schedules the next recovery attempt.
     pub(crate) fn note(&self, key: &StreamKey, group: u64, reason: impl Into<Reason>) {
         let reason = reason.into();
-        let mut troubles = self.0.lock();
-        let trouble = troubles.entry(key.clone()).or_insert_with(|| Trouble {
+        let mut entries = self.0.lock();
+        let entry = entries.entry(key.clone()).or_insert_with(|| Entry {
             group,
             reason: Reason::default(),
             attempts: 0,
             next_try: Instant::now(),
-            is_tried_now: false,
+            is_recovering: false,
         });
-        let wait = FIRST_WAIT * 2u32.saturating_pow(trouble.attempts.min(16));
-        trouble.attempts += 1;
-        trouble.next_try = Instant::now() + wait.min(LONGEST_WAIT);
-        trouble.is_tried_now = false;
-        if trouble.reason != reason {
+        let wait = FIRST_WAIT * 2u32.saturating_pow(entry.attempts.min(16));
+        entry.attempts += 1;
+        entry.next_try = Instant::now() + wait.min(LONGEST_WAIT);
+        entry.is_recovering = false;
+        if entry.reason != reason {
             let (account, stream) = key;
             let text = reason.text.as_str();
             tracing::error!(
@@ -95,60 +95,65 @@ impl OfflineReplicas {
                 reason = text,
                 "stream replica is out of service"
             );
-            trouble.reason = reason;
+            entry.reason = reason;
         }
     }
 
-    pub(crate) fn over(&self, key: &StreamKey) {
-        self.0.lock().remove(key);
-    }
-
-    /// The stream of this group is gone; whether its replica was out of service.
-    pub(crate) fn forget(&self, key: &StreamKey, group: u64) -> bool {
-        let mut troubles = self.0.lock();
-        let trouble = troubles.get(key);
-        let is_meant = trouble.is_some_and(|trouble| trouble.group == group);
-        if is_meant {
-            troubles.remove(key);
+    /// Removes the stream's entry, unless it belongs to another group of that name.
+    pub(crate) fn forget(&self, key: &StreamKey, group: u64) {
+        let mut entries = self.0.lock();
+        if entries.get(key).is_some_and(|it| it.group == group) {
+            entries.remove(key);
         }
-        is_meant
     }
 
     pub(crate) fn is_known(&self, key: &StreamKey) -> bool {
         self.0.lock().contains_key(key)
     }
 
-    /// Those it is time to open again; each is named once until the next note.
-    pub(crate) fn take_due(&self) -> Vec<StreamKey> {
-        let mut troubles = self.0.lock();
-        let now = Instant::now();
-        let due = troubles
-            .iter_mut()
-            .filter(|(_, trouble)| !trouble.is_tried_now && trouble.next_try <= now);
-        due.map(|(key, trouble)| {
-            trouble.is_tried_now = true;
-            key.clone()
-        })
-        .collect()
+    /// Whether a recovery attempt is due. True once until the next [`Self::note`].
+    pub(crate) fn begin_attempt(&self, key: &StreamKey) -> bool {
+        let mut entries = self.0.lock();
+        let due = entries
+            .get_mut(key)
+            .filter(|it| it.next_try <= Instant::now());
+        due.is_some_and(|it| !std::mem::replace(&mut it.is_recovering, true))
+    }
+
+    /// Starts every backoff again from its shortest wait.
+    pub(crate) fn reset_backoff(&self) {
+        for entry in self.0.lock().values_mut() {
+            entry.attempts = 0;
+            entry.next_try = entry.next_try.min(Instant::now() + FIRST_WAIT);
+        }
+    }
+
+    /// The replica's group, and why it is out of service.
+    pub(crate) fn get(&self, key: &StreamKey) -> Option<(u64, Reason)> {
+        let entries = self.0.lock();
+        entries.get(key).map(|it| (it.group, it.reason.clone()))
     }
 
     pub(crate) fn reason(&self, key: &StreamKey) -> Option<Reason> {
-        let troubles = self.0.lock();
-        troubles.get(key).map(|trouble| trouble.reason.clone())
+        self.get(key).map(|(_, reason)| reason)
+    }
+
+    pub(super) fn keys(&self) -> Vec<StreamKey> {
+        self.0.lock().keys().cloned().collect()
     }
 
     /// Ordered by account and stream.
     pub(crate) fn list(&self) -> Vec<OfflineReplica> {
-        let troubles = self.0.lock();
-        let offline = troubles.iter().map(|((account, stream), trouble)| {
+        let entries = self.0.lock();
+        let offline = entries.iter().map(|((account, stream), entry)| {
             let Reason {
                 text: reason,
                 is_unsupported,
-            } = trouble.reason.clone();
+            } = entry.reason.clone();
             OfflineReplica {
                 account: account.clone(),
                 stream: stream.clone(),
-                group: trouble.group,
+                group: entry.group,
                 reason,
                 is_unsupported,
             }

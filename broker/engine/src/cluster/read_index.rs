@@ -1,48 +1,42 @@
-//! Whether this server's copy of the meta state is as new as the cluster's was when first asked.
+//! Raft's ReadIndex for the meta state.
 //!
-//! A replica of the meta group that joined anew begins with nothing, and one that was down for long
-//! with what it last knew. What is not in its state yet cannot be told from what does not exist.
+//! A follower's meta state may lag by any amount. Whatever must not act on an old one waits here first.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::Cluster;
-use crate::cluster::meta_group::MetaGroup;
+use super::Cluster;
+use super::meta_group::MetaGroup;
 use crate::peer::rpc;
 
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long [`catch_up`] waits.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+const APPLY_POLL: Duration = Duration::from_millis(5);
 
-/// How far the meta state has to get, once that is known.
-#[derive(Debug, Default)]
-pub(crate) struct CatchingUp {
-    target: Option<u64>,
-}
-
-impl CatchingUp {
-    /// Whether everything is applied here that was committed when the leader was first reached.
-    pub(crate) async fn is_done(&mut self, cluster: &Arc<Cluster>) -> bool {
-        if self.target.is_none() {
-            self.target = ask(cluster).await;
+/// Waits until the meta state here has everything that was committed before the call. False if there is no meta
+/// leader to confirm that, or it takes too long.
+pub(crate) async fn catch_up(cluster: &Cluster) -> bool {
+    let meta = &cluster.meta;
+    let caught_up = async {
+        let index = match cluster.meta_leader()? {
+            leader if leader == cluster.env.node() => confirm(meta).await?,
+            leader => {
+                let request = rpc::MetaReadIndex {};
+                rpc::call(&*cluster.env.peers, leader, &request, CATCH_UP_MAX).await??
+            }
+        };
+        while meta.group()?.applied_index() < index {
+            tokio::time::sleep(APPLY_POLL).await;
         }
-        let applied = cluster.meta.group().map(|group| group.applied_index());
-        self.target.is_some() && applied >= self.target
-    }
+        (!meta.has_failed()).then_some(())
+    };
+    matches!(
+        tokio::time::timeout(CATCH_UP_MAX, caught_up).await,
+        Ok(Some(()))
+    )
 }
 
-/// The index that the meta leader has committed up to, or beyond.
-async fn ask(cluster: &Arc<Cluster>) -> Option<u64> {
-    let leader = cluster.meta_leader()?;
-    if leader == cluster.env.node() {
-        return read_index(&cluster.meta);
-    }
-    let request = rpc::MetaReadIndex {};
-    let peers = &*cluster.env.peers;
-    rpc::call(peers, leader, &request, ASK_TIMEOUT).await?
-}
-
-/// On the meta leader: the end of its log; `None` if it may have been replaced already.
-pub(crate) fn read_index(meta: &MetaGroup) -> Option<u64> {
-    let group = meta.group()?;
-    let is_sure = meta.is_leader() && group.hears_majority()?;
-    is_sure.then(|| group.applied_index() + group.commit_lag())
+/// The read index, if a quorum confirms that this server leads the meta group.
+pub(crate) async fn confirm(meta: &MetaGroup) -> Option<u64> {
+    let group = meta.group().filter(|_| meta.is_leader())?;
+    group.confirm_leader().await.then(|| group.applied_index())
 }

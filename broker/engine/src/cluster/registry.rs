@@ -1,6 +1,6 @@
 //! The stream replicas of this server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -27,6 +27,30 @@ impl Registry {
     /// The open replicas, ordered by account and name.
     pub fn all(&self) -> Vec<Arc<LocalStream>> {
         self.open.read().by_key.values().cloned().collect()
+    }
+
+    /// The streams with a replica here, open or offline.
+    pub(crate) fn keys(&self) -> BTreeSet<StreamKey> {
+        let offline = self.offline.keys();
+        self.open
+            .read()
+            .by_key
+            .keys()
+            .cloned()
+            .chain(offline)
+            .collect()
+    }
+
+    /// The streams whose replica is offline or has just failed.
+    pub(crate) fn out_of_service(&self) -> BTreeSet<StreamKey> {
+        let failed = self
+            .all()
+            .into_iter()
+            .filter(|it| it.stop_reason().is_some());
+        failed
+            .map(|it| it.key())
+            .chain(self.offline.keys())
+            .collect()
     }
 
     pub fn count(&self) -> usize {

@@ -16,7 +16,6 @@ use crate::env::Env;
 use crate::leader::LocalStream;
 use crate::level::Level;
 use crate::meta::META_GROUP;
-use crate::recovery::replica::stopped;
 use quiet::Quiet;
 
 const TICK: Duration = Duration::from_millis(250);
@@ -155,7 +154,7 @@ async fn collect_garbage(replica: &LocalStream) {
         if bytes <= IDLE_BYTES_MAX.max(replica.checkpoint_bytes())
             || before.iter().all(|earlier| bytes >= *earlier)
             || Instant::now() >= deadline
-            || stopped(replica).is_some()
+            || replica.stop_reason().is_some()
             || !replica.checkpoint().await
         {
             return;
@@ -178,7 +177,7 @@ async fn sync_purges(env: &Arc<Env>) {
 fn serving(registry: &Registry, group: GroupId) -> Option<Arc<LocalStream>> {
     registry
         .of_group(group.0)
-        .filter(|replica| stopped(replica).is_none())
+        .filter(|replica| replica.stop_reason().is_none())
 }
 
 async fn checkpoint_all(cluster: &Arc<Cluster>, groups: Vec<GroupId>) {

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 
 use crate::api::Api;
 use crate::cluster::Cluster;
-use crate::cluster::read_index::CatchingUp;
+use crate::cluster::read_index;
 use crate::federation::Federation;
 use crate::federation::wire::Refresh;
 use crate::leader::LocalStream;
@@ -96,7 +96,7 @@ async fn end_abandoned(api: &Arc<Api>) {
     let seen = abandoned(&api.cluster);
     if seen.is_empty()
         || !is_directory_current(&api.federation).await
-        || !CatchingUp::default().is_done(&api.cluster).await
+        || !read_index::catch_up(&api.cluster).await
     {
         return;
     }

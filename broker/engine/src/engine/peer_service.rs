@@ -35,7 +35,7 @@ impl Engine {
             Request::IsUnreachable(rpc) => rpc.reply(!cluster.is_online(rpc.node)),
             Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
             Request::Time(rpc) => rpc.reply(env.clock.credible_ns()),
-            Request::MetaReadIndex(rpc) => rpc.reply(read_index::read_index(&cluster.meta)),
+            Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(&cluster.meta).await),
             Request::ReportGroups(rpc) => rpc.reply(stop_safety::report_groups(cluster, rpc.node)),
 
             Request::StreamInfos(rpc) => {
@@ -59,8 +59,7 @@ impl Engine {
                 rpc.reply(local(rpc.group).map(|local| local.awaits_backup()))
             }
             Request::ReportMoved(rpc) => {
-                let (account, name) = (rpc.account.clone(), rpc.name.clone());
-                cluster.finish_move(account, name, rpc.group, rpc.replicas.clone());
+                cluster.meta.plan().finish_move(rpc);
                 rpc.reply(())
             }
             Request::ReportRestoreFailed(rpc) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use consensus::Role;
 use jetstream::consumer::End;
 
-use super::{changes, dead_letters, mqtt_store, transfer};
+use super::{convergence, dead_letters, mqtt_store, transfer};
 use crate::api::backup::restore;
 use crate::api::{self, Api};
 use crate::cluster::Cluster;
@@ -33,12 +33,6 @@ pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
             restore::run(&api, &replica).await;
             let leader = leader.insert(Leader::start(&replica, role_count));
             routes.lead(leader.leadership()).await;
-            if replica.assignment.read().moving.is_some() {
-                let (leading, replica) = (api.clone(), replica.clone());
-                api.cluster
-                    .tasks
-                    .spawn(async move { changes::conform(&leading, &replica).await });
-            }
             api::announce(&api, &replica);
             let leadership = leader.leadership().clone();
             tokio::select! {
@@ -55,6 +49,7 @@ pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
             // The sender lives as long as the replica.
             _ = roles.changed() => {}
             () = work => {}
+            () = Box::pin(convergence::run(&api, &replica)), if leads => {}
         }
         if let Some(leader) = leader {
             routes.step_down(leader, reason(&api.cluster, &replica));

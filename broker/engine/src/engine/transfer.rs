@@ -15,7 +15,7 @@ use jetstream::command::{Action, Restore};
 
 use crate::api::Api;
 use crate::cluster::Cluster;
-use crate::cluster::read_index::CatchingUp;
+use crate::cluster::read_index;
 use crate::leader::LocalStream;
 use crate::meta::{Departure, Ownership, Phase};
 
@@ -35,7 +35,7 @@ fn copying(ownership: &Option<Ownership>) -> Option<&Departure> {
 
 /// Returns once the ownership differs from `known`.
 async fn changed(replica: &LocalStream, known: &Option<Ownership>) {
-    let mut changes = replica.ownership_changes();
+    let mut changes = replica.assignment_changes();
     while ownership(replica) == *known {
         // The sender lives as long as the replica.
         changes.changed().await.ok();
@@ -106,8 +106,7 @@ pub(super) async fn until_servable(api: &Arc<Api>, replica: &Arc<LocalStream>, f
 
 /// This server may not have heard of the move yet, so it asks the meta leader first.
 async fn thaw(cluster: &Arc<Cluster>, replica: &LocalStream) {
-    let mut catching_up = CatchingUp::default();
-    while !catching_up.is_done(cluster).await {
+    while !read_index::catch_up(cluster).await {
         tokio::time::sleep(RETRY).await;
     }
     let group = replica.assignment.read().group;

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::Leadership;
 use super::remote_pulls::RemotePulls;
+use super::updates::PendingUpdates;
 use crate::replica::Replica;
 
 /// What this server has of a stream.
@@ -16,6 +17,7 @@ pub struct LocalStream {
     pub(super) leadership: Mutex<Option<Arc<Leadership>>>,
 
     pub(crate) remote_pulls: RemotePulls,
+    pub(crate) updates: PendingUpdates,
 }
 
 impl Deref for LocalStream {
@@ -32,6 +34,7 @@ impl LocalStream {
             replica,
             leadership: Mutex::default(),
             remote_pulls: RemotePulls::default(),
+            updates: PendingUpdates::default(),
         })
     }
 

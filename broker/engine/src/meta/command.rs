@@ -167,17 +167,27 @@ pub enum MetaEvent {
         stream: Box<Assignment>,
         reply: Option<ReplyTo>,
     },
-    /// The stream's move is over; these servers do not hold it any more.
-    Moved {
-        key: StreamKey,
-        group: u64,
-        left: Vec<NodeId>,
-    },
+    /// The stream's move may be over.
+    Moved(StreamKey),
     /// An update or removal named a stream that is not there.
     Missing {
         key: StreamKey,
         reply: Option<ReplyTo>,
     },
+}
+
+impl MetaEvent {
+    /// The stream whose assignment may have changed.
+    pub fn stream(&self) -> Option<StreamKey> {
+        match self {
+            MetaEvent::Added { key, .. }
+            | MetaEvent::Updated { key, .. }
+            | MetaEvent::Moved(key)
+            | MetaEvent::OwnershipChanged(key) => Some(key.clone()),
+            MetaEvent::Removed { stream, .. } => Some(stream.key()),
+            _ => None,
+        }
+    }
 }
 
 /// A request that was not answered when it came.

@@ -144,7 +144,15 @@ rpcs! {
     /// Whether a stream's restore is incomplete; `None` if the callee has no replica.
     "awaits_backup": AwaitsBackup { group: u64 } -> Option<bool>;
     /// Tells the meta leader that a stream's Raft members are the assigned ones.
-    "moved": ReportMoved { account: String, name: String, group: u64, replicas: Vec<NodeId> } -> ();
+    "moved": ReportMoved {
+        account: String,
+        name: String,
+        group: u64,
+        replicas: Vec<NodeId>,
+        /// The assignment's version. Absent below feature level 3.
+        #[serde(default)]
+        version: u64,
+    } -> ();
     /// Tells the meta leader that a stream's restore was aborted.
     "restore_failed": ReportRestoreFailed { account: String, name: String, group: u64 } -> ();
 
@@ -255,7 +263,7 @@ mod tests {
             r#"{"ask":"meta_index"}"#,
             r#"{"ask":"misses","node":7}"#,
             r#"{"ask":"reliance","node":7}"#,
-            r#"{"ask":"moved","account":"A","name":"S","group":16,"replicas":[1,2]}"#,
+            r#"{"ask":"restore_failed","account":"A","name":"S","group":16}"#,
             r#"{"ask":"continue_alone","groups":[[16,[[1,2]]]]}"#,
         ] {
             let request = Request::decode(text.into()).unwrap();

@@ -6,29 +6,36 @@ use std::sync::Arc;
 use consensus::GroupId;
 
 use crate::cluster::Cluster;
+use crate::env::Env;
 use crate::replica::{Replica, groups_with_files};
 
-/// To be called once everything is applied that was committed when the server started.
-pub(crate) async fn delete(cluster: &Arc<Cluster>) {
-    let env = &cluster.env;
+/// The meta state must be current.
+pub(crate) async fn delete_all(cluster: &Cluster) {
+    let (env, registry) = (&cluster.env, &cluster.registry);
     let logs = env.wal.groups().into_iter().map(|group| group.0);
-    let stored: BTreeSet<u64> = logs.chain(groups_with_files(env)).collect();
+    let mut stored: BTreeSet<u64> = logs.chain(groups_with_files(env)).collect();
+    for offline in registry.offline.list() {
+        stored.remove(&offline.group);
+    }
     for group in stored {
-        let is_left = cluster.meta.read(|meta| meta.has_left(group, env.node()));
-        let id = GroupId(group);
-        if !is_left
-            || cluster.registry.of_group(group).is_some()
-            || env.consensus.group(id).is_some()
+        if registry.of_group(group).is_none()
+            && env.consensus.group(GroupId(group)).is_none()
+            && cluster.meta.read(|meta| meta.has_left(group, env.node()))
         {
-            continue;
+            tracing::warn!(group, "deleting orphaned data of a removed stream");
+            delete(env, GroupId(group)).await;
         }
-        tracing::warn!(group, "deleting orphaned data of a removed stream");
-        let deleted = Replica::discard_group(env, id)
-            .await
-            .map_err(|error| error.to_string());
-        let removed = env.consensus.remove(id).map_err(|error| error.to_string());
-        if let Err(error) = deleted.and(removed) {
-            tracing::warn!(group, error, "cannot delete all orphaned stream data");
-        }
+    }
+}
+
+/// Deletes the files and the log of a replica that is not open.
+pub(crate) async fn delete(env: &Arc<Env>, group: GroupId) {
+    let files = Replica::discard_group(env, group).await;
+    let log = env
+        .consensus
+        .remove(group)
+        .map_err(|error| error.to_string());
+    if let Err(error) = files.map_err(|error| error.to_string()).and(log) {
+        tracing::warn!(%group, error, "cannot delete all stream data");
     }
 }

@@ -17,8 +17,23 @@ use crate::replica::{self, Replica, repair};
 /// How long a leader may take to release a replica.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECKS_PER_REPAIR: u32 = 8;
+
+/// Watches the meta group's replica, and repairs corrupt messages. The reconciler watches the streams' replicas.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+    for check in (1..=CHECKS_PER_REPAIR).cycle() {
+        ticks.tick().await;
+        reopen_meta(&cluster).await;
+        if check == CHECKS_PER_REPAIR {
+            repair_messages(&cluster);
+        }
+    }
+}
+
 /// Fetches known corrupt messages from other replicas, before a client needs them.
-pub(crate) fn repair_messages(cluster: &Arc<Cluster>) {
+fn repair_messages(cluster: &Arc<Cluster>) {
     for replica in cluster.registry.all() {
         let has_others = replica.assignment.read().replicas.len() > 1;
         if has_others && !repair::known(&replica).is_empty() {
@@ -29,20 +44,11 @@ pub(crate) fn repair_messages(cluster: &Arc<Cluster>) {
     }
 }
 
-/// Why a replica does not work any more, if so.
-pub(crate) fn stopped(replica: &Replica) -> Option<String> {
-    let log_failed = || {
-        let is_stopped = replica.group().is_some_and(consensus::Group::is_stopped);
-        is_stopped.then(|| "Raft log failed".to_owned())
-    };
-    replica.failure().or_else(log_failed)
-}
-
-/// Reopens the meta group's replica if it has stopped. True if it had.
-pub(crate) async fn reopen_meta(cluster: &Arc<Cluster>) -> bool {
+/// Reopens the meta group's replica if it has stopped.
+async fn reopen_meta(cluster: &Arc<Cluster>) {
     let meta = &cluster.meta;
     let Some(group) = meta.group().filter(consensus::Group::is_stopped) else {
-        return false;
+        return;
     };
     tracing::error!("meta group replica stopped; reopening it");
     group.halt().await;
@@ -54,7 +60,6 @@ pub(crate) async fn reopen_meta(cluster: &Arc<Cluster>) -> bool {
             Err(error) => tracing::error!(%error, "cannot open the meta group"),
         }
     }
-    true
 }
 
 /// Opens the meta group's replica, retrying until it succeeds.
@@ -203,8 +208,20 @@ pub(crate) async fn release(
     }
 }
 
+/// Clears the WAL's corruption report once no replica needs it. The meta state must be current.
+pub(crate) fn settle_wal_damage(cluster: &Arc<Cluster>) {
+    let wal = &cluster.env.wal;
+    if !wal.damaged().is_empty() && is_damage_settled(cluster) {
+        tracing::warn!(
+            "WAL corruption handled: every affected replica has recovered or is offline and \
+             marked corrupt"
+        );
+        wal.damage_handled();
+    }
+}
+
 /// Whether every assigned replica is either open, or offline with its loss recorded in the WAL.
-pub(crate) fn is_damage_settled(cluster: &Arc<Cluster>) -> bool {
+fn is_damage_settled(cluster: &Arc<Cluster>) -> bool {
     let here = cluster.env.node();
     let expected: Vec<(StreamKey, u64)> = cluster.meta.read(|meta| {
         let held = meta

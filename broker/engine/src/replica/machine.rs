@@ -308,7 +308,7 @@ impl Replica {
         self.applied.notify_waiters();
     }
 
-    fn fail(&self, state: &mut State, reason: String) {
+    pub(super) fn fail(&self, state: &mut State, reason: String) {
         let (account, stream) = self.key();
         tracing::error!(account, stream, reason, "stream replica stopped");
         state.failed = Some(reason);

@@ -31,10 +31,9 @@ pub fn tracks_ids(replica: &Replica) -> bool {
         })
 }
 
-/// Fills the duplicate window if the assigned configuration promotes a mirror. `None` if the log did
+/// Fills the duplicate window if `wanted` promotes a mirror. `None` if the log did
 /// not take a step; the configuration must then wait for the next attempt.
-pub async fn prepare(replica: &Replica) -> Option<()> {
-    let wanted = replica.assignment.read().config.clone();
+pub async fn prepare(replica: &Replica, wanted: &StreamConfig) -> Option<()> {
     let current = replica.config();
     let is_detached =
         current.mirror.is_none() && current.subjects.is_empty() && current.sources.is_empty();

@@ -1,0 +1,520 @@
+//! Makes this server's replicas match the committed meta state.
+//!
+//! It is level-triggered: a meta change, a snapshot, a start and a timer only say which streams to compare
+//! ([`drift::compare`]). This one task opens, updates and deletes all replicas. What has to go through a stream's log
+//! is left to its leader ([`super::convergence`]).
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{GroupId, Start};
+use tokio::sync::{Notify, mpsc};
+use tokio::task::yield_now;
+use tokio::time::MissedTickBehavior;
+
+use super::usage::{self, Quotas};
+use super::{responses, supervisor};
+use crate::api::Api;
+use crate::cluster::drift::{self, Drift};
+use crate::cluster::meta_group::Change;
+use crate::cluster::offline::Reason;
+use crate::cluster::{Cluster, membership, read_index};
+use crate::leader::LocalStream;
+use crate::meta::{Assignment, MetaEvent, ReplyTo, StreamKey};
+use crate::recovery::{self, orphans};
+use crate::replica::{Replica, advisory, is_volatile};
+
+/// Failed replicas are looked for at every tick, and all streams are compared at every few.
+const TICK: Duration = Duration::from_millis(500);
+const TICKS_PER_RESYNC: u32 = 4;
+
+pub(super) struct Reconciler {
+    cluster: Arc<Cluster>,
+    /// For the replicas' supervisors, and for responses.
+    api: Arc<Api>,
+    quotas: Arc<Quotas>,
+    streams_changed: Arc<Notify>,
+    changes: mpsc::UnboundedReceiver<Change>,
+    /// Changes that were received and are not handled yet.
+    backlog: VecDeque<Change>,
+    /// The requests in the backlog that create a stream, by group.
+    creations: BTreeMap<u64, ReplyTo>,
+    /// The streams that the backlog removes, by group, and whether clients see that as a deletion.
+    removals: BTreeMap<u64, (Assignment, bool)>,
+    /// Groups whose recovery is running.
+    recovering: BTreeSet<u64>,
+    /// Streams that seem to have moved off this server, and wait for a read index.
+    departed: BTreeSet<StreamKey>,
+    is_confirming: bool,
+    has_deleted_orphans: bool,
+    /// Has at most one entry for each recovery, and one for the read index.
+    finished: (
+        mpsc::UnboundedSender<Finished>,
+        mpsc::UnboundedReceiver<Finished>,
+    ),
+}
+
+/// The result of work that ran beside the reconciler.
+enum Finished {
+    Recovery(Box<Assignment>, Result<Arc<Replica>, Reason>),
+    /// The meta state is current, if `Some`. These streams waited for that.
+    ReadIndex(Option<BTreeSet<StreamKey>>),
+}
+
+/// Whether a read index has just confirmed the meta state.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Meta {
+    Current,
+    MayLag,
+}
+
+impl Reconciler {
+    /// Opens the replicas that the meta state assigns to this server.
+    pub(super) async fn start(
+        api: Arc<Api>,
+        quotas: Arc<Quotas>,
+        streams_changed: Arc<Notify>,
+        mut changes: mpsc::UnboundedReceiver<Change>,
+    ) -> Reconciler {
+        // These were replayed from the log, and nobody waits for their responses.
+        while changes.try_recv().is_ok() {}
+        let mut reconciler = Reconciler {
+            cluster: api.cluster.clone(),
+            api,
+            quotas,
+            streams_changed,
+            changes,
+            backlog: VecDeque::new(),
+            creations: BTreeMap::new(),
+            removals: BTreeMap::new(),
+            recovering: BTreeSet::new(),
+            departed: BTreeSet::new(),
+            is_confirming: false,
+            has_deleted_orphans: false,
+            finished: mpsc::unbounded_channel(),
+        };
+        reconciler.resync().await;
+        reconciler
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut count = 0u32;
+        loop {
+            tokio::select! {
+                biased;
+                Some(finished) = self.finished.1.recv() => self.finish(finished).await,
+                _ = ticks.tick() => {
+                    count = count.wrapping_add(1);
+                    self.tick(count.is_multiple_of(TICKS_PER_RESYNC)).await;
+                }
+                () = std::future::ready(()), if !self.backlog.is_empty() => {}
+                Some(change) = self.changes.recv() => self.enqueue(change),
+            }
+            if let Some(change) = self.backlog.pop_front() {
+                self.handle(change).await;
+                // Many streams may be created at once, and each opens its files.
+                yield_now().await;
+            }
+            if !self.departed.is_empty() {
+                self.confirm_meta();
+            }
+        }
+    }
+
+    /// Corrects one stream's replica, until only its leader or a later attempt can do more.
+    async fn reconcile(&mut self, key: &StreamKey, meta: Meta) {
+        let cluster = self.cluster.clone();
+        let registry = &cluster.registry;
+        while let Some(drift) = drift::compare(&cluster, key) {
+            let local = registry.get(&key.0, &key.1);
+            let stream = cluster.meta.assignment(key);
+            // The events behind this state have been sent by now.
+            self.receive_all();
+            let is_assigned = |it: &Assignment| it.is_held_by(cluster.env.node());
+            match (drift, stream, local) {
+                // A lagging meta state may miss that the stream has moved back, and that this replica votes again.
+                (Drift::Unassigned { group }, Some(stream), _)
+                    if stream.group == group && (meta == Meta::MayLag || is_assigned(&stream)) =>
+                {
+                    self.departed.insert(key.clone());
+                    return;
+                }
+                (Drift::Unassigned { group }, ..) => self.remove(key, group).await,
+                (Drift::Missing, Some(stream), _) if is_assigned(&stream) => {
+                    if self.recovering.contains(&stream.group) {
+                        return;
+                    }
+                    self.open(stream).await;
+                }
+                (Drift::Failed(reason), _, Some(local)) => {
+                    let group = local.assignment.read().group;
+                    registry.offline.note(key, group, reason);
+                }
+                (Drift::Offline { group, .. }, Some(stream), _) if stream.group == group => {
+                    if registry.offline.begin_attempt(key) {
+                        self.recover(stream);
+                    }
+                    return;
+                }
+                (Drift::Outdated, Some(stream), Some(local))
+                    if stream.group == local.assignment.read().group =>
+                {
+                    if stream.unsupported().is_none() {
+                        local.reassign(stream);
+                        continue;
+                    }
+                    // A newer release updated it. The files stay as they are, and opening reports it as offline.
+                    registry.remove(key);
+                    local.close().await;
+                }
+                (Drift::Config | Drift::Members, _, Some(local)) => {
+                    return local.wake_convergence();
+                }
+                // The meta state has changed since the comparison.
+                _ => yield_now().await,
+            }
+        }
+    }
+
+    async fn resync(&mut self) {
+        for key in drift::streams(&self.cluster) {
+            self.reconcile(&key, Meta::MayLag).await;
+            tokio::task::consume_budget().await;
+        }
+    }
+
+    async fn tick(&mut self, is_resync_due: bool) {
+        if is_resync_due {
+            self.resync().await;
+        } else {
+            for key in self.cluster.registry.out_of_service() {
+                self.reconcile(&key, Meta::MayLag).await;
+            }
+        }
+        if !self.has_deleted_orphans || !self.cluster.env.wal.damaged().is_empty() {
+            self.confirm_meta();
+        }
+    }
+
+    fn receive_all(&mut self) {
+        while let Ok(change) = self.changes.try_recv() {
+            self.enqueue(change);
+        }
+    }
+
+    /// Indexes what opening or removing a replica needs of an event, since that may happen before the event's turn.
+    fn enqueue(&mut self, change: Change) {
+        match &change {
+            Change::Applied(MetaEvent::Added {
+                group,
+                reply: Some(reply),
+                ..
+            }) => drop(self.creations.insert(*group, reply.clone())),
+            Change::Applied(MetaEvent::Removed { stream, reply }) => {
+                let removal = ((**stream).clone(), responses::is_deletion(stream, reply));
+                self.removals.insert(stream.group, removal);
+            }
+            _ => {}
+        }
+        self.backlog.push_back(change);
+    }
+
+    async fn handle(&mut self, change: Change) {
+        let event = match change {
+            Change::Applied(event) => event,
+            Change::Refused(command) => return responses::forward(&self.api.router, &command),
+            Change::Replaced => {
+                self.streams_changed.notify_one();
+                return self.resync().await;
+            }
+        };
+        if let Some(key) = event.stream() {
+            self.reconcile(&key, Meta::MayLag).await;
+        }
+        match &event {
+            MetaEvent::Added { group, .. } => drop(self.creations.remove(group)),
+            MetaEvent::Removed { stream, .. } => {
+                self.removals.remove(&stream.group);
+                self.streams_changed.notify_one();
+            }
+            MetaEvent::Updated { .. } | MetaEvent::DirectoryChanged => {
+                self.streams_changed.notify_one();
+            }
+            MetaEvent::ServerRemoved(node) => membership::keep_out(&self.cluster, *node),
+            _ => {}
+        }
+        responses::respond_to(&self.cluster, &self.api.router, event);
+    }
+
+    /// Registers the replica, or marks it as offline.
+    async fn open(&mut self, stream: Assignment) {
+        let cluster = self.cluster.clone();
+        let (env, key, group) = (&cluster.env, stream.key(), stream.group_id());
+        let offline = |reason: Reason| cluster.registry.offline.note(&key, group.0, reason);
+        let start = recovery::replica::start_of(env, &stream);
+        let is_volatile = is_volatile(env, &stream);
+        if let Err(reason) = recovery::replica::convert_group(env, &stream).await {
+            return offline(reason);
+        }
+        let replica = match Replica::open(env.clone(), stream) {
+            Ok(replica) => replica,
+            Err(error) => return offline(error.into()),
+        };
+        if let Some(reply) = self.creations.remove(&group.0) {
+            replica.announce(reply);
+        }
+        let local = LocalStream::new(replica.clone());
+        cluster.registry.insert(&local);
+        if is_volatile {
+            replica.attach_volatile();
+        } else {
+            let opened = match env.is_clustered() {
+                true => {
+                    env.consensus
+                        .replicated(group, start, replica.clone())
+                        .await
+                }
+                false => env.consensus.local(group, replica.clone()).await,
+            };
+            match opened {
+                Ok(group) => replica.attach(group),
+                Err(error) => return offline(error.to_string().into()),
+            }
+        }
+        self.serve(local);
+    }
+
+    fn serve(&self, local: Arc<LocalStream>) {
+        usage::share_room(&self.quotas, &local);
+        let supervisor = supervisor::run(self.api.clone(), local);
+        self.cluster.tasks.spawn(supervisor);
+    }
+
+    /// Stops and deletes a replica, whether it is open or out of service.
+    async fn remove(&mut self, key: &StreamKey, group: u64) {
+        let registry = &self.cluster.registry;
+        registry.offline.forget(key, group);
+        let Some(local) = registry.of_group(group) else {
+            // Otherwise it is deleted when its recovery ends.
+            if !self.recovering.contains(&group) {
+                orphans::delete(&self.cluster.env, GroupId(group)).await;
+            }
+            return;
+        };
+        match self.removals.remove(&group) {
+            Some((stream, is_deletion)) => {
+                if is_deletion && local.is_leader() {
+                    advisory::consumers_deleted(&local);
+                }
+                // The final ownership decides how its leader ends.
+                local.assignment.write().ownership = stream.ownership;
+            }
+            None => tracing::info!(
+                account = key.0,
+                stream = key.1,
+                "deleting stream replica that is no longer assigned to this server"
+            ),
+        }
+        let leadership = local.leadership();
+        registry.remove(key);
+        local.remove().await;
+        // After the response, a publish must find no responders rather than time out.
+        if let Some(leadership) = leadership {
+            leadership.over().await;
+        }
+    }
+
+    /// Reopens an offline replica in another task, because that may wait for peers.
+    fn recover(&mut self, stream: Assignment) {
+        let (cluster, finished) = (self.cluster.clone(), self.finished.0.clone());
+        let failed = cluster.registry.remove(&stream.key());
+        self.recovering.insert(stream.group);
+        self.cluster.tasks.spawn(async move {
+            let (mut missing, mut start) = (None, None);
+            if let Some(failed) = failed {
+                missing = failed.missing();
+                start = failed.lost_voters.lock().take().map(Start::Alone);
+                failed.close().await;
+            }
+            let reopened = recovery::replica::reopen(&cluster, stream.clone(), missing, start);
+            let outcome = Finished::Recovery(Box::new(stream), reopened.await);
+            finished.send(outcome).ok();
+        });
+    }
+
+    fn confirm_meta(&mut self) {
+        if std::mem::replace(&mut self.is_confirming, true) {
+            return;
+        }
+        let (cluster, finished) = (self.cluster.clone(), self.finished.0.clone());
+        let departed = std::mem::take(&mut self.departed);
+        self.cluster.tasks.spawn(async move {
+            // After a failure, the next resync finds these streams again.
+            let confirmed = read_index::catch_up(&cluster).await.then_some(departed);
+            finished.send(Finished::ReadIndex(confirmed)).ok();
+        });
+    }
+
+    async fn finish(&mut self, finished: Finished) {
+        match finished {
+            Finished::Recovery(stream, outcome) => self.finish_recovery(*stream, outcome).await,
+            Finished::ReadIndex(confirmed) => {
+                self.is_confirming = false;
+                let Some(departed) = confirmed else { return };
+                for key in departed {
+                    self.reconcile(&key, Meta::Current).await;
+                }
+                if !std::mem::replace(&mut self.has_deleted_orphans, true) {
+                    orphans::delete_all(&self.cluster).await;
+                }
+                recovery::replica::settle_wal_damage(&self.cluster);
+            }
+        }
+    }
+
+    async fn finish_recovery(&mut self, stream: Assignment, outcome: Result<Arc<Replica>, Reason>) {
+        let (key, registry) = (stream.key(), &self.cluster.registry);
+        self.recovering.remove(&stream.group);
+        let is_removed = (registry.offline.get(&key)).is_none_or(|it| it.0 != stream.group);
+        match outcome {
+            Ok(replica) if is_removed => replica.remove().await,
+            Err(_) if is_removed => orphans::delete(&self.cluster.env, stream.group_id()).await,
+            Ok(replica) => {
+                let local = LocalStream::new(replica);
+                registry.insert(&local);
+                registry.offline.forget(&key, stream.group);
+                tracing::warn!(
+                    account = key.0,
+                    stream = key.1,
+                    "stream replica is back online"
+                );
+                self.serve(local);
+            }
+            Err(reason) => registry.offline.note(&key, stream.group, reason),
+        }
+        self.reconcile(&key, Meta::MayLag).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use consensus::Machine;
+    use jetstream::StreamConfig;
+    use jetstream::config::Storage;
+
+    use super::*;
+    use crate::meta::MetaCommand;
+    use crate::{Engine, testing};
+
+    fn stream(max_msgs: i64) -> Box<Assignment> {
+        Box::new(testing::assignment(StreamConfig {
+            name: "S".into(),
+            storage: Storage::Memory,
+            max_msgs,
+            ..StreamConfig::default()
+        }))
+    }
+
+    fn add() -> MetaCommand {
+        let (stream, reply) = (stream(1), None);
+        MetaCommand::AddStream { stream, reply }
+    }
+
+    fn remove(name: &str) -> MetaCommand {
+        MetaCommand::RemoveStream {
+            account: testing::ACCOUNT.into(),
+            name: name.into(),
+            reply: None,
+        }
+    }
+
+    async fn started() -> (Engine, Reconciler) {
+        let (engine, start) = testing::lone_server();
+        let (api, quotas) = (engine.api.clone(), engine.quotas.clone());
+        let reconciler = Reconciler::start(api, quotas, Arc::default(), start.changes).await;
+        (engine, reconciler)
+    }
+
+    #[tokio::test]
+    async fn events_of_an_earlier_stream_leave_its_namesake_alone() {
+        let (engine, mut reconciler) = started().await;
+        for (index, command) in (1..).zip([add(), remove("S"), add()]) {
+            engine.meta().apply(index, command.encode());
+        }
+        reconciler.resync().await;
+        let replica = engine.replica(testing::ACCOUNT, "S").unwrap();
+        assert_eq!(reconciler.backlog.len(), 3);
+        while let Some(change) = reconciler.backlog.pop_front() {
+            reconciler.handle(change).await;
+        }
+        let after = engine.replica(testing::ACCOUNT, "S").unwrap();
+        assert!(Arc::ptr_eq(&after, &replica) && !replica.has_ended());
+        assert!(reconciler.removals.is_empty());
+    }
+
+    #[tokio::test]
+    async fn an_open_replica_gets_an_update_that_came_without_an_event() {
+        let (engine, mut reconciler) = started().await;
+        engine.meta().apply(1, add().encode());
+        reconciler.resync().await;
+        let (stream, reply) = (stream(2), None);
+        let update = MetaCommand::UpdateStream { stream, reply };
+        engine.meta().apply(2, update.encode());
+        reconciler.handle(Change::Replaced).await;
+        let replica = engine.replica(testing::ACCOUNT, "S").unwrap();
+        assert_eq!(replica.assignment.read().config.max_msgs, 2);
+    }
+
+    #[tokio::test]
+    async fn a_replica_that_moved_away_is_deleted_only_on_a_current_meta_state() {
+        let (engine, mut reconciler) = started().await;
+        engine.meta().apply(1, add().encode());
+        reconciler.resync().await;
+        let (key, replicas) = (stream(1).key(), vec![consensus::NodeId(2)]);
+        let stream = Box::new(stream(1).moved_to(replicas.clone(), 0, None));
+        let finish = MetaCommand::FinishMove {
+            account: key.0.clone(),
+            name: key.1.clone(),
+            group: stream.group,
+            replicas,
+        };
+        let reply = None;
+        let update = MetaCommand::UpdateStream { stream, reply };
+        engine.meta().apply(2, update.encode());
+        engine.meta().apply(3, finish.encode());
+        reconciler.resync().await;
+        assert!(engine.replica(&key.0, &key.1).is_some());
+        reconciler.reconcile(&key, Meta::Current).await;
+        assert!(engine.replica(&key.0, &key.1).is_none());
+    }
+
+    #[tokio::test]
+    async fn a_stream_of_a_newer_server_is_offline_alone_and_can_be_deleted() {
+        let (engine, mut reconciler) = started().await;
+        engine.meta().apply(1, add().encode());
+        engine.meta().apply(2, testing::add_newer_stream("NEWER"));
+        reconciler.resync().await;
+        assert!(engine.replica(testing::ACCOUNT, "S").is_some());
+        let offline = engine.offline_replicas();
+        assert_eq!(offline.len(), 1);
+        assert_eq!(
+            (offline[0].stream.as_str(), offline[0].reason.as_str()),
+            (
+                "NEWER",
+                r#"unsupported - config error: unknown field "colour""#
+            )
+        );
+        let stored = engine
+            .meta()
+            .read(|meta| serde_json::to_value(meta).unwrap());
+        let config = &stored["streams"][testing::ACCOUNT]["NEWER"]["config"];
+        assert_eq!(config["colour"], "red", "a newer server will want it");
+
+        engine.meta().apply(3, remove("NEWER").encode());
+        reconciler.resync().await;
+        assert_eq!(engine.offline_replicas(), []);
+    }
+}

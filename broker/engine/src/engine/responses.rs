@@ -1,0 +1,59 @@
+//! Responds to API requests whose meta command has been applied or refused.
+
+use jetstream::ApiError;
+use jetstream::api::advisory::ActionKind;
+use jetstream::api::{SUCCESS, refuse, respond};
+
+use crate::api::answer;
+use crate::cluster::Cluster;
+use crate::meta::{Assignment, MetaCommand, MetaEvent, ReplyTo};
+use crate::replica::advisory;
+use crate::router::Router;
+
+/// Passes a request whose command the log refused to the next meta leader.
+pub(super) fn forward(router: &std::sync::Arc<Router>, command: &[u8]) {
+    let command = MetaCommand::decode(command).ok();
+    let reply = command.as_ref().and_then(MetaCommand::reply);
+    if let Some(job) = reply.and_then(|to| router.proposed.take(&to.account, &to.subject)) {
+        router.forward(job);
+    }
+}
+
+/// Clients do not see the removal that ends a move between clusters.
+pub(super) fn is_deletion(stream: &Assignment, reply: &Option<ReplyTo>) -> bool {
+    reply.is_some() || !stream.is_changing_cluster()
+}
+
+/// Call it after the event's stream has been reconciled. A stream's leader responds to its creation and updates.
+pub(super) fn respond_to(cluster: &Cluster, router: &Router, event: MetaEvent) {
+    // The proposer responds even if it has just stepped down.
+    let is_responder = |reply: &Option<ReplyTo>| {
+        let take = |to: &ReplyTo| router.proposed.take(&to.account, &to.subject);
+        reply.as_ref().and_then(take).is_some() || cluster.meta.is_leader()
+    };
+    let env = &cluster.env;
+    match event {
+        MetaEvent::Updated { group, reply, .. } => {
+            if let Some(local) = cluster.registry.of_group(group) {
+                local.updates.push(reply);
+                local.wake_convergence();
+            }
+        }
+        MetaEvent::Removed { stream, reply }
+            if is_deletion(&stream, &reply) && is_responder(&reply) =>
+        {
+            answer(env, reply, respond("stream_delete_response", &SUCCESS));
+            let (account, name) = stream.key();
+            advisory::stream_action(env, &account, &name, ActionKind::Delete);
+        }
+        MetaEvent::AddRefused { reply, .. } if is_responder(&reply) => {
+            let refusal = refuse("stream_create_response", &ApiError::STREAM_NAME_EXIST);
+            answer(env, reply, refusal);
+        }
+        MetaEvent::Missing { reply, .. } if is_responder(&reply) => {
+            let refusal = refuse("stream_update_response", &ApiError::STREAM_NOT_FOUND);
+            answer(env, reply, refusal);
+        }
+        _ => {}
+    }
+}
