@@ -99,8 +99,8 @@ pub enum ChangeError {
     /// The set of members is empty, or a local group was asked to change it.
     #[error("invalid membership change: {0}")]
     Members(String),
-    /// New members are away, and the group cannot do without them.
-    #[error("membership change is waiting for new members that are offline: {0:?}")]
+    /// These members are offline or behind, and the new membership cannot do without them.
+    #[error("membership change is waiting for members that are offline or behind: {0:?}")]
     Away(Vec<NodeId>),
     /// It did not happen in time; it may still happen.
     #[error("timed out after {0} ms; the change may still complete")]

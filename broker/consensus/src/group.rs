@@ -46,6 +46,8 @@ pub struct ReplicaStatus {
     pub node: NodeId,
     /// It has every entry that the leader has, and was heard of lately.
     pub current: bool,
+    /// Index of the last entry that it is known to have.
+    pub matched: u64,
     /// Entries it still misses.
     pub lag: u64,
     /// Time since its last answer, in nanoseconds; `None` if it never answered this leader.
@@ -280,7 +282,9 @@ impl Group {
     /// Makes `voters` the members: adds new ones as learners, waits until they have caught up, then
     /// changes the majority in one joint step. Leaders only. May leave the leader outside, which
     /// then hands over and stops taking proposals. A change that timed out may be asked for again;
-    /// one that is asked for during another one is refused ([`ChangeError::InProgress`]).
+    /// one that is asked for during another one is refused ([`ChangeError::InProgress`]). It also
+    /// completes a joint change that was interrupted, and gives up no current voter while one that stays is
+    /// offline or behind, if the group would tolerate fewer failures for it ([`ChangeError::Away`]).
     pub async fn change_members(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
         self.change_members_without(voters, &BTreeSet::new()).await
     }
@@ -296,6 +300,14 @@ impl Group {
         match &self.driver {
             Driver::Local(_) => Box::pin(ready(Err(lives_alone()))),
             Driver::Replicated(replica) => Box::pin(replica.change_members(voters, away)),
+        }
+    }
+
+    /// Adds a replica that receives the log but does not vote, unless it is a member already. Leaders only.
+    pub fn add_learner(&self, node: NodeId) -> Changing<'_, ()> {
+        match &self.driver {
+            Driver::Local(_) => Box::pin(ready(Err(lives_alone()))),
+            Driver::Replicated(replica) => Box::pin(replica.add_learner(node)),
         }
     }
 

@@ -381,6 +381,7 @@ mod tests {
         let other = |current| ReplicaStatus {
             node: NodeId(2),
             current,
+            matched: 0,
             lag: 0,
             last_seen_ns: Some(0),
         };

@@ -96,11 +96,12 @@ impl Replica {
             .try_lock()
             .map_err(|_| ChangeError::InProgress)?;
         self.ensure_leader()?;
+        if self.voter_sets().len() > 1 {
+            self.commit_members().await?;
+        }
         let present = self.members();
         for node in voters.difference(&present.voters) {
-            if !present.learners.contains(node) {
-                self.commit(self.raft.add_learner(*node, (), false)).await?;
-            }
+            self.add_learner(*node).await?;
         }
         let (missing, joining): (Vec<NodeId>, Vec<NodeId>) = voters
             .difference(&present.voters)
@@ -111,6 +112,9 @@ impl Replica {
         }
         if !missing.is_empty() && !self.can_grow(&present.voters, &voters) {
             return Err(ChangeError::Away(missing));
+        }
+        if !present.voters.is_subset(&voters) {
+            self.confirm_remaining(&present.voters, &voters).await?;
         }
         if self.members().voters != present.voters {
             // A replica was released meanwhile, or another server led.
@@ -128,6 +132,65 @@ impl Replica {
                 .await?;
         }
         Ok(())
+    }
+
+    pub(crate) async fn add_learner(&self, node: NodeId) -> Result<(), ChangeError> {
+        self.ensure_leader()?;
+        let Members { voters, learners } = self.members();
+        match voters.contains(&node) || learners.contains(&node) {
+            true => Ok(()),
+            false => self.commit(self.raft.add_learner(node, (), false)).await,
+        }
+    }
+
+    /// Commits the members again. If a change was interrupted between its two steps, this is the second.
+    async fn commit_members(&self) -> Result<(), ChangeError> {
+        let unchanged = ChangeMembers::RemoveNodes(BTreeSet::new());
+        self.commit(self.raft.change_membership(unchanged, false))
+            .await
+    }
+
+    /// Waits until the voters that remain have proven that they can carry the group.
+    ///
+    /// A membership takes effect when it is appended, so one that needs a silent voter would stop all commits. A voter
+    /// that has just fallen silent still looks current in an idle group, so they must acknowledge a new entry.
+    async fn confirm_remaining(
+        &self,
+        present: &BTreeSet<NodeId>,
+        voters: &BTreeSet<NodeId>,
+    ) -> Result<(), ChangeError> {
+        let matching = |index: u64| -> BTreeSet<NodeId> {
+            let heard = self
+                .heard_lately()
+                .into_iter()
+                .filter(|replica| replica.matched >= index);
+            heard
+                .map(|replica| replica.node)
+                .chain([self.options.node])
+                .collect()
+        };
+        let check = |index: u64| {
+            let current = matching(index);
+            match keeps_fault_tolerance((present, &matching(0)), (voters, &current)) {
+                true => Ok(()),
+                false => Err(ChangeError::Away(
+                    voters.difference(&current).copied().collect(),
+                )),
+            }
+        };
+        check(0)?;
+
+        let index = self.log.next_index();
+        self.commit_members().await?;
+        let deadline = Instant::now() + JOIN_STALL_MAX;
+        loop {
+            self.ensure_leader()?;
+            check(0)?;
+            match check(index) {
+                Err(_) if Instant::now() < deadline => tokio::time::sleep(JOIN_POLL).await,
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Whether the group may have members that miss everything: none of the present ones gives its place to
@@ -176,6 +239,9 @@ impl Replica {
         let mut stalled_at = Instant::now() + JOIN_STALL_MAX;
         loop {
             self.ensure_leader()?;
+            if !self.reachable.is(node) {
+                return Err(ChangeError::Away(vec![node]));
+            }
             let replica = self
                 .replicas()
                 .into_iter()
@@ -286,6 +352,21 @@ impl Replica {
         }
         Err(ChangeError::NotLeader { leader })
     }
+}
+
+/// Whether the new voters have a current majority, and tolerate as many further failures as the present ones do, or
+/// as many as their number allows. Each pair is the voters and the replicas that are current.
+fn keeps_fault_tolerance(
+    present: (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
+    new: (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
+) -> bool {
+    let spare = |(voters, current): (&BTreeSet<NodeId>, &BTreeSet<NodeId>)| {
+        voters
+            .intersection(current)
+            .count()
+            .checked_sub(voters.len() / 2 + 1)
+    };
+    spare(new).is_some() && spare(new) >= spare(present).min(spare((new.0, new.0)))
 }
 
 fn closed(_: Fatal<Types>) -> ChangeError {
