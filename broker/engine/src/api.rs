@@ -371,13 +371,15 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         MetaLeaderStepDown => leaders::meta_step_down(&api.cluster, job).await,
         MetaClusterRemove => federated::remove_cluster(api, job).await,
         ServerRemove => servers::remove(&api.cluster, job).await,
-        ServerEvacuate => servers::evacuate(&api.cluster, job),
-        ServerFence => servers::fence(&api.cluster, &api.losses, job),
-        AccountPurge => servers::purge_account(&api.cluster.meta, request),
+        ServerEvacuate => servers::evacuate(&api.cluster, job).await,
+        ServerFence => servers::fence(&api.cluster, &api.losses, job).await,
+        AccountPurge => servers::purge_account(&api.cluster.meta, request).await,
         AccountStreamMove => moves::move_stream(api, job, request),
         AccountStreamCancelMove => moves::cancel_move(api, request.rest, request).await,
         StreamCancelMove => moves::cancel_move(api, &job.account, request).await,
-        StreamPeerRemove | StreamPeerEvacuate => moves::remove_peer(&api.cluster, job, request),
+        StreamPeerRemove | StreamPeerEvacuate => {
+            moves::remove_peer(&api.cluster, job, request).await
+        }
         verb if verb.is_system_only() => Outcome::Refused(ApiError::BAD_REQUEST),
         _ => match of_stream(api, job, request) {
             Ok(replica) => dispatch_to_stream(api, &replica, job, request).await,

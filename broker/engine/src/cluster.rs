@@ -52,6 +52,8 @@ pub struct Cluster {
     leaderless: leaderless::Leaderless,
     /// The way to the task that forms the cluster and admits servers.
     pub(crate) formation: Mutex<Option<mpsc::Sender<Event>>>,
+    /// Held while the meta group's members change.
+    membership_turn: tokio::sync::Mutex<()>,
     /// Which cluster the store belongs to.
     pub(crate) lineage: watch::Sender<Lineage>,
 
@@ -70,6 +72,7 @@ impl Cluster {
             peers_up: Mutex::default(),
             leaderless: leaderless::Leaderless::default(),
             formation: Mutex::default(),
+            membership_turn: tokio::sync::Mutex::default(),
             lineage: watch::Sender::default(),
 
             tasks: Tasks::default(),
@@ -115,6 +118,15 @@ impl Cluster {
 
     pub(crate) fn standalone_name(&self) -> String {
         self.standalone_name.read().clone()
+    }
+
+    /// The store that has this name now.
+    pub(crate) fn server_named(&self, name: &str) -> Option<NodeId> {
+        let standing = membership::Standing::of(self);
+        self.meta.read(|meta| {
+            let node = meta.server_named(name)?;
+            Some(standing.successor(meta, node).unwrap_or(node))
+        })
     }
 
     /// The name of a server of the cluster.

@@ -95,6 +95,16 @@ impl MetaState {
         &self.fenced_stores
     }
 
+    /// The other listed stores with this one's name. There are some while a server is being replaced.
+    pub fn namesakes(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
+        let name = self.servers.get(&node).map(|facts| &facts.name);
+        let others = self
+            .servers
+            .iter()
+            .filter(move |(other, facts)| **other != node && Some(&facts.name) == name);
+        others.map(|(other, _)| *other)
+    }
+
     pub fn server_named(&self, name: &str) -> Option<NodeId> {
         self.servers
             .iter()

@@ -132,7 +132,7 @@ pub fn check_tier(
 }
 
 /// Whether the buffers of one more stream fit beside the state. In a cluster this server stands for all of them.
-fn has_memory_for_stream(cluster: &Arc<Cluster>) -> bool {
+fn has_memory_for_stream(cluster: &Cluster, plan: &Plan<'_>) -> bool {
     /// Measured on idle streams that were written to. Most of it is the Raft group.
     const REPLICATED_BYTES: u64 = 256 << 10;
     const STANDALONE_BYTES: u64 = 48 << 10;
@@ -141,7 +141,8 @@ fn has_memory_for_stream(cluster: &Arc<Cluster>) -> bool {
         false => STANDALONE_BYTES,
     };
     let state = &cluster.env.memory.state;
-    (cluster.registry.count() as u64 * each) < state.limit().saturating_sub(state.used())
+    (plan.load(cluster.env.node()).replicas.streams as u64 * each)
+        < state.limit().saturating_sub(state.used())
 }
 
 /// Whether the account may have this stream, new or in place of `old`.
@@ -166,7 +167,7 @@ pub fn check_room_for_stream(
     if old.is_none() && exceeds(others.streams as u128 + 1, limits.max_streams) {
         return Err(ApiError::MAXIMUM_STREAMS_LIMIT);
     }
-    if old.is_none() && !has_memory_for_stream(&api.cluster) {
+    if old.is_none() && !has_memory_for_stream(&api.cluster, plan) {
         return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
     }
     let old = old.filter(|old| allowance.counts_together(replicas_of(old), replicas));

@@ -4,15 +4,58 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{Group, NodeId};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use jetstream::{ApiError, StreamConfig};
 
 use crate::cluster::Cluster;
 use crate::cluster::candidates::Candidates;
+use crate::cluster::meta_plan::Plan;
 use crate::meta::Assignment;
+use crate::peer::rpc;
 
 /// How long connected servers may take to say what they can hold.
 const PATIENCE: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(20);
+
+/// How long a stream's leader may take to report its replicas.
+const RANKING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A stream's replicas in the order in which to keep them: the leader, then by lag. Unchanged if no leader answers.
+pub async fn by_progress(cluster: &Arc<Cluster>, stream: &Assignment) -> Vec<NodeId> {
+    let (account, name) = stream.key();
+    let request = rpc::StreamInfos {
+        account,
+        names: vec![name],
+    };
+    let ask = async |node| {
+        let mut infos = match node == cluster.env.node() {
+            true => super::local_stream_infos(cluster, &request.account, &request.names),
+            false => rpc::call(&*cluster.env.peers, node, &request, RANKING_TIMEOUT).await?,
+        };
+        Some((node, infos.pop()?))
+    };
+    let mut answers: FuturesUnordered<_> = stream.holders().map(ask).collect();
+    let mut replicas = stream.replicas.clone();
+    while let Some(answer) = answers.next().await {
+        let Some((leader, info)) = answer else {
+            continue;
+        };
+        let followers = info["cluster"]["replicas"].as_array();
+        replicas.sort_by_cached_key(|node| {
+            let id = node.to_string();
+            let status = followers.into_iter().flatten().find(|it| it["peer"] == id);
+            let is_current = status.is_some_and(|it| it["current"] == true);
+            (
+                *node != leader,
+                !is_current,
+                status.and_then(|it| it["lag"].as_u64()),
+            )
+        });
+        break;
+    }
+    replicas
+}
 
 /// Right after a cluster is founded its servers have not all said what they can hold, and a stream
 /// that asks for several would be refused.
@@ -40,12 +83,13 @@ fn are_known(cluster: &Arc<Cluster>, group: &Group) -> bool {
 /// A new stream on the servers that suit it; a proposal for [`crate::meta::MetaCommand::AddStream`].
 pub fn assign(
     cluster: &Arc<Cluster>,
+    plan: &Plan<'_>,
     account: &str,
     config: StreamConfig,
 ) -> Result<Assignment, ApiError> {
     let env = &cluster.env;
     let replicas = match env.is_clustered() {
-        true => Candidates::new(cluster).place_asked(&config, &[]),
+        true => Candidates::new(cluster, plan).place_asked(&config, &[]),
         false => Ok(vec![env.node()]),
     };
     let replicas = replicas.map_err(ApiError::cluster_no_peers)?;
@@ -67,6 +111,7 @@ pub fn assign(
 /// The servers for a stream's replicas as a client wants them; those in `keep` stay if they still fit.
 pub fn place(
     cluster: &Arc<Cluster>,
+    plan: &Plan<'_>,
     config: &StreamConfig,
     keep: &[NodeId],
 ) -> Result<Vec<NodeId>, ApiError> {
@@ -74,13 +119,14 @@ pub fn place(
     if !env.is_clustered() {
         return Ok(vec![env.node()]);
     }
-    let placed = Candidates::new(cluster).place_asked(config, keep);
+    let placed = Candidates::new(cluster, plan).place_asked(config, keep);
     placed.map_err(ApiError::cluster_no_peers)
 }
 
 /// The same, on other servers than `leaving`, all of which are there.
 pub fn place_without(
     cluster: &Arc<Cluster>,
+    plan: &Plan<'_>,
     config: &StreamConfig,
     keep: &[NodeId],
     leaving: Option<NodeId>,
@@ -89,7 +135,7 @@ pub fn place_without(
     if !env.is_clustered() {
         return Ok(vec![env.node()]);
     }
-    let mut candidates = Candidates::new(cluster);
+    let mut candidates = Candidates::new(cluster, plan);
     if let Some(leaving) = leaving {
         candidates.exclude(leaving);
     }

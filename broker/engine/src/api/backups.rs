@@ -108,7 +108,7 @@ fn prepared(
     check_room(api, plan, &job.account, &config, body.state.bytes)?;
     Ok(Assignment {
         is_restored: true,
-        ..assignment::assign(&api.cluster, &job.account, config)?
+        ..assignment::assign(&api.cluster, plan, &job.account, config)?
     })
 }
 

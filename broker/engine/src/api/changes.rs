@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::{NodeId, ProposeError};
 use jetstream::api::stream::ConfigRequest;
 use jetstream::api::{ApiRequest, Verb};
 use jetstream::config::{
@@ -18,7 +19,7 @@ use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
 use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::meta_plan::Plan;
+use crate::cluster::meta_plan::{Commit, Plan};
 use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, MetaCommand, Move, Origin};
 use crate::peer::rpc;
@@ -100,7 +101,7 @@ fn propose_new(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Result<Ne
         };
     }
     account::check_room_for_stream(api, &plan, &job.account, &config, None)?;
-    let stream = assignment::assign(&api.cluster, &job.account, config)?;
+    let stream = assignment::assign(&api.cluster, &plan, &job.account, config)?;
     let command = MetaCommand::AddStream {
         stream: Box::new(stream),
         reply: Some(job.reply_to()),
@@ -112,15 +113,18 @@ pub async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outc
     if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    let mut checked = None;
+    let (mut checked, mut ranking) = (None, None);
     for _ in 0..UPDATE_TRIES {
-        match propose_update(api, job, request, checked.as_ref()) {
+        match propose_update(api, job, request, checked.as_ref(), ranking.as_deref()) {
             Ok(Update::Proposed(outcome)) => return outcome,
             Ok(Update::LimitsConsumers(stream, limits)) => {
                 if let Some(refusal) = check_consumers_of(&api.cluster, &stream, &limits).await {
                     return refusal.into();
                 }
                 checked = Some(limits);
+            }
+            Ok(Update::DropsReplicas(stream)) => {
+                ranking = Some(assignment::by_progress(&api.cluster, &stream).await);
             }
             Err(error) => return error.into(),
         }
@@ -133,14 +137,18 @@ enum Update {
     Proposed(Outcome),
     /// The consumers of the stream have to be looked at first.
     LimitsConsumers(Box<Assignment>, ConsumerLimits),
+    /// Its leader has to say first which replicas are current.
+    DropsReplicas(Box<Assignment>),
 }
 
-/// `checked` are the limits that all consumers of the stream are known to keep.
+/// `checked` are the limits that all consumers of the stream are known to keep. `ranking` has its best
+/// replicas first.
 fn propose_update(
     api: &Arc<Api>,
     job: &Job,
     request: &ApiRequest<'_>,
     checked: Option<&ConsumerLimits>,
+    ranking: Option<&[NodeId]>,
 ) -> Result<Update, ApiError> {
     let (config, pedantic) = checked_config(job, request)?;
     let mut plan = api.cluster.meta.plan();
@@ -165,9 +173,15 @@ fn propose_update(
     }
     let moves =
         config.placement != old.config.placement || config.num_replicas != old.config.num_replicas;
+    if replicas_of(&config) < old.replicas.len() as u64 && ranking.is_none() {
+        return Ok(Update::DropsReplicas(Box::new(old)));
+    }
+    let mut keep = old.replicas.clone();
+    let ranking = ranking.unwrap_or_default();
+    keep.sort_by_key(|node| ranking.iter().take_while(|ranked| *ranked != node).count());
     let replicas = match moves {
         false => old.replicas.clone(),
-        true => assignment::place(&api.cluster, &config, &old.replicas)?,
+        true => assignment::place(&api.cluster, &plan, &config, &keep)?,
     };
     let origin = Origin::of(&old);
     let moving = moves.then(|| Move {
@@ -255,10 +269,20 @@ pub fn propose(plan: &mut Plan<'_>, command: &MetaCommand) -> Outcome {
     }
     match plan.propose(command) {
         Ok(()) => Outcome::Silent,
-        Err(consensus::ProposeError::Full) => ApiError::STORAGE_RESOURCES_EXCEEDED.into(),
-        Err(consensus::ProposeError::NotLeader { .. }) => Outcome::Leaderless,
+        Err(ProposeError::Full) => ApiError::STORAGE_RESOURCES_EXCEEDED.into(),
+        Err(ProposeError::NotLeader { .. }) => Outcome::Leaderless,
         Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
     }
+}
+
+/// Waits for a change that its handler answers. Success is never reported for one that a new leader could lose.
+pub async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ApiError> {
+    let commit = commit.map_err(|_| ApiError::CLUSTER_NOT_AVAIL)?;
+    commit
+        .applied()
+        .await
+        .then_some(())
+        .ok_or(ApiError::CLUSTER_NOT_AVAIL)
 }
 
 /// The info of a stream that was asked for again; one that has just been created may have no leader yet.

@@ -17,24 +17,32 @@ use crate::meta::{Assignment, MetaCommand, Origin};
 
 /// Takes a server out of one stream and puts another in its place. Removing and evacuating are the
 /// same here: the replica goes once the stream has another.
-pub fn remove_peer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub async fn remove_peer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    let mut plan = cluster.meta.plan();
-    let peer = match named_peer(job) {
-        Ok(body) => body.peer,
-        Err(error) => return error.into(),
+    let removed = async {
+        let commit = {
+            let peer = named_peer(job)?.peer;
+            let mut plan = cluster.meta.plan();
+            let stream = plan.stream(&job.account, request.stream);
+            let stream = stream.ok_or(ApiError::STREAM_NOT_FOUND)?;
+            let leaving =
+                holder(cluster, &stream, &peer).ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
+            let staying = others(&stream, Some(leaving));
+            let replicas =
+                assignment::place_without(cluster, &plan, &stream.config, &staying, Some(leaving));
+            let replicas = replicas.map_err(|_| ApiError::PEER_REMAP)?;
+            plan.commit(&MetaCommand::UpdateStream {
+                stream: Box::new(stream.moved_to(replicas, cluster.env.now_ns(), None)),
+                reply: None,
+            })
+        };
+        changes::committed(commit).await
     };
-    let Some(stream) = plan.stream(&job.account, request.stream) else {
-        return ApiError::STREAM_NOT_FOUND.into();
-    };
-    let Some(leaving) = holder(cluster, &stream, &peer) else {
-        return ApiError::CLUSTER_PEER_NOT_MEMBER.into();
-    };
-    match without(cluster, &stream, leaving) {
-        Ok(moved) => propose(&mut plan, moved, request.verb),
-        Err(_) => ApiError::PEER_REMAP.into(),
+    match removed.await {
+        Ok(()) => Outcome::respond(request.verb, &SUCCESS),
+        Err(error) => error.into(),
     }
 }
 
@@ -74,7 +82,7 @@ pub fn move_stream(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outco
     let Some(stream) = plan.stream(request.rest, request.stream) else {
         return ApiError::STREAM_NOT_FOUND.into();
     };
-    match moved(&api.cluster, &stream, &body) {
+    match moved(&api.cluster, &plan, &stream, &body) {
         Ok(moved) => {
             let command = MetaCommand::UpdateStream {
                 stream: Box::new(moved),
@@ -88,6 +96,7 @@ pub fn move_stream(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outco
 
 fn moved(
     cluster: &Arc<Cluster>,
+    plan: &Plan<'_>,
     stream: &Assignment,
     body: &StreamMoveRequest,
 ) -> Result<Assignment, ApiError> {
@@ -99,7 +108,7 @@ fn moved(
         name => {
             let here = cluster.cluster_name();
             let is_here = body.cluster.is_empty() || Some(&body.cluster) == here.as_ref();
-            let node = cluster.meta.read(|meta| meta.server_named(name));
+            let node = cluster.server_named(name);
             let node = node.filter(|_| is_here);
             let node = node.ok_or(ApiError::CLUSTER_SERVER_NOT_MEMBER)?;
             if !stream.replicas.contains(&node) {
@@ -112,9 +121,9 @@ fn moved(
         // Somebody has to go: the one named, or the last, which is rarely the leader.
         let leaving = leaving.or(stream.replicas.last().copied());
         let staying = others(stream, leaving);
-        assignment::place_without(cluster, &wanted, &staying, leaving)?
+        assignment::place_without(cluster, plan, &wanted, &staying, leaving)?
     } else {
-        assignment::place_without(cluster, &wanted, &others(stream, leaving), leaving)?
+        assignment::place_without(cluster, plan, &wanted, &others(stream, leaving), leaving)?
     };
     if stream.moving.is_some() {
         return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
@@ -129,46 +138,52 @@ pub async fn cancel_move(api: &Arc<Api>, account: &str, request: &ApiRequest<'_>
     if !api.cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    match take_back(api, account, request.stream) {
+    match take_back(api, account, request.stream).await {
         Ok(()) => streams::gathered_info(&api.cluster, account, request.stream, request.verb).await,
         Err(error) => error.into(),
     }
 }
 
-fn take_back(api: &Arc<Api>, account: &str, name: &str) -> Result<(), ApiError> {
+async fn take_back(api: &Api, account: &str, name: &str) -> Result<(), ApiError> {
     if !api.accounts.knows_account(account) {
         return Err(ApiError::NO_ACCOUNT);
     }
-    let mut plan = api.cluster.meta.plan();
-    let mut stream = plan
-        .stream(account, name)
-        .ok_or(ApiError::STREAM_NOT_FOUND)?;
-    let origin = stream
-        .moving
-        .as_ref()
-        .and_then(|moving| moving.origin.clone())
-        .ok_or(ApiError::STREAM_RECONFIGURE_NOT_IN_PROGRESS)?;
-    stream.config.num_replicas = origin.num_replicas;
-    stream.config.placement = origin.placement;
-    stream.replicas = origin.replicas;
-    let command = MetaCommand::UpdateStream {
-        stream: Box::new(stream),
-        reply: None,
+    let commit = {
+        let mut plan = api.cluster.meta.plan();
+        let mut stream = plan
+            .stream(account, name)
+            .ok_or(ApiError::STREAM_NOT_FOUND)?;
+        let origin = stream
+            .moving
+            .as_ref()
+            .and_then(|moving| moving.origin.clone());
+        let origin = origin.ok_or(ApiError::STREAM_RECONFIGURE_NOT_IN_PROGRESS)?;
+        stream.config.num_replicas = origin.num_replicas;
+        stream.config.placement = origin.placement;
+        let is_listed = |node| {
+            api.cluster
+                .meta
+                .read(|meta| meta.servers().contains_key(node))
+        };
+        stream.replicas = match origin.replicas.iter().all(is_listed) {
+            true => origin.replicas,
+            // One of them has been removed or replaced since.
+            false => {
+                let keep: Vec<NodeId> = origin
+                    .replicas
+                    .iter()
+                    .copied()
+                    .chain(stream.holders())
+                    .collect();
+                assignment::place(&api.cluster, &plan, &stream.config, &keep)?
+            }
+        };
+        plan.commit(&MetaCommand::UpdateStream {
+            stream: Box::new(stream),
+            reply: None,
+        })
     };
-    plan.propose(&command)
-        .map_err(|_| ApiError::CLUSTER_NOT_AVAIL)
-}
-
-/// The same stream on other servers than `leaving`, which may have left the cluster.
-pub fn without(
-    cluster: &Arc<Cluster>,
-    stream: &Assignment,
-    leaving: NodeId,
-) -> Result<Assignment, ApiError> {
-    let staying = others(stream, Some(leaving));
-    let replicas = assignment::place_without(cluster, &stream.config, &staying, Some(leaving))?;
-    let now_ns = cluster.env.now_ns();
-    Ok(stream.clone().moved_to(replicas, now_ns, None))
+    changes::committed(commit).await
 }
 
 fn others(stream: &Assignment, leaving: Option<NodeId>) -> Vec<NodeId> {
@@ -193,15 +208,4 @@ fn holder(cluster: &Arc<Cluster>, stream: &Assignment, peer: &str) -> Option<Nod
     stream
         .holders()
         .find(|node| cluster.server_name(*node) == peer || node.to_string() == peer)
-}
-
-fn propose(plan: &mut Plan<'_>, stream: Assignment, verb: Verb) -> Outcome {
-    let command = MetaCommand::UpdateStream {
-        stream: Box::new(stream),
-        reply: None,
-    };
-    match plan.propose(&command) {
-        Ok(()) => Outcome::respond(verb, &SUCCESS),
-        Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
-    }
 }

@@ -9,49 +9,49 @@ use jetstream::api::{
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Job, Outcome, moves};
-use crate::cluster::Cluster;
+use super::{Job, Outcome, changes, moves};
 use crate::cluster::candidates::Candidates;
 use crate::cluster::meta_group::MetaGroup;
+use crate::cluster::{Cluster, membership, succession};
 use crate::level::Level;
-use crate::meta::MetaCommand;
+use crate::meta::{Assignment, MetaCommand};
 use crate::recovery::rescue;
 use crate::recovery::streams::Losses;
+
+/// Streams that an account purge removes at a time.
+const PURGE_BATCH: usize = 64;
 
 /// Takes a server that is gone for good out of the cluster.
 pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    let named = moves::named_peer(job).and_then(|body| member(&cluster.meta, &body));
+    let named = moves::named_peer(job).and_then(|body| member(cluster, &body));
     let node = match named {
         Ok(node) => node,
         Err(error) => return error.into(),
     };
     if node == cluster.env.node() {
-        // Who leads cannot remove itself; whoever asks again reaches the next leader.
-        crate::cluster::succession::hand_over_meta(cluster).await;
+        // A leader cannot remove itself, but the next one can.
+        succession::hand_over_meta(cluster).await;
         return ApiError::CLUSTER_NOT_AVAIL.into();
     }
-    crate::cluster::membership::removed(cluster, node);
-    let changed = cluster.meta.change_members(|voters| {
-        voters.remove(&node);
-    });
-    match changed.await {
-        Ok(()) => {}
-        Err(ChangeError::InProgress) => {
-            return ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into();
+    match membership::remove(cluster, node).await {
+        Ok(()) => Outcome::respond(Verb::ServerRemove, &SUCCESS),
+        Err(ChangeError::InProgress) => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into(),
+        Err(ChangeError::NotLeader { .. }) => ApiError::CLUSTER_NOT_AVAIL.into(),
+        Err(ChangeError::Away(nodes)) => {
+            let names: Vec<_> = nodes
+                .iter()
+                .map(|node| cluster.server_name(*node))
+                .collect();
+            ApiError::raft_general(format_args!(
+                "the cluster needs this server while these are offline or behind: {}",
+                names.join(", ")
+            ))
+            .into()
         }
-        Err(error) => return ApiError::raft_general(error).into(),
-    }
-    crate::cluster::membership::replace_everywhere(cluster, node, None);
-    let name = cluster.server_name(node);
-    match cluster.meta.propose(&MetaCommand::RemoveServer { node }) {
-        Ok(()) => {
-            crate::cluster::advisory::server_removed(cluster, name, node);
-            Outcome::respond(Verb::ServerRemove, &SUCCESS)
-        }
-        Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
+        Err(error) => ApiError::raft_general(error).into(),
     }
 }
 
@@ -74,18 +74,22 @@ pub async fn rescue(cluster: &Cluster, job: &Job) -> Outcome {
 }
 
 /// Gives up stores that streams without a quorum are waiting for. Those streams then continue without them.
-pub fn fence(cluster: &Arc<Cluster>, losses: &Losses, job: &Job) -> Outcome {
+pub async fn fence(cluster: &Arc<Cluster>, losses: &Losses, job: &Job) -> Outcome {
     if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    let fenced = job.read(jetstream::json::parse).and_then(|body| {
+    let fenced = async {
+        let body = job.read(jetstream::json::parse)?;
         let nodes = lost_stores(cluster, losses, &body)?;
-        let proposed = cluster.meta.propose(&MetaCommand::FenceStores { nodes });
-        proposed.map_err(|_| ApiError::CLUSTER_NOT_AVAIL)?;
+        let commit = cluster
+            .meta
+            .plan()
+            .commit(&MetaCommand::FenceStores { nodes });
+        changes::committed(commit).await?;
         tracing::warn!(peer_ids = body.peer_ids.join(","), "fencing lost stores");
-        Ok(())
-    });
-    match fenced {
+        Ok::<_, ApiError>(())
+    };
+    match fenced.await {
         Ok(()) => Outcome::respond(Verb::ServerFence, &Initiated { initiated: true }),
         Err(error) => error.into(),
     }
@@ -130,7 +134,7 @@ fn lost_stores(
 
 /// Has every replica and leadership leave a server, which then gets no new ones until it starts
 /// again or the evacuation is cancelled. Refused when the others cannot hold all of it.
-pub fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+pub async fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
@@ -148,7 +152,7 @@ pub fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     if peer.peer.is_empty() && peer.peer_id.is_empty() {
         return ApiError::BAD_REQUEST.into();
     }
-    let node = match member(&cluster.meta, &peer) {
+    let node = match member(cluster, &peer) {
         Ok(node) => node,
         Err(error) => return error.into(),
     };
@@ -161,30 +165,25 @@ pub fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         node,
         evacuating: !body.cancel,
     };
-    match cluster.meta.propose(&command) {
+    let commit = cluster.meta.plan().commit(&command);
+    match changes::committed(commit).await {
         Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
-        Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
+        Err(error) => error.into(),
     }
 }
 
 /// Whether the other servers can hold everything that this one holds.
 fn check_evacuation(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ApiError> {
     let name = cluster.server_name(node);
-    let mut candidates = Candidates::new(cluster);
+    let plan = cluster.meta.plan();
+    let mut candidates = Candidates::new(cluster, &plan);
     candidates.exclude(node);
     let others = candidates.servers();
     if others == 0 {
         let text = format!("no server other than {name:?} is eligible for placement");
         return Err(ApiError::cluster_no_peers(text));
     }
-    let held: Vec<_> = cluster.meta.read(|meta| {
-        let held = meta
-            .streams()
-            .iter()
-            .filter(|stream| stream.replicas.contains(&node));
-        held.cloned().collect()
-    });
-    for stream in held {
+    for stream in plan.streams(|stream| stream.replicas.contains(&node)) {
         let staying: Vec<NodeId> = stream
             .replicas
             .iter()
@@ -204,7 +203,7 @@ fn check_evacuation(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ApiError
 }
 
 /// Deletes all streams of an account.
-pub fn purge_account(meta: &MetaGroup, request: &ApiRequest<'_>) -> Outcome {
+pub async fn purge_account(meta: &MetaGroup, request: &ApiRequest<'_>) -> Outcome {
     if !meta.is_leader() {
         return Outcome::Silent;
     }
@@ -213,31 +212,34 @@ pub fn purge_account(meta: &MetaGroup, request: &ApiRequest<'_>) -> Outcome {
         let text = "account name can not contain path separators";
         return ApiError::stream_general_error(text).into();
     }
-    let names: Vec<String> = meta.read(|meta| {
-        let streams = meta.streams().of(account);
-        streams.map(|stream| stream.config.name.clone()).collect()
-    });
-    for name in names {
-        let command = MetaCommand::RemoveStream {
-            account: account.to_owned(),
-            name,
-            reply: None,
+    let streams = meta.plan().streams(|stream| stream.account == account);
+    for batch in streams.chunks(PURGE_BATCH) {
+        let remove = |stream: &Assignment| {
+            let (account, name) = stream.key();
+            let reply = None;
+            let commit = meta.plan().commit(&MetaCommand::RemoveStream {
+                account,
+                name,
+                reply,
+            });
+            changes::committed(commit)
         };
-        if meta.propose(&command).is_err() {
-            return ApiError::CLUSTER_NOT_AVAIL.into();
+        let removals: Vec<_> = batch.iter().map(remove).collect();
+        if let Err(error) = futures::future::try_join_all(removals).await {
+            return error.into();
         }
     }
     Outcome::respond(Verb::AccountPurge, &Initiated { initiated: true })
 }
 
 /// The server that a request names; its id counts more than its name.
-fn member(meta: &MetaGroup, body: &PeerRequest) -> Result<NodeId, ApiError> {
-    let node = meta.read(|meta| match body.peer_id.as_str() {
-        "" => meta.server_named(&body.peer),
-        id => {
+fn member(cluster: &Cluster, body: &PeerRequest) -> Result<NodeId, ApiError> {
+    let node = match body.peer_id.as_str() {
+        "" => cluster.server_named(&body.peer),
+        id => cluster.meta.read(|meta| {
             let mut servers = meta.servers().keys().copied();
             servers.find(|node| node.to_string() == id)
-        }
-    });
+        }),
+    };
     node.ok_or(ApiError::CLUSTER_SERVER_NOT_MEMBER)
 }

@@ -9,8 +9,10 @@ use jetstream::StreamConfig;
 use jetstream::config::Storage;
 
 use crate::cluster::Cluster;
+use crate::cluster::membership::Standing;
+use crate::cluster::meta_plan::Plan;
 use crate::cluster::placement::{Candidate, Refusal, Wanted, place, tags_match, unique_value};
-use crate::meta::{Assignment, MetaState};
+use crate::meta::{Assignment, Load, MetaState};
 
 /// The servers, as they would be once everything that was placed is there.
 pub struct Candidates {
@@ -22,11 +24,23 @@ pub struct Candidates {
 }
 
 impl Candidates {
-    pub fn new(cluster: &Arc<Cluster>) -> Candidates {
-        let env = &cluster.env;
-        let (by_node, free_memory_bytes) = cluster
-            .meta
-            .read(|meta| survey(meta, |node| env.peers.is_online(node)));
+    /// Takes the plan, so that replicas which are proposed but not applied count towards every limit.
+    pub fn new(cluster: &Cluster, plan: &Plan<'_>) -> Candidates {
+        let (env, standing) = (&cluster.env, Standing::of(cluster));
+        let nodes: Vec<NodeId> = cluster.meta.read(|meta| {
+            let nodes = meta.servers().keys().copied();
+            nodes
+                .filter(|node| standing.is_member(meta, *node))
+                .collect()
+        });
+        let loads = nodes
+            .into_iter()
+            .map(|node| (node, plan.load(node)))
+            .collect();
+        // A server that is still being admitted may never be.
+        let is_online = |node| cluster.is_online(node) && standing.is_voter(node);
+        let (by_node, free_memory_bytes) =
+            cluster.meta.read(|meta| survey(meta, &loads, is_online));
         Candidates {
             by_node,
             free_memory_bytes,
@@ -147,10 +161,11 @@ pub fn wanted_replicas(config: &StreamConfig) -> usize {
     usize::try_from(config.num_replicas).unwrap_or(1).max(1)
 }
 
-/// All servers with what is promised on them: their free file storage is in the candidates, their
+/// The servers in `loads` with what is promised on them: their free file storage is in the candidates, their
 /// free memory beside.
 fn survey(
     meta: &MetaState,
+    loads: &BTreeMap<NodeId, Load>,
     is_online: impl Fn(NodeId) -> bool,
 ) -> (BTreeMap<NodeId, Candidate>, BTreeMap<NodeId, u64>) {
     let left = |offered: u64, promised: u128| {
@@ -160,7 +175,9 @@ fn survey(
     let mut candidates = BTreeMap::new();
     let mut memory = BTreeMap::new();
     for (node, facts) in meta.servers() {
-        let load = meta.streams().load(*node);
+        let Some(load) = loads.get(node) else {
+            continue;
+        };
         let free_memory = left(facts.max_memory_bytes, load.replicas.memory_bytes);
         memory.insert(*node, free_memory);
         let candidate = Candidate {
@@ -227,7 +244,15 @@ mod tests {
     }
 
     fn all_online(meta: &MetaState) -> Candidates {
-        let (by_node, free_memory_bytes) = survey(meta, |_| true);
+        let (by_node, free_memory_bytes) = survey(
+            meta,
+            &meta
+                .servers()
+                .keys()
+                .map(|node| (*node, Load::default()))
+                .collect(),
+            |_| true,
+        );
         Candidates {
             by_node,
             free_memory_bytes,

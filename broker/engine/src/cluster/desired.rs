@@ -49,7 +49,9 @@ fn waiting(cluster: &Arc<Cluster>, stream: &Assignment) -> Option<DesiredStatus>
     if keep.len() >= wanted_replicas(&stream.config) {
         return None;
     }
-    let refusal = Candidates::new(cluster).place(&stream.config, &keep).err();
+    let refusal = Candidates::new(cluster, &cluster.meta.plan())
+        .place(&stream.config, &keep)
+        .err();
     Some(DesiredStatus {
         description: "waiting for servers eligible for placement".to_owned(),
         kind: "blocked",

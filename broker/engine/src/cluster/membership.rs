@@ -1,82 +1,307 @@
-//! Servers that leave the cluster.
+//! Admits servers to the cluster and removes them, on the meta leader.
+//!
+//! Each step is idempotent, and the meta state shows what is left to do, so any leader completes an operation:
+//!
+//! | Operation | Intent | Steps |
+//! |---|---|---|
+//! | Admission | The server's record | Learner; record; voter, in place of its namesake |
+//! | Replacement | Two records with one name | Reassign the old store's streams; delete its record |
+//! | Removal | [`MetaCommand::SetRetiring`] | Remove the voter; reassign its streams; delete its record |
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use consensus::NodeId;
 use consensus::formation::Event;
+use consensus::{ChangeError, Group, NodeId, ProposeError};
 
 use super::candidates::Candidates;
-use crate::cluster::Cluster;
-use crate::meta::{Assignment, MetaCommand};
+use super::meta_plan::Commit;
+use super::{Cluster, advisory, drift, succession};
+use crate::level::Level;
+use crate::meta::{MetaCommand, MetaState};
 
-pub(crate) fn tell(cluster: &Arc<Cluster>, event: Event) {
+const RESUME_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(crate) fn tell(cluster: &Cluster, event: Event) {
     if let Some(formation) = &*cluster.formation.lock() {
         formation.try_send(event).ok();
     }
 }
 
-/// A server is being removed from the cluster, and is not to come back by itself.
-pub fn removed(cluster: &Arc<Cluster>, node: NodeId) {
+/// Keeps a server that is being removed from joining again at once.
+pub(crate) fn keep_out(cluster: &Cluster, node: NodeId) {
     tell(cluster, Event::Removed(node));
 }
 
-/// Moves all replicas of a server that is gone to `new`, or wherever there is room. A stream that had
-/// its only replica there cannot be rebuilt. It stays assigned, unless `new` has taken the server's
-/// name: a store that was replaced never joins again.
-pub fn replace_everywhere(cluster: &Arc<Cluster>, old: NodeId, new: Option<NodeId>) {
-    let affected: Vec<_> = cluster.meta.read(|meta| {
-        let held = meta
-            .streams()
-            .iter()
-            .filter(|stream| stream.replicas.contains(&old));
-        held.map(Assignment::key).collect()
-    });
-    let now_ns = cluster.env.now_ns();
-    let mut candidates = Candidates::new(cluster);
-    candidates.exclude(old);
-    for (account, name) in affected {
-        let mut plan = cluster.meta.plan();
-        let Some(stream) = plan.stream(&account, &name) else {
+/// The voters once any membership change under way has ended.
+fn final_voters(group: &Group) -> BTreeSet<NodeId> {
+    group.voter_sets().pop().unwrap_or_default()
+}
+
+/// Which of the listed servers count.
+pub(crate) struct Standing {
+    voters: BTreeSet<NodeId>,
+    online: BTreeSet<NodeId>,
+}
+
+impl Standing {
+    pub(crate) fn of(cluster: &Cluster) -> Standing {
+        let online = cluster.env.peers.online().into_iter();
+        let group = cluster.meta.group();
+        Standing {
+            voters: group.as_ref().map(final_voters).unwrap_or_default(),
+            online: online.chain([cluster.env.node()]).collect(),
+        }
+    }
+
+    pub(crate) fn is_voter(&self, node: NodeId) -> bool {
+        self.voters.contains(&node)
+    }
+
+    /// The server that has taken this one's name, or is being admitted under it.
+    pub(crate) fn successor(&self, meta: &MetaState, node: NodeId) -> Option<NodeId> {
+        let rank = |node: NodeId| (self.online.contains(&node), self.is_voter(node));
+        let namesakes = meta.namesakes(node);
+        let best = namesakes.max_by_key(|other| rank(*other))?;
+        (self.online.contains(&best) && rank(best) > rank(node)).then_some(best)
+    }
+
+    /// Whether the server is listed, and is neither being removed nor being replaced.
+    pub(crate) fn is_member(&self, meta: &MetaState, node: NodeId) -> bool {
+        meta.servers().contains_key(&node)
+            && !meta.retiring().contains(&node)
+            && self.successor(meta, node).is_none()
+    }
+
+    /// A server to remove now, and the one that takes its replicas.
+    fn next_removal(&self, meta: &MetaState) -> Option<(NodeId, Option<NodeId>)> {
+        let replaced = meta.servers().keys().find_map(|node| {
+            let successor = self.successor(meta, *node)?;
+            (self.is_voter(successor) && !self.is_voter(*node)).then_some((*node, Some(successor)))
+        });
+        replaced.or_else(|| Some((*meta.retiring().first()?, None)))
+    }
+}
+
+/// Completes what this or an earlier leader has begun.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let mut roles = cluster.meta.role_changes();
+    loop {
+        roles.mark_unchanged();
+        if !cluster.meta.is_leader() {
+            roles.changed().await.ok();
             continue;
-        };
-        let staying: Vec<NodeId> = stream
-            .replicas
-            .iter()
-            .copied()
-            .filter(|node| *node != old)
-            .collect();
-        let replicas = match new {
-            Some(_) if stream.holders().all(|node| node == old) => {
+        }
+        if let Ok(_turn) = cluster.membership_turn.try_lock()
+            && let Err(error) = resume(&cluster).await
+        {
+            tracing::debug!(%error, "meta group membership change is pending");
+        }
+        tokio::time::sleep(RESUME_INTERVAL).await;
+    }
+}
+
+async fn resume(cluster: &Arc<Cluster>) -> Result<(), ChangeError> {
+    let group = cluster.meta.group().ok_or(ChangeError::Closed)?;
+    let learners = group.members().learners;
+    let is_abandoned = !learners.is_empty() && !learners.iter().any(|it| cluster.is_online(*it));
+    if group.voter_sets().len() > 1 || is_abandoned {
+        group.change_members(final_voters(&group)).await?;
+    }
+    let standing = Standing::of(cluster);
+    match cluster.meta.read(|meta| standing.next_removal(meta)) {
+        Some((node, successor)) => complete_removal(cluster, node, successor).await,
+        None => Ok(()),
+    }
+}
+
+/// Takes the next step of an admission. The server asks again until it is a voter.
+pub(crate) async fn admit(cluster: &Arc<Cluster>, node: NodeId, name: &str) {
+    let Ok(_turn) = cluster.membership_turn.try_lock() else {
+        return;
+    };
+    match try_admit(cluster, node, name).await {
+        Ok(()) | Err(ChangeError::InProgress) => {}
+        Err(error) => {
+            tracing::warn!(server = name, %error, "cannot admit server to the JetStream cluster yet");
+        }
+    }
+}
+
+async fn try_admit(cluster: &Arc<Cluster>, node: NodeId, name: &str) -> Result<(), ChangeError> {
+    let (meta, group) = (&cluster.meta, cluster.meta.group());
+    let group = group.ok_or(ChangeError::Closed)?;
+    let mut voters = final_voters(&group);
+    if voters.contains(&node) || meta.read(|meta| meta.retiring().contains(&node)) {
+        return Ok(());
+    }
+    // As a learner it finds the leader, and reports its facts. Without that record, nobody would know whose place it took.
+    group.add_learner(node).await?;
+    let namesakes: Option<Vec<NodeId>> = meta.read(|meta| {
+        let is_recorded = meta.servers().contains_key(&node);
+        is_recorded.then(|| meta.namesakes(node).collect())
+    });
+    let Some(namesakes) = namesakes else {
+        return Ok(());
+    };
+    // The store that has the name is back after all.
+    if (namesakes.iter()).any(|other| voters.contains(other) && cluster.is_online(*other)) {
+        return Ok(());
+    }
+    voters.retain(|voter| !namesakes.contains(voter));
+    voters.insert(node);
+    group.change_members(voters).await?;
+    tracing::info!(server = name, "server admitted to the JetStream cluster");
+    resume(cluster).await
+}
+
+/// Removes a server at an administrator's request. Below feature level 3 an interrupted removal must be requested again.
+pub(crate) async fn remove(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ChangeError> {
+    let turn = cluster.membership_turn.try_lock();
+    let _turn = turn.map_err(|_| ChangeError::InProgress)?;
+    let set_retiring = async |retiring| match cluster.env.level.get() >= Level::V3 {
+        true => {
+            let command = MetaCommand::SetRetiring { node, retiring };
+            let commit = cluster.meta.plan().commit(&command);
+            committed(commit).await
+        }
+        false => Ok(()),
+    };
+    set_retiring(true).await?;
+    let removed = complete_removal(cluster, node, None).await;
+    if let Err(ChangeError::Away(_)) = removed {
+        set_retiring(false).await?;
+    }
+    removed
+}
+
+async fn complete_removal(
+    cluster: &Arc<Cluster>,
+    node: NodeId,
+    successor: Option<NodeId>,
+) -> Result<(), ChangeError> {
+    if node == cluster.env.node() {
+        succession::hand_over_meta(cluster).await;
+        return Err(ChangeError::NotLeader { leader: None });
+    }
+    keep_out(cluster, node);
+    let group = cluster.meta.group().ok_or(ChangeError::Closed)?;
+    let mut voters = final_voters(&group);
+    voters.remove(&node);
+    if !drift::has_members(&group, &voters) {
+        group.change_members(voters).await?;
+    }
+    let name = cluster.server_name(node);
+    committed(reassign_streams(cluster, node, successor)).await?;
+    if successor.is_none() {
+        advisory::server_removed(cluster, name, node);
+    }
+    Ok(())
+}
+
+async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ChangeError> {
+    let is_applied = match commit {
+        Ok(commit) => commit.applied().await,
+        Err(_) => false,
+    };
+    match is_applied {
+        true => Ok(()),
+        false => Err(ChangeError::NotLeader { leader: None }),
+    }
+}
+
+/// Gives each replica of `old` to its successor, or to any server with room, and then deletes its record.
+///
+/// A stream with no other replica cannot be rebuilt. It stays assigned in case the store returns, unless there is a
+/// successor: a replaced store never joins again.
+fn reassign_streams(
+    cluster: &Cluster,
+    old: NodeId,
+    successor: Option<NodeId>,
+) -> Result<Commit, ProposeError> {
+    let now_ns = cluster.env.now_ns();
+    let mut plan = cluster.meta.plan();
+    let mut candidates = Candidates::new(cluster, &plan);
+    candidates.exclude(old);
+    for stream in plan.streams(|stream| stream.replicas.contains(&old)) {
+        let (account, name) = stream.key();
+        let is_only_copy = stream.holders().all(|node| node == old);
+        let mut staying = stream.replicas.clone();
+        staying.retain(|node| *node != old && Some(*node) != successor);
+        let replicas = match successor {
+            Some(_) if is_only_copy => {
                 tracing::error!(
                     account,
                     stream = name,
                     "removing the stream: the server with its only replica has returned with an empty store"
                 );
-                let command = MetaCommand::RemoveStream {
+                plan.propose(&MetaCommand::RemoveStream {
                     account,
                     name,
                     reply: None,
-                };
-                plan.propose(&command).ok();
+                })?;
                 continue;
             }
             Some(new) => staying.into_iter().chain([new]).collect(),
-            None if staying.is_empty() && !cluster.is_online(old) => {
+            None if is_only_copy && !cluster.is_online(old) => {
                 tracing::error!(stream = name, "the only replica of the stream is lost");
                 continue;
             }
             None => match candidates.place(&stream.config, &staying) {
                 Ok(replicas) => replicas,
+                // Relocation tries again when there is one.
                 Err(error) => {
                     tracing::warn!(stream = name, %error, "cannot replace lost replica: no eligible server");
                     continue;
                 }
             },
         };
-        let command = MetaCommand::UpdateStream {
+        plan.propose(&MetaCommand::UpdateStream {
             stream: Box::new(stream.moved_to(replicas, now_ns, None)),
             reply: None,
+        })?;
+    }
+    plan.commit(&MetaCommand::RemoveServer { node: old })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::ServerFacts;
+
+    /// Stores 1 and 3 are both called `a`.
+    fn next_removal(voters: &[u64], online: &[u64]) -> Option<(u64, u64)> {
+        let mut meta = MetaState::default();
+        for (node, name) in [(1, "a"), (2, "b"), (3, "a")] {
+            let facts = ServerFacts {
+                name: name.to_owned(),
+                tags: Vec::new(),
+                max_file_bytes: 0,
+                max_memory_bytes: 0,
+                start: 0,
+            };
+            let node = NodeId(node);
+            meta.apply(MetaCommand::PutServer { node, facts });
+        }
+        let standing = Standing {
+            voters: voters.iter().copied().map(NodeId).collect(),
+            online: online.iter().copied().map(NodeId).collect(),
         };
-        plan.propose(&command).ok();
+        let (node, successor) = standing.next_removal(&meta)?;
+        Some((node.0, successor?.0))
+    }
+
+    #[test]
+    fn a_store_is_replaced_only_by_an_online_voter_of_its_name() {
+        assert_eq!(next_removal(&[2, 3], &[2, 3]), Some((1, 3)));
+        assert_eq!(next_removal(&[2, 3], &[1, 2, 3]), Some((1, 3)));
+        assert_eq!(next_removal(&[2, 3], &[2]), None);
+        // The admission has not changed the voters yet.
+        assert_eq!(next_removal(&[1, 2], &[2, 3]), None);
+        assert_eq!(next_removal(&[1, 2], &[2]), None);
+        assert_eq!(next_removal(&[1, 2], &[1, 2]), Some((3, 1)));
+        // Server 2 is rejoining after corruption.
+        assert_eq!(next_removal(&[1, 3], &[1, 2, 3]), None);
     }
 }

@@ -18,7 +18,7 @@ use consensus::{
 };
 use parking_lot::{Mutex, RwLock};
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::cluster::meta_plan::{Plan, Underway};
@@ -63,8 +63,8 @@ pub struct MetaGroup {
     elected: Mutex<Option<Instant>>,
     leadership_ended: Mutex<Option<Instant>>,
     group: RwLock<Option<Group>>,
-    /// Held while members come or go.
-    changing: tokio::sync::Mutex<()>,
+    /// Requests that wait for their command. The API's limit on requests in progress bounds them.
+    watchers: Mutex<Vec<(Bytes, oneshot::Sender<()>)>>,
     this: Weak<MetaGroup>,
 }
 
@@ -99,7 +99,7 @@ impl MetaGroup {
             elected: Mutex::default(),
             leadership_ended: Mutex::default(),
             group: RwLock::default(),
-            changing: tokio::sync::Mutex::default(),
+            watchers: Mutex::default(),
         });
         Ok((group, receiver))
     }
@@ -184,27 +184,21 @@ impl MetaGroup {
             .propose(command.encode())
     }
 
-    /// Changes who the members are, one change at a time: those that `change` is given are not
-    /// changed by anybody else until its outcome is in force.
-    ///
-    /// # Errors
-    /// Also if another change is under way.
-    pub async fn change_members(
-        &self,
-        change: impl FnOnce(&mut BTreeSet<NodeId>),
-    ) -> Result<(), ChangeError> {
-        let _turn = self
-            .changing
-            .try_lock()
-            .map_err(|_| ChangeError::InProgress)?;
-        let group = self.group().ok_or(ChangeError::Closed)?;
-        let before = group.members().voters;
-        let mut voters = before.clone();
-        change(&mut voters);
-        if voters == before {
-            return Ok(());
-        }
-        group.change_members(voters).await
+    /// The receiver gets a value when the command is applied, and none if it is refused.
+    pub(super) fn watch(&self, command: &MetaCommand) -> oneshot::Receiver<()> {
+        let (sender, applied) = oneshot::channel();
+        let mut watchers = self.watchers.lock();
+        watchers.retain(|(_, sender)| !sender.is_closed());
+        watchers.push((command.encode(), sender));
+        applied
+    }
+
+    fn take_watcher(&self, command: &Bytes) -> Option<oneshot::Sender<()>> {
+        let mut watchers = self.watchers.lock();
+        let at = watchers
+            .iter()
+            .position(|(watched, sender)| watched == command && !sender.is_closed())?;
+        Some(watchers.remove(at).1)
     }
 
     fn store(&self, seal: &[u8], held: &Held) -> Result<(), MachineError> {
@@ -295,11 +289,11 @@ fn load(fs: &dyn FileSystem, file: &Path) -> std::io::Result<Option<Checkpoint>>
 }
 
 impl Machine for MetaGroup {
-    fn apply(&self, index: u64, command: Bytes) {
+    fn apply(&self, index: u64, encoded: Bytes) {
         if self.has_failed.load(Ordering::Acquire) {
             return;
         }
-        let command = match MetaCommand::decode(&command) {
+        let command = match MetaCommand::decode(&encoded) {
             Ok(command) => command,
             Err(error) => {
                 // A newer server knows it. To go on without it would make this server's streams differ.
@@ -322,9 +316,13 @@ impl Machine for MetaGroup {
         let event = held.state.apply(command);
         // Under the lock: whoever reads the new state finds its event in the channel.
         self.changes.send(Change::Applied(event)).ok();
+        if let Some(watcher) = self.take_watcher(&encoded) {
+            watcher.send(()).ok();
+        }
     }
 
     fn refused(&self, command: Bytes) {
+        self.take_watcher(&command);
         self.refused.lock().push(command.clone());
         self.changes.send(Change::Refused(command)).ok();
     }

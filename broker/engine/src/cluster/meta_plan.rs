@@ -5,16 +5,18 @@
 //! both get the same subjects or the last room of an account, and none undoes what another one changed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use consensus::{NodeId, ProposeError};
 use jetstream::StreamConfig;
 use jetstream::config::StreamSubjects;
 use parking_lot::MutexGuard;
+use tokio::sync::oneshot;
 
 use crate::cluster::meta_group::MetaGroup;
 use crate::meta::allowance::replicas_of;
 use crate::meta::directory::overlap;
-use crate::meta::{Assignment, MetaCommand, Promises, StreamKey};
+use crate::meta::{Assignment, Load, MetaCommand, Promises, StreamKey};
 use crate::peer::rpc::ReportMoved;
 
 /// What was proposed and is not applied: by account, by stream and in its order; `None` removes the stream.
@@ -55,6 +57,23 @@ impl Underway {
     fn add(&mut self, (account, name): StreamKey, change: Option<Assignment>) {
         let streams = self.0.entry(account).or_default();
         streams.entry(name).or_default().push_back(change);
+    }
+}
+
+/// How long [`Commit::applied`] waits: a little less than clients do.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A proposed command whose outcome can be awaited.
+#[must_use]
+pub struct Commit(oneshot::Receiver<()>);
+
+impl Commit {
+    /// False if the command was refused, or its outcome is unknown.
+    pub async fn applied(self) -> bool {
+        matches!(
+            tokio::time::timeout(COMMIT_TIMEOUT, self.0).await,
+            Ok(Ok(()))
+        )
     }
 }
 
@@ -190,6 +209,46 @@ impl<'a> Plan<'a> {
             self.underway.add(key, planned);
         }
         Ok(())
+    }
+
+    /// As [`Plan::propose`], for a caller that must not report success before the command is committed.
+    pub fn commit(&mut self, command: &MetaCommand) -> Result<Commit, ProposeError> {
+        let applied = self.meta.watch(command);
+        self.propose(command).map(|()| Commit(applied))
+    }
+
+    /// The planned streams that match.
+    pub fn streams(&self, matches: impl Fn(&Assignment) -> bool) -> Vec<Assignment> {
+        let planned = self.underway.0.values().flat_map(BTreeMap::values);
+        let planned = planned.filter_map(|changes| changes.back()?.as_ref());
+        let mut streams: Vec<Assignment> = planned.filter(|it| matches(it)).cloned().collect();
+        let is_settled =
+            |it: &&Assignment| self.underway.latest(&it.account, &it.config.name).is_none();
+        self.meta.read(|meta| {
+            let matching = meta.streams().iter().filter(|it| matches(it));
+            streams.extend(matching.filter(is_settled).cloned());
+        });
+        streams
+    }
+
+    /// What a server will hold.
+    pub fn load(&self, node: NodeId) -> Load {
+        self.meta.read(|meta| {
+            let mut load = meta.streams().load(node);
+            for account in self.underway.0.keys() {
+                for (name, planned) in self.planned_of(account) {
+                    if let Some(applied) =
+                        meta.stream(account, name).filter(|it| it.is_held_by(node))
+                    {
+                        load.remove(&applied.config);
+                    }
+                    if let Some(planned) = planned.filter(|it| it.is_held_by(node)) {
+                        load.add(&planned.config);
+                    }
+                }
+            }
+            load
+        })
     }
 
     /// Records that a move is complete, unless the stream has been reassigned since its leader reported that.

@@ -37,7 +37,7 @@ pub struct Wanted<'a> {
     pub unique_tag: Option<&'a str>,
     /// Replicated streams that a server may hold; 0 without a limit.
     pub max_replicated: usize,
-    /// Servers that already hold a replica and are kept when they still qualify.
+    /// Servers that already hold a replica and are kept when they still qualify, the most preferred first.
     pub keep: &'a [NodeId],
     /// Less than half of the servers may be away, and get their replicas when they are back.
     pub can_wait: bool,
@@ -125,13 +125,21 @@ pub fn place(candidates: &[Candidate], wanted: &Wanted<'_>) -> Result<Vec<NodeId
     Ok(chosen)
 }
 
-type Rank<'a> = (bool, bool, usize, std::cmp::Reverse<u64>, &'a str);
+type Rank<'a> = (
+    bool,
+    bool,
+    Option<usize>,
+    usize,
+    std::cmp::Reverse<u64>,
+    &'a str,
+);
 
 fn rank<'a>(candidate: &'a Candidate, keep: &[NodeId]) -> Rank<'a> {
-    let leaves = !keep.contains(&candidate.node);
+    let preference = keep.iter().position(|node| *node == candidate.node);
     (
-        leaves,
+        preference.is_none(),
         !candidate.online,
+        preference,
         candidate.replicas,
         std::cmp::Reverse(candidate.free_bytes),
         &candidate.name,
@@ -203,6 +211,21 @@ mod tests {
         ];
         let wanted = Wanted {
             replicas: 2,
+            ..Wanted::default()
+        };
+        assert_eq!(place(&servers, &wanted), Ok(vec![NodeId(2), NodeId(3)]));
+    }
+
+    #[test]
+    fn a_scale_down_keeps_the_preferred_replicas_whatever_their_load() {
+        let servers = [
+            server(1, &[], 0, 10),
+            server(2, &[], 9, 10),
+            server(3, &[], 5, 10),
+        ];
+        let wanted = Wanted {
+            replicas: 2,
+            keep: &[2, 3, 1].map(NodeId),
             ..Wanted::default()
         };
         assert_eq!(place(&servers, &wanted), Ok(vec![NodeId(2), NodeId(3)]));

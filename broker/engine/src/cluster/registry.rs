@@ -53,10 +53,6 @@ impl Registry {
             .collect()
     }
 
-    pub fn count(&self) -> usize {
-        self.open.read().by_key.len()
-    }
-
     pub fn get(&self, account: &str, stream: &str) -> Option<Arc<LocalStream>> {
         let key = (account.to_owned(), stream.to_owned());
         self.open.read().by_key.get(&key).cloned()

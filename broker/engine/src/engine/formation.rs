@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::Engine;
 use crate::cluster::Cluster;
-use crate::cluster::membership::{replace_everywhere, tell};
+use crate::cluster::membership::{admit, tell};
 use crate::cluster::meta_group::Change;
 use crate::identity::store_identity;
 use crate::meta::MetaCommand;
@@ -173,20 +173,15 @@ impl Driver {
             Action::Persist(identity) => announce(&self.engine.cluster, &identity),
             Action::Send(to, message) => self.send(to, &message),
             Action::Start(membership) => self.start(membership),
-            Action::Admit {
-                node,
-                name,
-                replaces,
-            } => {
-                let engine = self.engine.clone();
-                if engine.meta().is_leader()
+            Action::Admit { node, name, .. } => {
+                let cluster = self.engine.cluster.clone();
+                if cluster.meta.is_leader()
                     && let Some(membership) = self.formation.membership().cloned()
                 {
                     // Only with its replica open can it catch up.
                     self.send(node, &Message::Welcome(membership));
-                    self.engine.cluster.tasks.spawn(async move {
-                        admit(engine.cluster.clone(), node, name, replaces).await
-                    });
+                    let admission = async move { admit(&cluster, node, &name).await };
+                    self.engine.cluster.tasks.spawn(admission);
                 }
             }
             Action::Refuse(node, refusal) => {
@@ -265,9 +260,13 @@ impl Driver {
         {
             self.handle(Event::JoinsAnew);
         }
+        // During a replacement neither store is listed, so that a change which is lost cannot look like another one.
+        let voter_sets = group.voter_sets();
+        let is_voter =
+            |node| !voter_sets.is_empty() && voter_sets.iter().all(|voters| voters.contains(&node));
         let roster: Roster = self.engine.meta().read(|meta| {
             let servers = meta.servers().iter();
-            let present = servers.filter(|(node, _)| members.voters.contains(node));
+            let present = servers.filter(|(node, _)| is_voter(**node));
             present
                 .map(|(node, facts)| (facts.name.clone(), *node))
                 .collect()
@@ -305,34 +304,4 @@ impl Driver {
             self.said = status;
         }
     }
-}
-
-/// On the meta leader: lets a server in, in place of an earlier holder of its name if there was one.
-async fn admit(cluster: Arc<Cluster>, node: NodeId, name: String, replaces: Option<NodeId>) {
-    if !cluster.meta.is_leader() {
-        return;
-    }
-    let changed = cluster.meta.change_members(|voters| {
-        if let Some(old) = replaces {
-            voters.remove(&old);
-        }
-        voters.insert(node);
-    });
-    match changed.await {
-        Ok(()) => {}
-        // It asks again until it is let in.
-        Err(ChangeError::InProgress) => return,
-        Err(error) => {
-            tracing::warn!(server = name, %error, "cannot admit server to the JetStream cluster yet");
-            return;
-        }
-    }
-    if let Some(old) = replaces {
-        replace_everywhere(&cluster, old, Some(node));
-        cluster
-            .meta
-            .propose(&MetaCommand::RemoveServer { node: old })
-            .ok();
-    }
-    tracing::info!(server = name, "server admitted to the JetStream cluster");
 }

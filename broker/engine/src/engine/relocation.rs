@@ -43,66 +43,54 @@ pub(super) async fn run(cluster: Arc<Cluster>, uplinks: Arc<Uplinks>) {
     }
 }
 
-/// On the meta leader: begins to move streams that are not where they may be.
-fn keep_placed(cluster: &Arc<Cluster>) {
+/// On the meta leader: reassigns streams that are not where they may be. A stream for which there is no server stays
+/// where it is; its info says what it waits for.
+fn keep_placed(cluster: &Cluster) {
     if !cluster.meta.is_leader() {
         return;
     }
     let unique_tag = cluster.env.options.unique_tag.as_deref();
+    let mut plan = cluster.meta.plan();
     let (moving, misplaced) = cluster.meta.read(|meta| {
-        let moving = meta
-            .streams()
-            .iter()
-            .filter(|stream| stream.moving.is_some());
-        let at_rest = meta
-            .streams()
-            .iter()
-            .filter(|stream| stream.moving.is_none());
-        let misplaced = at_rest.filter_map(|stream| {
+        let streams = || meta.streams().iter();
+        let misplaced = streams().filter_map(|stream| {
             let keep = fitting(meta, unique_tag, stream);
             is_misplaced(meta, stream, &keep).then(|| (stream.clone(), keep))
         });
+        let moving = streams().filter(|stream| stream.moving.is_some());
         (moving.count(), misplaced.collect::<Vec<_>>())
     });
-    if !misplaced.is_empty() {
-        begin_moves(cluster, misplaced, MOVES_AT_ONCE.saturating_sub(moving));
-    }
-}
-
-/// Whether a server that holds the stream should not, or one is missing. A stream whose only
-/// replica was lost has nothing to be moved.
-fn is_misplaced(meta: &MetaState, stream: &Assignment, keep: &[NodeId]) -> bool {
-    let is_there = |node: &NodeId| meta.servers().contains_key(node);
-    keep.len() < wanted_replicas(&stream.config) && stream.replicas.iter().any(is_there)
-}
-
-/// Begins as many moves as there is room for. A stream for which there is no server stays where it
-/// is; its info says what it waits for.
-fn begin_moves(cluster: &Arc<Cluster>, streams: Vec<(Assignment, Vec<NodeId>)>, room: usize) {
-    let mut candidates = Candidates::new(cluster);
-    let now_ns = cluster.env.now_ns();
-    let planned = streams.into_iter().filter_map(|(stream, keep)| {
-        let replicas = candidates.place(&stream.config, &keep).ok()?;
-        Some((stream, replicas))
-    });
-    for (stream, replicas) in planned.take(room) {
-        let (account, name) = stream.key();
-        let mut plan = cluster.meta.plan();
-        // One that changes in this moment is looked at again.
-        if plan.stream(&account, &name).as_ref() != Some(&stream) {
+    let mut room = MOVES_AT_ONCE.saturating_sub(moving);
+    let mut candidates = Candidates::new(cluster, &plan);
+    for (stream, keep) in misplaced {
+        let is_new_move = stream.moving.is_none();
+        if plan.is_underway(&stream.key()) || is_new_move && room == 0 {
             continue;
         }
+        let Ok(replicas) = candidates.place(&stream.config, &keep) else {
+            continue;
+        };
+        room -= usize::from(is_new_move);
+        let (account, name) = stream.key();
         tracing::info!(
             account,
             stream = name,
             "relocating stream to eligible servers"
         );
         let command = MetaCommand::UpdateStream {
-            stream: Box::new(stream.moved_to(replicas, now_ns, None)),
+            stream: Box::new(stream.moved_to(replicas, cluster.env.now_ns(), None)),
             reply: None,
         };
         if plan.propose(&command).is_err() {
             return;
         }
     }
+}
+
+/// Whether a stream lacks a replica on an eligible server, and has a copy to move. A move that is under way is
+/// redirected only if it can never end, because a target has left the cluster.
+fn is_misplaced(meta: &MetaState, stream: &Assignment, keep: &[NodeId]) -> bool {
+    let is_listed = |node: NodeId| meta.servers().contains_key(&node);
+    let may_end = stream.moving.is_some() && stream.replicas.iter().copied().all(is_listed);
+    keep.len() < wanted_replicas(&stream.config) && !may_end && stream.holders().any(is_listed)
 }

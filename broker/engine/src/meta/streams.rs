@@ -51,6 +51,19 @@ pub struct Load {
     pub replicated: usize,
 }
 
+impl Load {
+    pub fn add(&mut self, config: &StreamConfig) {
+        self.replicas.add(config);
+        self.replicated += usize::from(replicas_of(config) > 1);
+    }
+
+    /// Takes back what was added for the same configuration.
+    pub fn remove(&mut self, config: &StreamConfig) {
+        self.replicas.remove(config);
+        self.replicated -= usize::from(replicas_of(config) > 1);
+    }
+}
+
 impl Promised {
     pub fn add(&mut self, config: &StreamConfig) {
         self.streams += 1;
@@ -129,9 +142,7 @@ impl Streams {
         let (account, name) = stream.key();
         self.remove(&account, &name);
         for node in stream.holders() {
-            let load = self.loads.entry(node).or_default();
-            load.replicas.add(&stream.config);
-            load.replicated += usize::from(replicas_of(&stream.config) > 1);
+            self.loads.entry(node).or_default().add(&stream.config);
         }
         let account = self.accounts.entry(account).or_default();
         for subject in &stream.config.subjects {
@@ -160,8 +171,7 @@ impl Streams {
         }
         for node in stream.holders() {
             if let Some(load) = self.loads.get_mut(&node) {
-                load.replicas.remove(&stream.config);
-                load.replicated -= usize::from(replicas > 1);
+                load.remove(&stream.config);
                 if load.replicas.streams == 0 {
                     self.loads.remove(&node);
                 }

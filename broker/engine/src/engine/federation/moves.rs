@@ -184,7 +184,7 @@ pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> O
     };
     let mut plan = api.cluster.meta.plan();
     if plan.stream(&account, &name).is_none() {
-        let stream = match assignment::assign(&api.cluster, &account, config) {
+        let stream = match assignment::assign(&api.cluster, &plan, &account, config) {
             Ok(stream) => Box::new(Assignment {
                 created_ns,
                 is_restored: true,
