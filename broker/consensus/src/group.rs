@@ -46,6 +46,8 @@ pub struct ReplicaStatus {
     pub node: NodeId,
     /// It has every entry that the leader has, and was heard of lately.
     pub current: bool,
+    /// It is reachable, and has answered within an election timeout.
+    pub is_responsive: bool,
     /// Index of the last entry that it is known to have.
     pub matched: u64,
     /// Entries it still misses.

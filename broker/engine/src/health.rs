@@ -1,4 +1,155 @@
-//! The reports behind `/safez` and `/quorumz`.
+//! What `/healthz`, `/safez`, `/quorumz` and the metrics report.
+//!
+//! All of them judge this server's replicas by [`problem`], which reads the reconciler's comparison, and the
+//! cluster's streams by [`under_replicated`].
 
 pub(crate) mod quorum;
 pub(crate) mod stop_safety;
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::cluster::Cluster;
+use crate::cluster::candidates::wanted_replicas;
+use crate::cluster::drift::{self, Drift};
+use crate::cluster::membership::Standing;
+use crate::meta::{Assignment, MetaState, StreamKey};
+
+/// Entries that a healthy replica may still have to apply.
+pub const APPLY_LAG_MAX: u64 = 10_000;
+/// How long a new stream may take to elect a leader, and an update to reach a replica, before that is a problem.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// Why a replica that is assigned to this server is not healthy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ReplicaProblem {
+    Missing,
+    Offline(String),
+    /// Only a newer release can open it.
+    Unsupported,
+    Failed(String),
+    NoLeader,
+    /// It does not vote yet.
+    CatchingUp,
+    /// By this many entries.
+    Lagging(u64),
+    /// Its log does not have the assigned configuration.
+    StaleConfig,
+}
+
+impl fmt::Display for ReplicaProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missing => write!(f, "is not open"),
+            Self::Offline(reason) => write!(f, "is offline: {reason}"),
+            Self::Unsupported => write!(f, "needs a newer release"),
+            Self::Failed(reason) => write!(f, "failed: {reason}"),
+            Self::NoLeader => write!(f, "has no leader"),
+            Self::CatchingUp => write!(f, "is not current: its replica is catching up"),
+            Self::Lagging(lag) => write!(f, "is not current: {lag} entries behind"),
+            Self::StaleConfig => write!(f, "is not current: an update has not been applied"),
+        }
+    }
+}
+
+/// `None` if the replica is healthy. A stream that is not assigned to this server is [`ReplicaProblem::Missing`].
+pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProblem> {
+    let drift = drift::compare(cluster, key);
+    let local = match (&drift, cluster.registry.get(&key.0, &key.1)) {
+        (Some(Drift::Offline { reason, .. }), _) if reason.is_unsupported => {
+            return Some(ReplicaProblem::Unsupported);
+        }
+        (Some(Drift::Offline { reason, .. }), _) => {
+            return Some(ReplicaProblem::Offline(reason.text.clone()));
+        }
+        (Some(Drift::Failed(reason)), _) => return Some(ReplicaProblem::Failed(reason.clone())),
+        (Some(Drift::Unassigned { .. }), _) | (_, None) => return Some(ReplicaProblem::Missing),
+        (_, Some(local)) => local,
+    };
+    if let Some(group) = local.group() {
+        let (here, lag) = (cluster.env.node(), group.commit_lag());
+        let is_leaving = !local.assignment.read().replicas.contains(&here);
+        if !cluster.has_leader(group) {
+            return Some(ReplicaProblem::NoLeader);
+        } else if !group.members().voters.contains(&here) && !is_leaving {
+            return Some(ReplicaProblem::CatchingUp);
+        } else if lag > APPLY_LAG_MAX {
+            return Some(ReplicaProblem::Lagging(lag));
+        }
+    }
+    // A follower's log may be ahead of its meta state instead, and only a version tells the two apart.
+    let logged = local.read(|machine| machine.assignment_version());
+    let is_behind = local.is_leader() || logged < local.assignment.read().version;
+    let is_overdue = local.assigned_at().elapsed() >= GRACE;
+    (drift == Some(Drift::Config) && is_behind && is_overdue).then_some(ReplicaProblem::StaleConfig)
+}
+
+/// The problems of all replicas that are assigned to this server, except streams that are just being created.
+pub(crate) fn problems(cluster: &Cluster) -> Vec<(StreamKey, ReplicaProblem)> {
+    let here = cluster.env.node();
+    let with_problem = drift::streams(cluster).into_iter().filter_map(|key| {
+        let problem = problem(cluster, &key)?;
+        let stream = cluster.meta.assignment(&key)?;
+        let is_starting = is_starting(&stream, cluster.env.now_ns())
+            && matches!(problem, ReplicaProblem::Missing | ReplicaProblem::NoLeader);
+        (stream.replicas.contains(&here) && !is_starting).then_some((key, problem))
+    });
+    with_problem.collect()
+}
+
+/// Whether a stream is so new that it may not have its first leader yet.
+fn is_starting(stream: &Assignment, now_ns: i64) -> bool {
+    Duration::from_nanos(now_ns.abs_diff(stream.created_ns)) < GRACE && stream.moving.is_none()
+}
+
+/// Why this server is not a full member of its cluster, if it is not.
+pub(crate) fn membership_problem(cluster: &Cluster) -> Option<&'static str> {
+    let (here, standing) = (cluster.env.node(), Standing::of(cluster));
+    if !cluster.env.is_clustered() {
+        None
+    } else if !standing.is_voter(here) {
+        Some("this server is not a voting member of the meta group")
+    } else if cluster
+        .meta
+        .read(|meta| meta.namesakes(here).next().is_some())
+    {
+        Some("this server has not taken over the replicas of its former store yet")
+    } else {
+        None
+    }
+}
+
+/// Whether a stream has fewer replicas on members than it asks for, or is still adding some. A replica that is being
+/// rebuilt is seen only by the servers that hold the stream.
+fn is_under_replicated(
+    cluster: &Cluster,
+    meta: &MetaState,
+    standing: &Standing,
+    stream: &Assignment,
+) -> bool {
+    if !cluster.env.is_clustered() {
+        return !stream.is_held_by(cluster.env.node());
+    }
+    let replicas = stream.replicas.iter();
+    let on_members = replicas.filter(|node| standing.is_member(meta, **node));
+    let lacks_voter = || {
+        let Some(local) = cluster.registry.of_group(stream.group) else {
+            return false;
+        };
+        let voters = local.group().map(|group| group.members().voters);
+        voters.is_some_and(|voters| !stream.replicas.iter().all(|node| voters.contains(node)))
+    };
+    on_members.count() < wanted_replicas(&stream.config)
+        || stream.moving.is_some()
+        || cluster.registry.offline.is_known(&stream.key())
+        || lacks_voter()
+}
+
+pub(crate) fn under_replicated(cluster: &Cluster) -> usize {
+    let standing = Standing::of(cluster);
+    cluster.meta.read(|meta| {
+        let streams = meta.streams().iter();
+        let short = streams.filter(|it| is_under_replicated(cluster, meta, &standing, it));
+        short.count()
+    })
+}

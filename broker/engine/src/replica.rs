@@ -71,6 +71,7 @@ fn is_large(machine: &StreamMachine) -> bool {
 pub struct Replica {
     pub env: Arc<Env>,
     pub assignment: RwLock<Assignment>,
+    assigned_at: Mutex<Instant>,
     state: RwLock<State>,
     proposals: Mutex<Proposals>,
     role: watch::Sender<Role>,
@@ -176,6 +177,7 @@ impl Replica {
             acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
             proposals: Mutex::new(Proposals::new(node.0 ^ env.options.start_id)),
             assignment: RwLock::new(assignment),
+            assigned_at: Mutex::new(Instant::now()),
             state: RwLock::new(state),
             role: watch::Sender::new(Role::Follower { leader: None }),
             role_count: AtomicU64::new(0),
@@ -233,8 +235,14 @@ impl Replica {
             let reason = format!("invariant violated: assignment {after} follows {before}");
             self.fail(&mut blocking::write(&self.state), reason);
         }
+        *self.assigned_at.lock() = Instant::now();
         self.reassigned.notify_one();
         self.wake_convergence();
+    }
+
+    /// When it got its present assignment.
+    pub(crate) fn assigned_at(&self) -> Instant {
+        *self.assigned_at.lock()
     }
 
     /// Has the leader, if it is here, compare the log with the assignment again.

@@ -1,8 +1,6 @@
 //! `healthz`: whether the server, the meta group and the streams are in order.
 
-use std::sync::Arc;
-
-use engine::{Engine, LocalStream};
+use engine::{APPLY_LAG_MAX, Engine, ReplicaProblem};
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
@@ -12,8 +10,6 @@ use crate::{Sources, Unready, jsz, text};
 
 /// Problems that are listed at most.
 const MAX_PROBLEMS: usize = 1024;
-/// Committed entries a replica may still have to apply and be in order.
-const MAX_APPLY_LAG: u64 = 10_000;
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
@@ -223,7 +219,7 @@ fn look_at_meta(engine: &Engine, found: &mut Found) {
         let error = "JetStream has not established contact with a meta leader";
         return found.add_plain(UNAVAILABLE, kind, error);
     }
-    if meta.pending > MAX_APPLY_LAG {
+    if meta.pending > APPLY_LAG_MAX {
         found.add_plain(
             UNAVAILABLE,
             kind,
@@ -233,17 +229,12 @@ fn look_at_meta(engine: &Engine, found: &mut Found) {
 }
 
 fn look_at_all_streams(engine: &Engine, found: &mut Found) {
-    let here = engine.env().node();
-    let assigned: Vec<(String, String)> = engine.meta().read(|meta| {
-        let here = meta
-            .streams()
-            .iter()
-            .filter(|stream| stream.replicas.contains(&here));
-        here.map(|stream| (stream.account.clone(), stream.config.name.clone()))
-            .collect()
-    });
-    for (account, stream) in assigned {
-        look_at_stream(engine, (&account, &stream), UNAVAILABLE, found);
+    if let Some(problem) = engine.membership_problem() {
+        let error = format!("JetStream is not current with the meta leader: {problem}");
+        found.add_plain(UNAVAILABLE, ProblemKind::Jetstream, error);
+    }
+    for ((account, stream), problem) in engine.replica_problems() {
+        report((&account, &stream), problem, UNAVAILABLE, found);
     }
 }
 
@@ -266,14 +257,18 @@ fn look_at_one(engine: &Engine, options: &HealthzOptions, found: &mut Found) {
         );
     }
     if stream.is_empty() {
-        let keys = engine.replicas().into_iter().map(|asset| asset.key());
-        for (_, stream) in keys.filter(|key| key.0 == *account) {
-            look_at_stream(engine, (account, &stream), UNAVAILABLE, found);
+        let problems = engine.replica_problems().into_iter();
+        for ((_, stream), problem) in problems.filter(|(key, _)| key.0 == *account) {
+            report((account, &stream), problem, UNAVAILABLE, found);
         }
         return;
     }
-    let asset = look_at_stream(engine, (account, stream), NOT_FOUND, found);
-    let Some(asset) = asset else { return };
+    if let Some(problem) = engine.replica_problem(account, stream) {
+        report((account, stream), problem, NOT_FOUND, found);
+    }
+    let Some(asset) = engine.replica(account, stream) else {
+        return;
+    };
     let known = |name: &str| asset.read(|machine| machine.consumers().contains_key(name));
     if !consumer.is_empty() && !known(consumer) {
         let error = format!(
@@ -292,54 +287,33 @@ fn look_at_one(engine: &Engine, options: &HealthzOptions, found: &mut Found) {
     }
 }
 
-/// Looks at this server's replica. That there is none is a problem with the status `missing`.
-fn look_at_stream(
-    engine: &Engine,
+/// `missing` is the status for a replica that is not here.
+fn report(
     (account, stream): (&str, &str),
+    problem: ReplicaProblem,
     missing: u16,
     found: &mut Found,
-) -> Option<Arc<LocalStream>> {
-    let problem = |error: String| Problem {
+) {
+    let (status, error) = match problem {
+        // As for nats-server: a server that was downgraded would never be healthy again.
+        ReplicaProblem::Unsupported => return,
+        ReplicaProblem::Missing => (
+            missing,
+            format!("JetStream stream {stream:?} not found on account {account:?}"),
+        ),
+        problem => (
+            UNAVAILABLE,
+            format!("JetStream stream '{account} > {stream}' {problem}"),
+        ),
+    };
+    let problem = Problem {
         kind: ProblemKind::Stream,
         account: account.to_owned(),
         stream: stream.to_owned(),
         error,
         ..Problem::default()
     };
-    let Some(asset) = engine.replica(account, stream) else {
-        let mut offline = engine.offline_replicas().into_iter();
-        if let Some(offline) = offline.find(|r| r.account == account && r.stream == stream) {
-            if offline.is_unsupported {
-                // As for nats-server: a server that was downgraded would never be healthy again.
-                return None;
-            }
-            let reason = offline.reason;
-            let error = format!("JetStream stream '{account} > {stream}' is offline: {reason}");
-            found.add(UNAVAILABLE, problem(error));
-            return None;
-        }
-        let error = format!("JetStream stream {stream:?} not found on account {account:?}");
-        found.add(missing, problem(error));
-        return None;
-    };
-    if let Some(error) = trouble(engine, &asset) {
-        let error = format!("JetStream stream '{account} > {stream}' {error}");
-        found.add(UNAVAILABLE, problem(error));
-    }
-    Some(asset)
-}
-
-/// Why a replica cannot serve, if it cannot.
-fn trouble(engine: &Engine, asset: &LocalStream) -> Option<String> {
-    if let Some(failure) = asset.failure() {
-        return Some(format!("failed: {failure}"));
-    }
-    let group = asset.group()?;
-    if !engine.has_leader(group) {
-        return Some("has no leader".to_owned());
-    }
-    let lag = group.commit_lag();
-    (lag > MAX_APPLY_LAG).then(|| format!("is not current: {lag} entries behind"))
+    found.add(status, problem);
 }
 
 #[cfg(test)]

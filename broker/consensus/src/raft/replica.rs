@@ -255,6 +255,7 @@ impl Replica {
                 let matched_next = matched.map_or(0, |log_id| log_id.index + 1);
                 ReplicaStatus {
                     node: *node,
+                    is_responsive: lately && self.reachable.is(*node),
                     matched: matched_next.saturating_sub(1),
                     current: lately && matched_next > committed,
                     lag: next.saturating_sub(matched_next),

@@ -5,7 +5,7 @@
 
 use consensus::NodeId;
 use jetstream::ApiError;
-use jetstream::api::{ApiRequest, PeerRequest, SUCCESS, StreamMoveRequest, Verb};
+use jetstream::api::{ApiRequest, PeerRequest, SUCCESS, StreamMoveRequest};
 use std::sync::Arc;
 
 use super::{Job, Outcome, assignment, changes, streams};

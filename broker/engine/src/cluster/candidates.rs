@@ -2,7 +2,6 @@
 //! counting what was placed before.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use consensus::NodeId;
 use jetstream::StreamConfig;

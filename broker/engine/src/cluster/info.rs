@@ -135,6 +135,7 @@ impl Cluster {
             .map(|node| ReplicaStatus {
                 node,
                 current: has_leader && self.is_online(node),
+                is_responsive: self.is_online(node),
                 matched: 0,
                 lag: 0,
                 last_seen_ns: None,

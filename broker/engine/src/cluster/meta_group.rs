@@ -6,16 +6,12 @@
 
 mod encoding;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use consensus::{
-    ChangeError, Group, Machine, MachineError, NodeId, ProposeError, Role, SnapshotReader,
-    SnapshotWriter,
-};
+use consensus::{Group, Machine, MachineError, ProposeError, Role, SnapshotReader, SnapshotWriter};
 use parking_lot::{Mutex, RwLock};
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use tokio::sync::{mpsc, oneshot, watch};

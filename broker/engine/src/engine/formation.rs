@@ -8,7 +8,7 @@ use std::time::Duration;
 use consensus::formation::{
     Action, ClusterId, Event, Formation, Identity, Membership, Message, Roster, Settings,
 };
-use consensus::{ChangeError, NodeId, Start as GroupStart};
+use consensus::{NodeId, Start as GroupStart};
 use tokio::sync::mpsc;
 
 use super::Engine;
@@ -16,7 +16,6 @@ use crate::cluster::Cluster;
 use crate::cluster::membership::{admit, tell};
 use crate::cluster::meta_group::Change;
 use crate::identity::store_identity;
-use crate::meta::MetaCommand;
 use crate::peer::{Lineage, rpc};
 use crate::recovery::{self, migration};
 

@@ -36,7 +36,9 @@ impl Engine {
             Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
             Request::Time(rpc) => rpc.reply(env.clock.credible_ns()),
             Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(&cluster.meta).await),
-            Request::ReportGroups(rpc) => rpc.reply(stop_safety::report_groups(cluster, rpc.node)),
+            Request::ReportGroups(rpc) => {
+                rpc.reply(stop_safety::report_groups(cluster, rpc.node).await)
+            }
 
             Request::StreamInfos(rpc) => {
                 rpc.reply(api::local_stream_infos(cluster, &rpc.account, &rpc.names))

@@ -11,7 +11,9 @@ use crate::cluster::offline::OfflineReplica;
 use crate::env::Env;
 use crate::health::quorum::{self, QuorumReport};
 use crate::health::stop_safety::{self, StopSafety};
+use crate::health::{self, ReplicaProblem};
 use crate::leader::LocalStream;
+use crate::meta::StreamKey;
 use crate::peer::Lineage;
 
 impl Engine {
@@ -69,6 +71,26 @@ impl Engine {
 
     pub fn offline_replicas(&self) -> Vec<OfflineReplica> {
         self.cluster.registry.offline.list()
+    }
+
+    /// Why this server's replica of a stream is not healthy, if it is not.
+    pub fn replica_problem(&self, account: &str, stream: &str) -> Option<ReplicaProblem> {
+        health::problem(&self.cluster, &(account.to_owned(), stream.to_owned()))
+    }
+
+    /// The same for all replicas that are assigned to this server.
+    pub fn replica_problems(&self) -> Vec<(StreamKey, ReplicaProblem)> {
+        health::problems(&self.cluster)
+    }
+
+    /// Why this server is not a full member of its cluster, if it is not.
+    pub fn membership_problem(&self) -> Option<&'static str> {
+        health::membership_problem(&self.cluster)
+    }
+
+    /// How many of the cluster's streams have fewer replicas than they ask for.
+    pub fn under_replicated(&self) -> usize {
+        health::under_replicated(&self.cluster)
     }
 
     /// Whether the server of this name, or this one, can be stopped; `None` if there is no such server.

@@ -9,8 +9,6 @@ use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
 use crate::cluster::Cluster;
-use crate::cluster::candidates::wanted_replicas;
-use crate::meta::Assignment;
 use crate::recovery::streams::Losses;
 
 /// Streams that are listed of each kind; the rest is only counted.
@@ -109,24 +107,15 @@ pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport
             group.progress().last_index.max(group.applied_index())
         }),
         members: members.collect(),
+        under_replicated: super::under_replicated(cluster),
         lost_quorum: lost_quorum(cluster, losses, listed.min(LISTED_MAX)),
         ..QuorumReport::default()
     };
     let streams: Vec<_> = cluster.meta.read(|meta| {
-        let brief = |stream: &Assignment| {
-            let is_member = |node: &&NodeId| meta.servers().contains_key(node);
-            let is_short =
-                stream.replicas.iter().filter(is_member).count() < wanted_replicas(&stream.config);
-            (
-                stream.key(),
-                stream.group,
-                is_short || stream.moving.is_some(),
-            )
-        };
-        meta.streams().iter().map(brief).collect()
+        let streams = meta.streams().iter();
+        streams.map(|stream| (stream.key(), stream.group)).collect()
     });
-    for ((account, name), id, is_short) in streams {
-        report.under_replicated += usize::from(is_short);
+    for ((account, name), id) in streams {
         // A replica that was being added may have received nothing.
         let replica = cluster.registry.of_group(id).filter(|replica| {
             let group = replica.group();

@@ -1,27 +1,32 @@
-//! Whether a server can be stopped: what relies on it, as the leaders of its groups see it.
+//! Whether a server can be stopped, and whether it has caught up after a start.
 //!
-//! Only a group's leader knows which replicas are current, so every server is asked about the
-//! groups it leads, and the one that was asked first puts the answers together.
+//! Only a group's leader knows which replicas are current, so every server reports on the groups that it leads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use consensus::{Group, Members, NodeId, ReplicaStatus};
+use futures::future::{join, join_all};
 use serde::Serialize;
-use tokio::task::JoinSet;
+use tokio::time::Instant;
 
-use crate::cluster::Cluster;
+use super::ReplicaProblem;
+use crate::cluster::{Cluster, read_index};
 use crate::meta::{META_GROUP, MetaState};
 use crate::peer::{GroupReports, rpc};
 
-/// How long other servers are waited for.
-const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a peer may take to report.
+const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A replica is current if it gets, within this time, what was committed when the check began. Under load it lacks the
+/// newest entries at almost any moment.
+const CATCH_UP_MAX: Duration = Duration::from_millis(750);
+const CATCH_UP_POLL: Duration = Duration::from_millis(10);
 /// Blockers that are listed; the rest is only counted.
 const BLOCKERS_MAX: usize = 100;
 /// What the meta group is called where streams have names.
 const META_NAME: &str = "_meta_";
 
-/// What relies on one server.
+/// The result of the check for one server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct StopSafety {
     pub server: String,
@@ -31,7 +36,7 @@ pub struct StopSafety {
     /// quorum of current replicas without it. Streams of one or two replicas do not count, see
     /// [`StopSafety::unreplicated`] and [`StopSafety::paired`].
     pub safe: bool,
-    /// It has everything that the leaders of its groups have: after a start, it has caught up.
+    /// It votes in all its groups, and has everything that they had committed when the check began.
     pub current: bool,
     pub online: bool,
     /// Its replicas and leaderships are leaving, or have left.
@@ -65,19 +70,14 @@ pub struct Blocker {
     pub reason: String,
 }
 
-/// What relies on the server of this name, or on this one; `None` if the cluster has no such
-/// server.
+/// Checks the server of this name, or this one; `None` if the cluster has no such server.
 pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety> {
-    let here = cluster.env.node();
     let node = match server {
-        Some(name) if name != cluster.env.options.server_name => {
-            cluster.meta.read(|meta| meta.server_named(name))?
-        }
-        _ => here,
+        Some(name) if name != cluster.env.options.server_name => cluster.server_named(name)?,
+        _ => cluster.env.node(),
     };
-    let expected = cluster.meta.read(|meta| expected(meta, node));
     if !cluster.env.is_clustered() {
-        let replicas = expected.len() - 1;
+        let replicas = cluster.meta.read(|meta| expected(meta, node)).len() - 1;
         return Some(StopSafety {
             peer: node.to_string(),
             replicas,
@@ -87,78 +87,129 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
             ..StopSafety::unconstrained(cluster.server_name(node))
         });
     }
+    // A lagging meta state would leave streams out, and a stream that is created meanwhile has no report yet.
+    let is_meta_current = read_index::catch_up(cluster).await;
+    let mut expected_before = cluster.meta.read(|meta| expected(meta, node));
     let reports = gather_reports(cluster, node).await;
-    let mut safety = judge(&expected, node, &reports);
+    let now_ns = cluster.env.now_ns();
+    let inherited = cluster.meta.read(|meta| {
+        expected_before.retain(|group| {
+            let stream = meta.stream(&group.account, &group.stream);
+            let is_reported = || reports.values().any(|it| it.has(group.group));
+            group.group == META_GROUP.0
+                || stream.is_some_and(|it| {
+                    it.group == group.group && (!super::is_starting(it, now_ns) || is_reported())
+                })
+        });
+        let former = meta.namesakes(node);
+        former
+            .map(|old| meta.streams().load(old).replicas.streams + 1)
+            .sum::<usize>()
+    });
+    let mut safety = combine(&expected_before, node, &reports);
+    safety.behind += inherited;
+    safety.current &= inherited == 0 && is_meta_current;
     safety.server = cluster.server_name(node);
     safety.online = cluster.is_online(node);
     safety.evacuating = cluster.meta.read(|meta| meta.is_evacuating(node));
     if !cluster.is_ready() {
         let reason = "JetStream is not ready on the queried server".to_owned();
         safety.block("", META_NAME, reason);
+    } else if !is_meta_current && safety.safe {
+        let reason = "the queried server is not current with the meta leader".to_owned();
+        safety.block("", META_NAME, reason);
     }
     Some(safety)
 }
 
 async fn gather_reports(cluster: &Cluster, node: NodeId) -> BTreeMap<NodeId, GroupReports> {
-    let here = cluster.env.node();
-    let peers = &*cluster.env.peers;
-    let others: Vec<NodeId> = cluster.meta.read(|meta| {
-        let servers = meta.servers().keys().copied();
-        servers.filter(|server| *server != here).collect()
-    });
+    let servers = cluster
+        .meta
+        .read(|meta| meta.servers().keys().copied().collect::<Vec<_>>());
+    let others = servers
+        .into_iter()
+        .filter(|it| *it != cluster.env.node() && cluster.is_online(*it));
     let request = rpc::ReportGroups { node };
-    let mut calls = JoinSet::new();
-    for server in others.into_iter().filter(|other| peers.is_online(*other)) {
-        let call = rpc::call(peers, server, &request, GATHER_TIMEOUT);
-        calls.spawn(async move { (server, call.await) });
-    }
-    let mut reports = BTreeMap::from([(here, report_groups(cluster, node))]);
-    while let Some(answered) = calls.join_next().await {
-        if let Ok((server, Some(report))) = answered {
-            reports.insert(server, report);
-        }
-    }
-    reports
+    let calls = others.map(|server| {
+        let call = rpc::call(&*cluster.env.peers, server, &request, GATHER_TIMEOUT);
+        async move { Some((server, call.await?)) }
+    });
+    let (own, theirs) = join(report_groups(cluster, node), join_all(calls)).await;
+    let reports = theirs.into_iter().flatten();
+    reports.chain([(cluster.env.node(), own)]).collect()
 }
 
-/// What this server knows about the groups that `node` takes part in.
-pub(crate) fn report_groups(cluster: &Cluster, node: NodeId) -> GroupReports {
+/// Handles [`rpc::ReportGroups`].
+pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupReports {
     let mut reports = GroupReports {
         is_full: cluster.is_full(),
         ..GroupReports::default()
     };
-    if let Some(group) = cluster.meta.group() {
-        reports.add(META_GROUP.0, &group, node);
-    }
+    let mut led: Vec<Group> = cluster.meta.group().into_iter().collect();
     let offline = cluster.registry.offline.list();
     reports
         .broken
         .extend(offline.iter().map(|replica| replica.group));
-    for replica in cluster.registry.all() {
-        let id = replica.assignment.read().group;
-        if let Some(reason) = replica.failure() {
-            reports.broken.push(id);
-            if replica.is_leader() {
-                reports.relying.push((id, reason));
+    for local in cluster.registry.all() {
+        let id = local.assignment.read().group;
+        match super::problem(cluster, &local.key()) {
+            Some(ReplicaProblem::Failed(reason) | ReplicaProblem::Offline(reason)) => {
+                reports.broken.push(id);
+                if local.is_leader() {
+                    reports.relying.push((id, reason));
+                }
+                continue;
             }
-        } else if let Some(group) = replica.group() {
-            reports.add(id, group, node);
+            Some(ReplicaProblem::StaleConfig | ReplicaProblem::Lagging(_))
+                if node == cluster.env.node() =>
+            {
+                reports.behind.push(id);
+            }
+            _ => {}
         }
+        led.extend(local.group().filter(|_| local.is_leader()).cloned());
+    }
+    let led: Vec<(u64, Group)> = led
+        .into_iter()
+        .map(|it| (it.progress().committed, it))
+        .collect();
+    let deadline = Instant::now() + CATCH_UP_MAX;
+    for (committed, group) in &led {
+        let is_pair = group.members().voters.len() == 2;
+        let is_awaited = |replica: &ReplicaStatus| {
+            (is_pair || replica.node == node)
+                && replica.matched < *committed
+                && cluster.is_online(replica.node)
+        };
+        while group.replicas().iter().any(is_awaited) && Instant::now() < deadline {
+            tokio::time::sleep(CATCH_UP_POLL).await;
+        }
+        reports.add(group, node, *committed);
     }
     reports
 }
 
 impl GroupReports {
-    fn add(&mut self, id: u64, group: &Group, node: NodeId) {
+    fn has(&self, group: u64) -> bool {
+        self.holding.contains(&group)
+            || self.paired.contains(&group)
+            || self.relying.iter().any(|it| it.0 == group)
+    }
+
+    /// Adds a group if this server leads it. Current replicas have its log up to `committed`.
+    fn add(&mut self, group: &Group, node: NodeId, committed: u64) {
         let Some(support) = group.support_without(node) else {
             return;
         };
         self.leads += 1;
-        let members = group.members();
+        let (id, members) = (group.id().0, group.members());
         if !members.voters.contains(&node) && !members.learners.contains(&node) {
             return;
         }
-        let replicas = group.replicas();
+        let mut replicas = group.replicas();
+        for replica in &mut replicas {
+            replica.current = replica.is_responsive && replica.matched >= committed;
+        }
         if support.holds() {
             self.holding.push(id);
         } else if id != META_GROUP.0 && is_pair(&members, &replicas) {
@@ -170,14 +221,14 @@ impl GroupReports {
             self.relying.push((id, reason));
         }
         let own = replicas.iter().find(|replica| replica.node == node);
-        if own.is_some_and(|replica| !replica.current) {
+        if own.is_some_and(|replica| !replica.current) || !members.voters.contains(&node) {
             self.behind.push(id);
         }
     }
 }
 
-/// Whether a group has two replicas that both have everything. It never goes on with one of them, so nothing is won
-/// by waiting for a better moment to stop the other.
+/// Whether a group has two replicas that are both current. It stops without either, so there is no better moment to
+/// wait for.
 fn is_pair(members: &Members, replicas: &[ReplicaStatus]) -> bool {
     let is_at_rest = members.voters.len() == 2 && members.learners.is_empty();
     is_at_rest && replicas.iter().all(|replica| replica.current)
@@ -215,7 +266,7 @@ fn expected(meta: &MetaState, node: NodeId) -> Vec<Expected> {
     expected
 }
 
-fn judge(
+fn combine(
     expected: &[Expected],
     node: NodeId,
     reports: &BTreeMap<NodeId, GroupReports>,
@@ -230,10 +281,11 @@ fn judge(
         .flat_map(|r| r.relying.iter().map(|(id, reason)| (*id, reason.as_str())))
         .collect();
     let paired: BTreeSet<u64> = all.clone().flat_map(|r| r.paired.iter().copied()).collect();
-    let behind: BTreeSet<u64> = all.flat_map(|r| r.behind.iter().copied()).collect();
+    let mut behind: BTreeSet<u64> = all.flat_map(|r| r.behind.iter().copied()).collect();
     let others = reports.iter().filter(|(server, _)| **server != node);
     let broken: BTreeSet<u64> = others.flat_map(|(_, r)| r.broken.iter().copied()).collect();
     let own = reports.get(&node);
+    behind.extend(own.iter().flat_map(|report| &report.broken));
     let mut safety = StopSafety {
         peer: node.to_string(),
         replicas: expected.len() - 1,
@@ -267,7 +319,7 @@ fn judge(
 }
 
 impl StopSafety {
-    /// Of a server without JetStream, or before anything is known.
+    /// The result for a server that nothing relies on.
     pub fn unconstrained(server: String) -> StopSafety {
         StopSafety {
             server,
@@ -334,7 +386,7 @@ mod tests {
             is_full: true,
             ..GroupReports::default()
         };
-        let safety = judge(&expected, NodeId(2), &reports(&[(1, one), (2, two)]));
+        let safety = combine(&expected, NodeId(2), &reports(&[(1, one), (2, two)]));
         assert!(safety.safe && safety.current, "{safety:?}");
         let counts = (safety.replicas, safety.leaders, safety.unreplicated);
         assert_eq!(counts, (2, 1, 1));
@@ -349,7 +401,7 @@ mod tests {
             relying: vec![(16, "too few".into())],
             ..GroupReports::default()
         };
-        let safety = judge(&expected, NodeId(2), &reports(&[(1, one)]));
+        let safety = combine(&expected, NodeId(2), &reports(&[(1, one)]));
         let reasons: Vec<_> = safety.blockers.iter().map(|b| &b.reason[..]).collect();
         assert_eq!(reasons, ["too few", "Raft group has no leader"]);
         assert!(!safety.safe && !safety.current);
@@ -368,11 +420,11 @@ mod tests {
             broken: vec![16],
             ..GroupReports::default()
         };
-        let safety = judge(&expected, NodeId(2), &reports(&[(1, leader.clone())]));
+        let safety = combine(&expected, NodeId(2), &reports(&[(1, leader.clone())]));
         assert!(safety.safe && safety.current, "{safety:?}");
         assert_eq!((safety.paired, safety.blocked), (1, 0));
         let all = reports(&[(1, leader), (3, broken)]);
-        assert!(!judge(&expected, NodeId(2), &all).safe);
+        assert!(!combine(&expected, NodeId(2), &all).safe);
 
         let members = |voters: &[u64], learners: &[u64]| Members {
             voters: voters.iter().copied().map(NodeId).collect(),
@@ -381,6 +433,7 @@ mod tests {
         let other = |current| ReplicaStatus {
             node: NodeId(2),
             current,
+            is_responsive: true,
             matched: 0,
             lag: 0,
             last_seen_ns: Some(0),
@@ -403,8 +456,8 @@ mod tests {
             ..GroupReports::default()
         };
         let all = reports(&[(1, leader), (2, GroupReports::default()), (3, broken)]);
-        assert!(!judge(&expected, NodeId(2), &all).safe);
-        assert!(judge(&expected, NodeId(3), &all).safe);
+        assert!(!combine(&expected, NodeId(2), &all).safe);
+        assert!(combine(&expected, NodeId(3), &all).safe);
     }
 
     #[test]
@@ -415,7 +468,7 @@ mod tests {
             behind: vec![16],
             ..GroupReports::default()
         };
-        let safety = judge(&expected, NodeId(2), &reports(&[(1, leader)]));
+        let safety = combine(&expected, NodeId(2), &reports(&[(1, leader)]));
         assert!(safety.safe && !safety.current);
     }
 }

@@ -170,6 +170,10 @@ definitions! {
         "Stream replicas on this server.";
     STREAMS_OFFLINE: GAUGE "weir_stream_replicas_offline" []
         "Stream replicas on this server that are offline, corrupt or failed.";
+    STREAMS_UNHEALTHY: GAUGE "weir_stream_replicas_unhealthy" []
+        "Stream replicas assigned to this server that are missing, out of service, leaderless or not current.";
+    STREAMS_UNDER_REPLICATED: GAUGE "weir_streams_under_replicated" []
+        "Streams of the cluster that have fewer replicas than configured, or are still adding some.";
     ARCHIVED: GAUGE "weir_archive_bytes" []
         "Size of the archived segments of this server's replicas.";
     ARCHIVED_SEGMENTS: GAUGE "weir_archive_segments" []

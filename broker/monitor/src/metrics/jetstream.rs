@@ -27,6 +27,16 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
     sheet.count(&STREAMS, &[], assets.len() as u64);
     let offline = engine.offline_replicas().len() as u64;
     sheet.count(&STREAMS_OFFLINE, &[], offline);
+    sheet.count(
+        &STREAMS_UNHEALTHY,
+        &[],
+        engine.replica_problems().len() as u64,
+    );
+    sheet.count(
+        &STREAMS_UNDER_REPLICATED,
+        &[],
+        engine.under_replicated() as u64,
+    );
     if let Some(archive) = &engine.env().archive {
         let numbers = archive.numbers(
             assets
