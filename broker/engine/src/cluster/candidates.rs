@@ -36,10 +36,14 @@ impl Candidates {
             .into_iter()
             .map(|node| (node, plan.load(node)))
             .collect();
-        // A server that is still being admitted may never be.
-        let is_online = |node| cluster.is_online(node) && standing.is_voter(node);
-        let (by_node, free_memory_bytes) =
-            cluster.meta.read(|meta| survey(meta, &loads, is_online));
+        let (by_node, free_memory_bytes) = cluster.meta.read(|meta| {
+            // If the former store of its name returns before it votes, its replicas are given to that one.
+            let is_contested =
+                |node| !standing.is_voter(node) && meta.namesakes(node).next().is_some();
+            survey(meta, &loads, |node| {
+                cluster.is_online(node) && !is_contested(node)
+            })
+        });
         Candidates {
             by_node,
             free_memory_bytes,
