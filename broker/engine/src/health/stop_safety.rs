@@ -16,7 +16,7 @@ use crate::meta::{META_GROUP, MetaState};
 use crate::peer::{GroupReports, rpc};
 
 /// How long a peer may take to report.
-const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
+const GATHER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// A replica is current if it gets, within this time, what was committed when the check began. Under load it lacks the
 /// newest entries at almost any moment.
 const CATCH_UP_MAX: Duration = Duration::from_millis(750);
