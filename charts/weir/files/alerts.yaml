@@ -30,6 +30,14 @@ groups:
           summary: Replica {{ $labels.replica }} of stream {{ $labels.stream }} is {{ $value }} log entries behind
           description: Fewer replicas are available for failover. Check the lagging broker's disk and network.
           runbook_url: docs/troubleshooting.md#weirreplicalag
+      - alert: WeirStreamsUnderReplicated
+        expr: max by (namespace, cluster) (weir_streams_under_replicated) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.cluster }} has {{ $value }} streams with fewer replicas than configured
+          description: They tolerate fewer failures. Each stream's info says what it is waiting for.
+          runbook_url: docs/troubleshooting.md#weirstreamsunderreplicated
       - alert: WeirStoreNearlyFull
         expr: weir_jetstream_stored_bytes / (weir_jetstream_limit_bytes > 0) > 0.85
         for: 5m

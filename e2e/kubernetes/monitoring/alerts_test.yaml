@@ -43,6 +43,15 @@ tests:
       - expr: 'count by (replica) (ALERTS{alertname="WeirReplicaLag", alertstate="firing"})'
         eval_time: 6m
         exp_samples: [{labels: '{replica="c-1"}', value: 1}]
+  - name: streams short of replicas for half an hour, and a move that ends
+    interval: 1m
+    input_series:
+      - {series: 'weir_streams_under_replicated{cluster="a", pod="a-0"}', values: "2x40"}
+      - {series: 'weir_streams_under_replicated{cluster="b", pod="b-0"}', values: "1x10 0x30"}
+    promql_expr_test:
+      - expr: 'count by (cluster) (ALERTS{alertname="WeirStreamsUnderReplicated", alertstate="firing"})'
+        eval_time: 35m
+        exp_samples: [{labels: '{cluster="a"}', value: 1}]
   - name: a store nearly full, and one without a limit
     interval: 15s
     input_series:
