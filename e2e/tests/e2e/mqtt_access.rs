@@ -136,7 +136,7 @@ async fn permissions_apply_to_retained_queued_and_live_messages() {
     admin.publish(Message::new("secret/a", "queued", 1)).await;
 
     let mut device = site.open(session(), "device").await;
-    assert_eq!(device.subscribe("+/a", 1).await, 1);
+    assert_eq!(device.subscribe("#", 1).await, 1);
     assert_eq!(
         device.subscribe("$share/g/secret/a", 1).await,
         NOT_AUTHORIZED
@@ -145,9 +145,9 @@ async fn permissions_apply_to_retained_queued_and_live_messages() {
     let overwrite = Message::new("secret/a", "overwritten", 1).retained();
     assert_eq!(device.publish(overwrite).await, NOT_AUTHORIZED);
     for qos in 0..3 {
-        admin.publish(Message::new("secret/a", "live", qos)).await;
+        admin.publish(Message::new("secret/b", "live", qos)).await;
     }
-    admin.publish(Message::new("open/a", "last", 1)).await;
+    admin.publish(Message::new("open", "last", 1)).await;
     assert_eq!(device.receive().await.text(), "last");
     admin.subscribe("secret/a", 0).await;
     assert_eq!(admin.receive().await.text(), "retained");
@@ -157,8 +157,7 @@ async fn permissions_apply_to_retained_queued_and_live_messages() {
 async fn wills_and_subscriptions_follow_the_current_permissions() {
     let mut site = Site::start(&account(Some("publish: {deny: 'will.never'}"), "")).await;
     let mut admin = site.device("admin").await;
-    admin.subscribe("will/#", 1).await;
-    admin.subscribe("secret/#", 1).await;
+    admin.subscribe("#", 1).await;
     let with_will =
         |version, topic: &str| Connect::new(version, topic).will(Message::new(topic, "gone", 1));
     let forbidden = with_will(V5, "will/never").login("device", "p");

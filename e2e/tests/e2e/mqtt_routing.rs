@@ -160,7 +160,7 @@ async fn streams_capture_what_devices_publish_and_consumers_deliver_to_them() {
 async fn mappings_and_imports_apply_at_every_qos() {
     let (node, _files) = Node::alone().await;
     let mut own = node.device("a", "new/#").await;
-    let mut importer = node.device("b", "a/#").await;
+    let mut importer = node.device("b", "#").await;
     let mut publisher = node.device("a", "unused").await;
     each_qos_arrives_once(&mut publisher, "old/x", &mut own, "new/x").await;
     each_qos_arrives_once(&mut publisher, "events/x", &mut importer, "a/events/x").await;
@@ -174,7 +174,7 @@ async fn mappings_and_imports_apply_at_every_qos() {
         .publish(Message::new("events/kept", "live", 1).retained())
         .await;
     assert_eq!(importer.receive().await.text(), "live");
-    let mut late = node.device("b", "a/#").await;
+    let mut late = node.device("b", "#").await;
     each_qos_arrives_once(&mut publisher, "events/x", &mut late, "a/events/x").await;
 }
 

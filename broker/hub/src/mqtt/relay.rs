@@ -253,7 +253,7 @@ fn start(router: &Arc<Router>, account: &Arc<Account>, options: &RelayOptions) -
         store,
         inbox: frame::edge_subject(edge),
         create: format!("{api}.STREAM.CREATE.{STREAM}"),
-        create_inbox: format!("_INBOX.{:x}", rand::random::<u128>()),
+        create_inbox: format!("{}.created", frame::edge_subject(edge)),
         max_payload: options.max_payload,
         frames_sent: 0,
     };
@@ -270,6 +270,7 @@ struct Task {
     store: String,
     inbox: String,
     create: String,
+    /// A reserved subject, so that no device receives the response and no client can forge it.
     create_inbox: String,
     max_payload: usize,
     frames_sent: u64,
