@@ -1,9 +1,13 @@
 //! Feature levels: which formats, commands and peer messages a cluster may use. See `docs/upgrades.md`.
 
 use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+
+/// How long a request waits for the level that it needs.
+const RAISE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Everything that one release added to stored formats and the peer protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,6 +74,14 @@ impl ActiveLevel {
         }
     }
 
+    /// Whether a client's request may use this level. A new cluster starts at the base level and raises it within moments, so
+    /// this waits before it says no.
+    pub async fn allows(&self, level: Level) -> bool {
+        let mut levels = self.changes();
+        let raised = levels.wait_for(|active| *active >= level);
+        tokio::time::timeout(RAISE_WAIT_MAX, raised).await.is_ok()
+    }
+
     pub fn changes(&self) -> watch::Receiver<Level> {
         self.0.subscribe()
     }
@@ -77,5 +89,21 @@ impl ActiveLevel {
     pub(crate) fn set(&self, level: Level) {
         self.0
             .send_if_modified(|active| std::mem::replace(active, level) != level);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_waits_for_a_raise_that_is_under_way() {
+        let level = ActiveLevel::default();
+        let raise = async {
+            tokio::time::sleep(RAISE_WAIT_MAX / 2).await;
+            level.set(Level::V2);
+        };
+        assert!(tokio::join!(level.allows(Level::V2), raise).0);
+        assert!(!level.allows(Level::V3).await);
     }
 }

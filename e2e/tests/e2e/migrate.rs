@@ -199,6 +199,33 @@ async fn a_failed_or_interrupted_cut_over_leaves_the_stream_to_the_source() {
     assert_eq!(info(&pair.old, "S").await["config"], original);
 }
 
+async fn restore_old_backup(client: &async_nats::Client, version: &str, name: &str) {
+    // `backup::legacy` describes what they hold. Without its limit, only the index tells that 1 to 20 are gone.
+    let path = format!(
+        "{}/../broker/backup/fixtures/{version}.tar.s2",
+        env!("CARGO_MANIFEST_DIR")
+    );
+    let body = json!({"config": {"name": name}, "state": {}});
+    let restore = api(client, &format!("STREAM.RESTORE.{name}"), body).await;
+    let to = restore["deliver_subject"].as_str().unwrap();
+    for chunk in [std::fs::read(path).unwrap(), Vec::new()] {
+        let answer = client.request(to.to_owned(), chunk.into()).await.unwrap();
+        let answer = String::from_utf8_lossy(&answer.payload);
+        assert!(!answer.contains("\"error\""), "{answer}");
+    }
+}
+
+/// It needs feature level 2, and a new cluster starts at level 1.
+#[tokio::test]
+async fn a_new_cluster_restores_an_old_backup_as_its_first_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let setups = e2e::Cluster::setups(3, dir.path()).into_iter();
+    let brokers: Vec<Broker> = setups.map(Broker::spawn).collect();
+    let client = brokers[0].client().await;
+    restore_old_backup(&client, "2.14.0", "OLD").await;
+    assert_eq!(info(&client, "OLD").await["state"]["messages"], 77);
+}
+
 #[tokio::test]
 async fn backups_of_older_nats_servers_restore_and_survive_a_restart() {
     let dir = tempfile::tempdir().unwrap();
@@ -207,19 +234,7 @@ async fn backups_of_older_nats_servers_restore_and_survive_a_restart() {
     let name = |version: &str| version.replace('.', "_");
     let client = broker.client().await;
     for version in versions {
-        // `backup::legacy` describes what they hold. Without its limit, only the index tells that 1 to 20 are gone.
-        let path = format!(
-            "{}/../broker/backup/fixtures/{version}.tar.s2",
-            env!("CARGO_MANIFEST_DIR")
-        );
-        let body = json!({"config": {"name": name(version)}, "state": {}});
-        let restore = api(&client, &format!("STREAM.RESTORE.{}", name(version)), body).await;
-        let to = restore["deliver_subject"].as_str().unwrap();
-        for chunk in [std::fs::read(path).unwrap(), Vec::new()] {
-            let answer = client.request(to.to_owned(), chunk.into()).await.unwrap();
-            let answer = String::from_utf8_lossy(&answer.payload);
-            assert!(!answer.contains("\"error\""), "{answer}");
-        }
+        restore_old_backup(&client, version, &name(version)).await;
     }
     broker = Broker::start(broker.kill().await).await;
     let client = broker.client().await;

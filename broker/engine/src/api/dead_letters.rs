@@ -6,13 +6,13 @@ use jetstream::ApiError;
 use jetstream::config::Retention;
 use jetstream::consumer::ConsumerConfig;
 use jetstream::dead_letter::refusal;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::dead_letters::LEVEL_TOO_LOW;
 use crate::leader::LocalStream;
 use crate::level::Level;
 
-/// How long a request waits for a new cluster to raise its level, or for pending dead letters to be copied.
+/// How long a request waits for pending dead letters to be copied.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -24,9 +24,7 @@ pub(super) async fn check_config(
     if config.dead_letter_stream().is_none() {
         return Ok(());
     }
-    let mut levels = replica.env.level.changes();
-    let raised = timeout(WAIT_MAX, levels.wait_for(|level| *level >= Level::V2));
-    if raised.await.is_err() {
+    if !replica.env.level.allows(Level::V2).await {
         return Err(refusal(LEVEL_TOO_LOW));
     }
     let changes_filters = replica.read(|machine| {

@@ -195,8 +195,6 @@ impl From<Failure> for ApiError {
 struct Session<'a> {
     replica: &'a LocalStream,
     reader: BackupReader,
-    /// Whether all replicas know [`Restore::Remove`].
-    reads_legacy: bool,
     restoring: Restoring,
     messages: Vec<CopiedMessage>,
     message_bytes: usize,
@@ -209,7 +207,6 @@ impl<'a> Session<'a> {
         Session {
             replica,
             reader: BackupReader::new(ENTRY_BYTES_MAX),
-            reads_legacy: api.cluster.env.level.get() >= Level::V2,
             restoring: Restoring::new(replica.config(), limits),
             messages: Vec::new(),
             message_bytes: 0,
@@ -219,7 +216,8 @@ impl<'a> Session<'a> {
     async fn chunk(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.reader.push(bytes);
         while let Some(item) = self.reader.next_item().map_err(RestoreError::from)? {
-            if matches!(item, Item::Legacy(_)) && !self.reads_legacy {
+            // Every replica has to know `Restore::Remove`.
+            if matches!(item, Item::Legacy(_)) && !self.replica.env.level.allows(Level::V2).await {
                 return Err(Failure::Upgrading);
             }
             match self.restoring.item(item)? {
