@@ -26,6 +26,7 @@ use crate::peer::{DeadLetterReceipt, rpc};
 const BATCHES_IN_FLIGHT_MAX: usize = 8;
 /// How long a target may take to commit a batch.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+const ONLINE_POLL: Duration = Duration::from_millis(250);
 /// The pause after a failure doubles from the first to the second.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
@@ -176,9 +177,17 @@ impl Copier<'_> {
                 let stored = target::store(&self.cluster.registry, request.clone());
                 timeout(STORE_TIMEOUT, stored).await.ok().flatten()
             } else if env.peers.is_online(node) {
-                rpc::call(&*env.peers, node, &request, STORE_TIMEOUT)
-                    .await
-                    .flatten()
+                // The target has a new leader long before the call to a silent server times out.
+                let is_offline = async {
+                    while env.peers.is_online(node) {
+                        sleep(ONLINE_POLL).await;
+                    }
+                };
+                tokio::select! {
+                    biased;
+                    reply = rpc::call(&*env.peers, node, &request, STORE_TIMEOUT) => reply.flatten(),
+                    () = is_offline => None,
+                }
             } else {
                 None
             };
