@@ -83,6 +83,23 @@ impl Setup {
         );
     }
 
+    /// The body of a monitoring page, if the broker answers.
+    pub async fn page(&self, path: &str) -> Option<String> {
+        let address = (self.home.host.as_str(), self.monitor_port);
+        let mut stream = TcpStream::connect(address).await.ok()?;
+        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.ok()?;
+        let mut page = String::new();
+        stream.read_to_string(&mut page).await.ok()?;
+        Some(page.split_once("\r\n\r\n")?.1.to_owned())
+    }
+
+    /// A monitoring page in JSON; null if the broker does not answer with one.
+    pub async fn json(&self, path: &str) -> serde_json::Value {
+        let page = self.page(path).await.unwrap_or_default();
+        serde_json::from_str(&page).unwrap_or_default()
+    }
+
     fn program(&self) -> &Path {
         self.program.as_deref().unwrap_or_else(|| weir_server())
     }
@@ -265,13 +282,7 @@ impl Broker {
 
     /// The body of a monitoring page, if the broker answers.
     pub async fn page(&self, path: &str) -> Option<String> {
-        let address = (self.setup.home.host.as_str(), self.setup.monitor_port);
-        let mut stream = TcpStream::connect(address).await.ok()?;
-        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.ok()?;
-        let mut page = String::new();
-        stream.read_to_string(&mut page).await.ok()?;
-        Some(page.split_once("\r\n\r\n")?.1.to_owned())
+        self.setup.page(path).await
     }
 
     /// The value of an integer metric without labels, if the broker exports it.
@@ -303,6 +314,11 @@ impl Drop for Broker {
             eprintln!("--- log of {}\n{}", self.setup.name, &log[start..]);
         }
     }
+}
+
+/// Whether this line of a broker's log says that it has caught up with the meta group by a snapshot.
+pub fn is_meta_snapshot_installed(line: &str) -> bool {
+    line.contains("snapshot installed") && line.split(' ').any(|field| field == "group=1")
 }
 
 /// A client that keeps trying all of these.

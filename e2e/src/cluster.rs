@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_nats::jetstream::{self, stream};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::broker::{self, Broker, Home, Setup};
@@ -101,9 +102,17 @@ impl Cluster {
         context
     }
 
-    /// Waits until every broker answers JetStream requests.
+    /// Waits until every running broker knows the meta leader and all the others, and answers JetStream requests.
+    /// From then on, tests expect the first request to succeed.
     pub async fn serves(&self) {
-        for broker in self.brokers.iter().flatten() {
+        let running = || self.brokers.iter().flatten();
+        for broker in running() {
+            until("the brokers know each other", async || {
+                let page = broker.setup.json("/jsz").await;
+                let knows = |other: &Broker| is_listed(&page, broker, other);
+                running().all(knows).then_some(()).ok_or(page)
+            })
+            .await;
             let context = jetstream::new(broker.client().await);
             until("JetStream answers", async || context.query_account().await).await;
         }
@@ -149,6 +158,35 @@ impl Cluster {
         });
         self.number(&replicas.await)
     }
+
+    /// Waits until a stream has settled, and makes a broker its leader with one request.
+    pub async fn lead(&self, stream: &str, number: usize) {
+        let context = self.jetstream().await;
+        if self.settled(&context, stream).await == number {
+            return;
+        }
+        let body = json!({"placement": {"preferred": self.setups[number].name}});
+        let call = format!("STREAM.LEADER.STEPDOWN.{stream}");
+        let response: Value = context.request(call, &body).await.expect("a response");
+        assert_eq!(response["success"], true, "{response}");
+        assert_eq!(self.settled(&context, stream).await, number);
+    }
+}
+
+/// Whether the `/jsz` of the `asked` broker shows a meta leader, and the `other` as an online member.
+fn is_listed(jsz: &Value, asked: &Broker, other: &Broker) -> bool {
+    let (meta, name) = (&jsz["meta_cluster"], &other.setup.name);
+    if meta.is_null() {
+        return jsz.is_object() && asked.setup.routes.is_none();
+    }
+    let leader = meta["leader"].as_str().unwrap_or_default();
+    let is_online = |peer: &Value| peer["name"] == *name && peer["offline"] != true;
+    let is_follower = match meta["replicas"].as_array() {
+        Some(followers) => followers.iter().any(is_online),
+        // nats-server lists them only on the leader.
+        None => leader != asked.setup.name,
+    };
+    !leader.is_empty() && (is_follower || leader == name || asked.setup.name == *name)
 }
 
 /// The cluster part of a stream's info.

@@ -199,11 +199,7 @@ impl Client {
 
     pub async fn create_stream(&self, config: Value) {
         let call = format!("STREAM.CREATE.{}", config["name"].as_str().unwrap());
-        until(&call, async || {
-            let response = self.try_api(&call, config.clone()).await;
-            response["error"].is_null().then_some(()).ok_or(response)
-        })
-        .await;
+        self.api(&call, config).await;
     }
 
     pub async fn create_consumer(&self, stream: &str, name: &str) {

@@ -1,6 +1,7 @@
 //! Reading a whole stream in order.
 
 use async_nats::jetstream::consumer::{AckPolicy, DeliverPolicy, pull};
+use async_nats::jetstream::stream::Info;
 use async_nats::jetstream::{Context, Message};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -15,23 +16,36 @@ pub struct Read {
     pub messages: Vec<(u64, Bytes)>,
 }
 
-/// Reads a stream from its first to its last message through a consumer of its own.
+/// Waits until a stream has a leader, and reads it from its first to its last message through a consumer of its own.
+/// Only a change of the leader excuses a failed request.
 pub async fn read_stream(context: &Context, name: &str) -> Read {
-    let state = until("stream tells its state", async || {
-        let stream = context.get_stream(name).await?;
-        Ok::<_, async_nats::jetstream::context::GetStreamError>(stream.cached_info().state.clone())
-    })
-    .await;
-    let mut messages: Vec<(u64, Bytes)> = Vec::new();
-    until("whole stream is read", async || {
+    let mut info = info_once_led(context, name).await;
+    let (last, mut messages) = (info.state.last_sequence, Vec::<(u64, Bytes)>::new());
+    let leadership = |info: &Info| info.cluster.clone().map(|it| (it.leader, it.leader_since));
+    while info.state.messages > 0 {
         let from = messages.last().map_or(1, |(sequence, _)| sequence + 1);
-        if from > state.last_sequence || state.messages == 0 {
-            return Ok(());
-        }
-        read_batch(context, name, from, state.last_sequence, &mut messages).await
-    })
-    .await;
+        let Err(error) = read_batch(context, name, from, last, &mut messages).await else {
+            break;
+        };
+        let before = std::mem::replace(&mut info, info_once_led(context, name).await);
+        assert!(
+            leadership(&before) != leadership(&info),
+            "reading {name}: {error}"
+        );
+    }
     Read { messages }
+}
+
+async fn info_once_led(context: &Context, name: &str) -> Info {
+    until("the stream has a leader", async || {
+        let stream = context.get_stream(name).await.map_err(|e| e.to_string())?;
+        let info = stream.cached_info();
+        match &info.cluster {
+            Some(cluster) if cluster.leader.is_none() => Err(format!("{cluster:?}")),
+            _ => Ok(info.clone()),
+        }
+    })
+    .await
 }
 
 async fn read_batch(

@@ -2,8 +2,6 @@
 
 use async_nats::jetstream::{Context, stream};
 
-use crate::wait::until;
-
 /// A stream on so many brokers, whose one subject is its name in small letters.
 pub fn stream_config(name: &str, replicas: usize) -> stream::Config {
     stream::Config {
@@ -14,10 +12,8 @@ pub fn stream_config(name: &str, replicas: usize) -> stream::Config {
     }
 }
 
-/// Creates a stream as soon as the cluster can.
+/// Creates a stream with one request, which a healthy cluster has to answer.
 pub async fn create_stream(context: &Context, config: &stream::Config) -> stream::Stream {
-    until("stream is created", async || {
-        context.create_stream(config.clone()).await
-    })
-    .await
+    let created = context.create_stream(config.clone()).await;
+    created.unwrap_or_else(|error| panic!("creating {}: {error}", config.name))
 }

@@ -8,7 +8,6 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 const STREAMS: usize = 5;
-const HANDOVER_ATTEMPTS: usize = 4;
 /// Time between two messages of a load.
 const PACE: std::time::Duration = std::time::Duration::from_millis(20);
 
@@ -25,28 +24,10 @@ async fn with_leader() -> (Cluster, Vec<String>) {
         }
     }
     if led.is_empty() {
-        lead(&cluster, "S0").await;
+        cluster.lead("S0", 0).await;
         led.push("S0".into());
     }
     (cluster, led)
-}
-
-/// Asks leaders to step down until broker 0 leads.
-async fn lead(cluster: &Cluster, name: &str) {
-    let client = cluster.client().await;
-    let context = cluster.jetstream().await;
-    until("broker 0 leads", async || {
-        let subject = format!("$JS.API.STREAM.LEADER.STEPDOWN.{name}");
-        let preferred = r#"{"placement":{"preferred":"n0"}}"#;
-        let answer = client.request(subject, preferred.into()).await;
-        let leader = cluster.settled(&context, name).await;
-        if leader == 0 {
-            Ok(())
-        } else {
-            Err(format!("{leader} leads, {answer:?}"))
-        }
-    })
-    .await;
 }
 
 /// Clients go on while a broker leaves that leads their streams.
@@ -86,23 +67,13 @@ fn assert_left_in_order(log: &str, signal: Signal) {
     assert!(log.contains("Server Exiting"), "{log}");
 }
 
-/// A leaving broker waits only so long for its successor, so on a busy machine a handover may fail.
-async fn hands_over_before_it_leaves(signal: Signal) {
-    for _ in 0..HANDOVER_ATTEMPTS {
-        if is_handed_over(signal).await {
-            return;
-        }
-    }
-    panic!("broker 1 never led");
-}
-
 /// With one of three brokers dead, the last one can not be elected once the leader is gone, too. So if it leads,
 /// it was made the leader before that.
-async fn is_handed_over(signal: Signal) -> bool {
+async fn hands_over_before_it_leaves(signal: Signal) {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;
     create_stream(&context, &stream_config("S", 3)).await;
-    lead(&cluster, "S").await;
+    cluster.lead("S", 0).await;
     cluster.kill(2).await;
     until("broker 2 is missed", async || {
         let info = cluster_info(&context, "S").await?;
@@ -126,14 +97,11 @@ async fn is_handed_over(signal: Signal) -> bool {
     leaver.signal(signal);
     let status = leaver.ended().await;
     assert!(status.success(), "{status}\n{}", leaver.log());
-    let Ok(event) = tokio::time::timeout(DEADLINE / 4, elected.next()).await else {
-        eprintln!("no handover:\n{}", leaver.log());
-        return false;
-    };
+    let event = tokio::time::timeout(DEADLINE, elected.next()).await;
+    let event = event.unwrap_or_else(|_| panic!("no handover:\n{}", leaver.log()));
     let event = event.expect("it is connected");
     let event: Value = serde_json::from_slice(&event.payload).expect("advisories are JSON");
     assert_eq!(event["leader"], "n1", "{event}");
-    true
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -60,12 +60,8 @@ async fn a_stream_gets_more_and_fewer_replicas_while_it_is_published_to() {
     ledger.publish_all(&context, "grows", 500).await;
     for replicas in [3, 1, 2] {
         ledger.longest_pause();
-        until("stream is updated", async || {
-            context
-                .update_stream(stream_config("GROWS", replicas))
-                .await
-        })
-        .await;
+        let updated = context.update_stream(stream_config("GROWS", replicas));
+        updated.await.expect("the stream is updated");
         at_rest(&cluster, "GROWS", replicas).await;
         ledger.grows(30).await;
         eprintln!(
@@ -100,10 +96,9 @@ async fn everything_leaves_an_evacuated_broker() {
         let subject = "$JS.API.SERVER.EVACUATE";
         cluster.system_request(asked, subject, body).await
     };
-    until("the others have room", async || {
-        evacuate(&leaver, false).await
-    })
-    .await;
+    evacuate(&leaver, false)
+        .await
+        .expect("the others have room");
     let empty = [
         ("evacuating", json!(true)),
         ("replicas", json!(0)),
@@ -130,14 +125,11 @@ async fn everything_leaves_an_evacuated_broker() {
         "{leaver} got a new stream: {names:?}"
     );
 
-    until("it is taken back", async || evacuate(&leaver, true).await).await;
+    evacuate(&leaver, true).await.expect("it is cancelled");
     cluster
         .says(asked, &leaver, &[("evacuating", json!(false))])
         .await;
-    until("it is asked for again", async || {
-        evacuate(&leaver, false).await
-    })
-    .await;
+    evacuate(&leaver, false).await.expect("it begins again");
     cluster
         .says(asked, &leaver, &[("evacuating", json!(true))])
         .await;
@@ -193,9 +185,11 @@ fn retag(cluster: &mut Cluster, number: usize, tags: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_goes_where_the_tags_are_that_it_asks_for() {
-    let mut cluster = Cluster::start(3).await;
+    let files = tempfile::tempdir().expect("temporary directories can be made");
+    let mut setups = Cluster::setups(3, files.path());
+    setups[0].extra = "server_tags: [\"disk:fast\"]\n".to_owned();
+    let mut cluster = Cluster::start_with(setups).await;
     let context = cluster.jetstream().await;
-    retag(&mut cluster, 0, "\"disk:fast\"");
     let mut tagged = stream_config("TAGGED", 1);
     tagged.placement = Some(stream::Placement {
         cluster: None,
