@@ -59,6 +59,15 @@ impl Disk {
         self.mount_again()
     }
 
+    /// Swaps in an empty disk. To be called when the processes that used the old one are dead.
+    pub fn replace(&mut self, options: SimOptions) -> io::Result<()> {
+        if let Some(mounted) = self.mounted.take() {
+            mounted.umount_and_join()?;
+        }
+        self.fs = SimFs::with_options(options);
+        self.mount_again()
+    }
+
     fn mount_again(&mut self) -> io::Result<()> {
         let mounted = Mounted {
             fs: self.fs.clone(),

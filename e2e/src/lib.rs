@@ -23,12 +23,12 @@ mod system;
 pub mod upgrade;
 mod wait;
 
-pub use broker::{Broker, Home, Setup, connect, has_small_disks};
+pub use broker::{Broker, Home, Setup, connect, has_small_disks, is_meta_snapshot_installed};
 pub use cluster::{Cluster, cluster_info};
 pub use disk::Disk;
 pub use isolation::isolate;
 pub use ledger::{Ledger, Load, Pause};
-pub use network::Network;
+pub use network::{Flow, Network};
 pub use ports::{free as free_port, free_for_up as free_up_port};
 pub use program::{build as build_program, output_for, weir, weir_operator, weir_server};
 pub use reading::{Read, read_stream};

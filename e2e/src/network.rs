@@ -5,15 +5,28 @@
 //! does behind a broken switch. For programs that are in a network namespace of their own; see
 //! [`isolate`](crate::isolate).
 
+use std::collections::BTreeMap;
 use std::process::Command;
+
+use parking_lot::Mutex;
 
 /// An interface of nobody.
 const NOWHERE: &str = "02:00:00:00:ff:ff";
 
+/// A gateway with that hardware address, and the routing table that sends everything to it.
+const SINK: &str = "10.77.0.253";
+const SINK_TABLE: u32 = 7;
+
 /// The switch and the brokers on it.
 pub struct Network {
     size: usize,
+    /// How many cuts hold between two brokers, in that direction.
+    cuts: Mutex<BTreeMap<(usize, usize), usize>>,
 }
+
+/// An established TCP connection between two brokers: each one's number and port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Flow([(usize, u16); 2]);
 
 impl Network {
     /// Connects this many brokers; fails with what the machine does not allow.
@@ -34,10 +47,15 @@ impl Network {
             ip(&format!("-n n{number} addr add {address}/24 dev eth0"))?;
             ip(&format!("-n n{number} link set eth0 up"))?;
             ip(&format!("-n n{number} link set lo up"))?;
+            direct(number, SINK, NOWHERE);
+            ip(&format!(
+                "-n n{number} route add default via {SINK} table {SINK_TABLE}"
+            ))?;
         }
-        let network = Network { size };
-        network.heal();
-        Ok(network)
+        Ok(Network {
+            size,
+            cuts: Mutex::default(),
+        })
     }
 
     /// Where a broker listens.
@@ -52,25 +70,55 @@ impl Network {
 
     /// From now on nothing that `from` sends reaches `to`. Clients still reach both.
     pub fn cut(&self, from: usize, to: usize) {
-        self.direct(from, to, NOWHERE);
+        *self.cuts.lock().entry((from, to)).or_default() += 1;
+        direct(from, &Self::address(to), NOWHERE);
     }
 
-    /// Ends all cuts.
-    pub fn heal(&self) {
-        for from in 0..self.size {
-            for to in (0..self.size).filter(|to| *to != from) {
-                self.direct(from, to, &hardware(to));
-            }
+    /// Ends one cut. The path works again when all its cuts have ended.
+    pub fn heal(&self, from: usize, to: usize) {
+        let mut cuts = self.cuts.lock();
+        let count = cuts.get_mut(&(from, to)).expect("the path was cut");
+        *count -= 1;
+        if *count == 0 {
+            direct(from, &Self::address(to), &hardware(to));
         }
     }
 
-    fn direct(&self, from: usize, to: usize, hardware: &str) {
-        let to = Self::address(to);
-        ip(&format!(
-            "-n n{from} neigh replace {to} lladdr {hardware} dev eth0 nud permanent"
-        ))
-        .expect("what could be set before can be set again");
+    /// The connections between this broker and the others, sorted.
+    pub fn flows(&self, number: usize) -> Vec<Flow> {
+        let listing = run("ss", &format!("-N n{number} -tnH state established"));
+        let listing = listing.expect("ss comes with ip");
+        let endpoint = |word: &str| {
+            let (host, port) = word.rsplit_once(':')?;
+            let broker = (0..self.size).find(|it| Self::address(*it) == host)?;
+            Some((broker, port.parse().ok()?))
+        };
+        let flows = listing.lines().filter_map(|line| {
+            let ends: Vec<_> = line.split_whitespace().filter_map(endpoint).collect();
+            ends.try_into().ok().map(Flow)
+        });
+        let mut flows: Vec<Flow> = flows.collect();
+        flows.sort();
+        flows
     }
+
+    /// Drops every further packet of a connection and tells neither end, as a firewall that has forgotten it does.
+    pub fn black_hole(&self, Flow([one, other]): Flow) {
+        for ((from, source), (to, destination)) in [(one, other), (other, one)] {
+            let to = Self::address(to);
+            let flow = format!("to {to} ipproto tcp sport {source} dport {destination}");
+            ip(&format!("-n n{from} rule add {flow} lookup {SINK_TABLE}"))
+                .expect("routing rules can match ports");
+        }
+    }
+}
+
+/// Has a broker send what is meant for `address` to this hardware address.
+fn direct(from: usize, address: &str, hardware: &str) {
+    ip(&format!(
+        "-n n{from} neigh replace {address} lladdr {hardware} dev eth0 nud permanent"
+    ))
+    .expect("who can create a namespace can set its neighbours");
 }
 
 fn hardware(number: usize) -> String {
@@ -78,14 +126,14 @@ fn hardware(number: usize) -> String {
 }
 
 fn ip(arguments: &str) -> Result<(), String> {
-    run("ip", arguments)
+    run("ip", arguments).map(drop)
 }
 
-fn run(program: &str, arguments: &str) -> Result<(), String> {
+fn run(program: &str, arguments: &str) -> Result<String, String> {
     let output = Command::new(program).args(arguments.split(' ')).output();
     let output = output.map_err(|error| format!("{program}: {error}"))?;
     match output.status.success() {
-        true => Ok(()),
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         false => {
             let reason = String::from_utf8_lossy(&output.stderr);
             Err(format!("{program} {arguments}: {}", reason.trim()))

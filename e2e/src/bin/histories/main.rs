@@ -1,138 +1,74 @@
-//! Histories of clients while their brokers are killed, stopped, cut off, damaged and without power.
+//! Runs workloads on a cluster while faults and administration overlap, and checks what the clients saw.
 //!
-//! `cargo run --release -p e2e --bin histories -- [SECONDS] [SEED] [PART_OF_FAULT ...]`
-//!
-//! Every kind of fault, or each that is named, happens at least once, and again until the time is over. Then all registers
-//! have to be linearizable, and nothing acknowledged may be lost or delivered again. A seed gives the
-//! same faults in the same order; what is under way when they happen is up to the machine. The
-//! variable `WEIR_SERVER` names another server to test, such as nats-server.
+//! After each round of faults every workload has to serve again, and the brokers have to converge on the acknowledged
+//! configuration. In the end all replicas have to be equal, and to hold exactly what was acknowledged.
+//! `docs/internals/testing.md` describes the faults and checks. `WEIR_SERVER` names another server to test.
 
+mod admin;
+mod api;
+mod campaign;
+mod catalog;
+mod convergence;
+mod corruption;
 mod faults;
+mod journal;
 mod machine;
-mod readers;
-mod registers;
-mod writers;
+mod replicas;
+mod workloads;
 
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::process::ExitCode;
+use std::time::UNIX_EPOCH;
 
-use async_nats::jetstream::Context;
-use e2e::{Ledger, read_stream, until};
-use rand::SeedableRng as _;
-use rand::rngs::StdRng;
-use rand::seq::SliceRandom as _;
+use clap::Parser;
 
-use faults::Fault;
 use machine::Machine;
-use readers::Readers;
-use registers::Recorder;
-use writers::Writers;
 
-/// Time between two publishes of the stream that is read through a consumer.
-const EVENT_EVERY: Duration = Duration::from_millis(10);
-/// Writes and events that have to be acknowledged between one fault and the next.
-const PROGRESS: usize = 50;
-const STREAMS: [&str; 3] = [writers::STREAM, writers::BUCKET_STREAM, readers::STREAM];
+/// A longer run would fill the brokers' disks.
+const SECONDS_MAX: u64 = 900;
 
-fn main() {
-    let mut arguments = std::env::args().skip(1);
-    let mut number = || {
-        let argument = arguments.next()?;
-        let number = argument.parse::<u64>();
-        Some(number.unwrap_or_else(|_| panic!("{argument:?} is no number: [SECONDS] [SEED]")))
-    };
-    let lasting = Duration::from_secs(number().unwrap_or(0));
-    let now = UNIX_EPOCH.elapsed().expect("it is later than 1970");
-    let seed = number().unwrap_or(now.as_millis() as u64 % 1_000_000);
-    let named: Vec<String> = arguments.collect();
+#[derive(Parser)]
+#[command(about = "Checks the histories of clients under faults and administration")]
+pub struct Options {
+    /// Each fault happens once, and again until this time is over.
+    #[arg(default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=SECONDS_MAX))]
+    seconds: u64,
+    /// Fixes the faults and their order, but not the timing. Taken from the clock by default.
+    seed: Option<u64>,
+    /// Only the faults whose names contain one of these words.
+    faults: Vec<String>,
+    /// The size of the cluster.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=5))]
+    brokers: u8,
+    /// Seconds from the end of a round's faults until every workload has to serve.
+    #[arg(long, default_value_t = e2e::DEADLINE.as_secs())]
+    recovery_max: u64,
+}
+
+fn main() -> ExitCode {
+    let options = Options::parse();
     let isolated = e2e::isolate();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be started");
-    runtime.block_on(run(lasting, seed, &named, isolated));
+    runtime.block_on(run(&options, isolated))
 }
 
-async fn run(lasting: Duration, seed: u64, named: &[String], isolated: Result<(), String>) {
-    println!("seed {seed}");
-    let mut machine = Machine::start(isolated, seed).await;
-    tell_missing(&machine);
-    let mut faults = faults::chosen(&machine, named);
-    let context = machine.cluster.jetstream().await;
-    writers::prepare(&context).await;
-    readers::prepare(&context).await;
-
-    let start = Instant::now();
-    let recorder = Recorder::new(start);
-    let writers = Writers::start(&machine.cluster, recorder.clone(), seed).await;
-    let readers = Readers::start(&machine.cluster).await;
-    let ledger = Ledger::default();
-    let events = ledger.steady_load(context.clone(), readers::SUBJECT, EVENT_EVERY);
-    let mut dice = StdRng::seed_from_u64(seed);
-    loop {
-        faults.shuffle(&mut dice);
-        for fault in &faults {
-            strike(*fault, &mut machine, &context, &mut dice).await;
-            progress(&recorder, &ledger).await;
-        }
-        if start.elapsed() >= lasting {
-            break;
-        }
-    }
-    settle(&machine, &context).await;
-    writers.end(&machine.cluster).await;
-    let published = events.end().await;
-    let (delivered, mut violations) = readers.end(&context).await;
-
-    violations.extend(recorder.violations());
-    let stored = read_stream(&context, readers::STREAM).await;
-    for (place, read) in [("delivered", &delivered), ("stored", &stored)] {
-        let difference = ledger.compare(read).err();
-        violations.extend(difference.map(|difference| format!("{place}: {difference}")));
-    }
-    let (calls, writes) = recorder.count();
-    println!(
-        "{calls} calls, {writes} writes and {published} events acknowledged, {} delivered",
-        delivered.messages.len()
-    );
-    tell_missing(&machine);
-    assert!(
-        violations.is_empty(),
-        "seed {seed}: {} violations\n{}",
-        violations.len(),
-        violations.join("\n")
-    );
-}
-
-fn tell_missing(machine: &Machine) {
+async fn run(options: &Options, isolated: Result<(), String>) -> ExitCode {
+    let now = UNIX_EPOCH.elapsed().expect("it is later than 1970");
+    let seed = options.seed.unwrap_or(now.as_millis() as u64 % 1_000_000);
+    println!("seed {seed}, {} brokers", options.brokers);
+    let machine = Machine::start(isolated, options.brokers.into(), seed).await;
+    let mut violations = campaign::run(&machine, options, seed).await;
+    violations.extend(machine.crashes().await);
     for missing in &machine.missing {
-        println!("NOT TESTED on this machine: {missing}");
+        println!("NOT TESTED: {missing}");
     }
-}
-
-/// Lets a fault happen and says when and to whom.
-async fn strike(fault: Fault, machine: &mut Machine, context: &Context, dice: &mut StdRng) {
-    if fault.needs_the_others() {
-        settle(machine, context).await;
+    if violations.is_empty() {
+        println!("seed {seed} passed");
+        return ExitCode::SUCCESS;
     }
-    let began = Instant::now();
-    let victims = fault.strike(machine, dice).await;
-    println!("{fault:?} {victims}, over after {:?}", began.elapsed());
-    if fault.needs_the_others() {
-        settle(machine, context).await;
+    for violation in &violations {
+        println!("VIOLATION: {violation}");
     }
-}
-
-/// Waits until all replicas of all streams have everything.
-async fn settle(machine: &Machine, context: &Context) {
-    for stream in STREAMS {
-        machine.cluster.settled(context, stream).await;
-    }
-}
-
-/// Waits until work goes on.
-async fn progress(recorder: &Recorder, ledger: &Ledger) {
-    let (_, before) = recorder.count();
-    ledger.grows(PROGRESS).await;
-    until("writing goes on", async || match recorder.count() {
-        (_, writes) if writes >= before + PROGRESS => Ok(()),
-        (_, writes) => Err(format!("{} writes", writes - before)),
-    })
-    .await;
+    let evidence = machine.save_evidence().await;
+    println!("seed {seed} failed; logs are in {}", evidence.display());
+    ExitCode::FAILURE
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use e2e::linearizability::{self, Model, Timed};
@@ -102,11 +101,10 @@ impl Model for Register {
     }
 }
 
-/// The calls of all clients, by subject. A handle: clones mean the same history.
-#[derive(Clone)]
+/// The calls of all clients, by subject.
 pub struct Recorder {
     start: Instant,
-    calls: Arc<Mutex<BTreeMap<String, Vec<Timed<Call>>>>>,
+    calls: Mutex<BTreeMap<String, Vec<Timed<Call>>>>,
 }
 
 impl Recorder {
@@ -114,7 +112,7 @@ impl Recorder {
     pub fn new(start: Instant) -> Self {
         Recorder {
             start,
-            calls: Arc::default(),
+            calls: Mutex::default(),
         }
     }
 
@@ -125,17 +123,6 @@ impl Recorder {
     pub fn add(&self, subject: &str, timed: Timed<Call>) {
         let mut calls = self.calls.lock();
         calls.entry(subject.to_owned()).or_default().push(timed);
-    }
-
-    /// How many calls there are, and how many of them are writes that were acknowledged.
-    pub fn count(&self) -> (usize, usize) {
-        let calls = self.calls.lock();
-        let all = || calls.values().flatten();
-        let is_stored = |timed: &&Timed<Call>| match timed.call {
-            Call::Write { outcome, .. } => matches!(outcome, Outcome::StoredAs(_)),
-            Call::Read(_) => false,
-        };
-        (all().count(), all().filter(is_stored).count())
     }
 
     pub fn subjects(&self) -> Vec<String> {
