@@ -1,6 +1,6 @@
 //! The trait both stores implement.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 
@@ -128,7 +128,14 @@ pub trait MessageStore: Archival + Send + Sync {
 
     /// The first message whose time is at or after `time_ns`, `last_seq + 1` if all are older.
     /// Relies on times that do not decrease.
-    fn seq_at_time(&self, time_ns: i64) -> Result<u64, Error>;
+    fn seq_at_time(&self, time_ns: i64) -> Result<u64, Error> {
+        let found = self.seq_at_time_in(0..u64::MAX, time_ns)?;
+        Ok(found.unwrap_or(self.last_seq() + 1))
+    }
+
+    /// The first message among `seqs` whose time is at or after `time_ns`. Relies on times that do not decrease
+    /// among those.
+    fn seq_at_time_in(&self, seqs: Range<u64>, time_ns: i64) -> Result<Option<u64>, Error>;
 
     /// Makes everything so far durable together with `seal`, a value of the owner (such as the log
     /// index applied last). If it fails, what a crash leaves is this checkpoint or the previous

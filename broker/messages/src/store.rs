@@ -1,7 +1,7 @@
 //! What both stores have in common: everything but where the bytes of the messages are.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -602,15 +602,16 @@ impl<R: Records> MessageStore for Store<R> {
         self.index.last_per_subject(filters, up_to_seq)
     }
 
-    fn seq_at_time(&self, time_ns: i64) -> Result<u64, Error> {
+    fn seq_at_time_in(&self, seqs: Range<u64>, time_ns: i64) -> Result<Option<u64>, Error> {
         let blocks = &self.index.blocks;
+        let is_reached = |seq, time| seq >= seqs.end || (seq >= seqs.start && time >= time_ns);
         // The last block that begins before the time, then the first message in it that does not.
         let mut low = 0;
         let mut high = blocks.len();
         while low < high {
             let middle = (low + high) / 2;
             match self.readable_from(middle, 0) {
-                Some((_, time)) if time >= time_ns => high = middle,
+                Some((message, time)) if is_reached(message.seq, time) => high = middle,
                 _ => low = middle + 1,
             }
         }
@@ -620,7 +621,7 @@ impl<R: Records> MessageStore for Store<R> {
             while from < to {
                 let middle = (from + to) / 2;
                 match self.readable_from(block, middle) {
-                    Some((message, time)) if time >= time_ns => {
+                    Some((message, time)) if is_reached(message.seq, time) => {
                         found = Some(message.seq);
                         to = middle;
                     }
@@ -629,11 +630,13 @@ impl<R: Records> MessageStore for Store<R> {
                 }
             }
             if let Some(seq) = found {
-                return Ok(seq);
+                return Ok(Some(seq).filter(|seq| *seq < seqs.end));
             }
         }
         let next = (low..blocks.len()).find_map(|block| self.readable_from(block, 0));
-        Ok(next.map_or(self.index.last_seq + 1, |(message, _)| message.seq))
+        Ok(next
+            .map(|(message, _)| message.seq)
+            .filter(|seq| *seq < seqs.end))
     }
 
     fn begin_checkpoint(&mut self, seal: &[u8]) -> Result<Checkpoint, Error> {
