@@ -1,8 +1,23 @@
-//! Time as JetStream sees it.
+//! A broker's time: its clock, checked against its monotonic clock, its last run and its peers.
+//!
+//! A [`Reading`] has two times. The wall time follows the clock at once and is for timestamps. The steady time leaves
+//! out steps and is for measuring. [`StreamClock`] derives a stream's time from both.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+mod stream;
+#[cfg(test)]
+mod tests;
 
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use jetstream::stream::{CLOCK_PROBATION_NS, CLOCK_TOLERANCE_NS};
 use parking_lot::Mutex;
+
+pub use stream::StreamClock;
+
+/// A longer gap since the broker last ran may be a wrong clock, and is treated as a step.
+const MAX_ABSENCE_NS: i64 = 30 * 86_400_000_000_000;
+/// 2025-01-01. A clock that shows an earlier time has not been set.
+const EARLIEST_NS: i64 = 1_735_689_600_000_000_000;
 
 /// Tells the time; the simulation has its own, with jumps.
 pub trait Clock: Send + Sync {
@@ -30,110 +45,113 @@ impl Clock for SystemClock {
     }
 }
 
-/// A jump ahead that is longer is not followed at once.
-pub(crate) const JUMP_MAX: Duration = Duration::from_secs(60);
-/// How long such a jump has to last until it is followed.
-const PROBATION: Duration = Duration::from_secs(600);
-/// A server that starts later than this after it last ran was hardly off for so long: its clock is doubted.
-///
-/// Doubting one that is right costs something, too: until it is followed, messages get the time at which the
-/// server stopped, and then look older than they are. So no usual pause, a holiday included, may come to that.
-const ABSENCE_MAX: Duration = Duration::from_secs(30 * 86_400);
+/// The time at one moment, in nanoseconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Reading {
+    /// Since 1970, by this broker's clock or by its peers' if they outvote it. Steps in either direction.
+    pub wall_ns: i64,
+    /// Never goes back and never steps. Only its differences have a meaning.
+    pub steady_ns: i64,
+    /// The sum of all forward steps since the start.
+    pub stepped_ns: i64,
+    /// How much of the wall time is owed to steps that are still on probation.
+    pub doubt_ns: i64,
+    /// Whether the wall time is that of the peers.
+    pub is_outvoted: bool,
+}
 
-/// Wall-clock time that never goes back, and not far ahead for a moment.
-///
-/// Deadlines are moments of wall-clock time, because they have to mean the same on every broker that
-/// may come to lead a stream. A clock that is set back by an hour must not put them off by an hour:
-/// until it has caught up, time goes on at half its pace, so a wait takes twice as long at most. And
-/// one that is two days ahead by mistake must not have two days of messages expire, which nobody could
-/// bring back: time goes on at its own pace until the clock has been ahead for a while.
-///
-/// The same mistake at the start shows no jump. There the clock is compared with the time that the server wrote
-/// down when it ran last ([`SteadyClock::resume`]), and with the times of other servers ([`SteadyClock::begin_beside`]).
-/// Those decide also later: who alone is ahead is not followed, however long it stays there.
+/// The clock of a broker.
 pub struct SteadyClock {
     source: Box<dyn Clock>,
-    latest: Mutex<Reading>,
+    state: Mutex<State>,
 }
 
-struct Reading {
-    told_ns: i64,
-    monotonic_ns: u64,
-    /// When the machine's clock was first seen too far ahead, by the monotonic one.
-    ahead_since_ns: Option<u64>,
-    /// The last time before the start that was written down, until the clock tells one that can follow it.
-    resumed_ns: Option<i64>,
+#[derive(Default)]
+struct State {
+    monotonic_ns: i64,
+    steady_ns: i64,
+    /// Wall time minus steady time.
+    skew_ns: i64,
+    stepped_ns: i64,
+    /// The skew before a forward step, and the monotonic time at which its probation ends.
+    probation: Option<(i64, i64)>,
+    /// The time of the last run if the clock did not fit it at the start, and until when that counts against it.
+    last_run: Option<(i64, i64)>,
+    /// The clocks of peers minus the monotonic clock, ascending.
+    peers_ns: Vec<i64>,
+    is_outvoted: bool,
+    streams_off: usize,
 }
 
-impl Reading {
-    /// Time as it would be if the clock had not jumped.
-    fn expected_ns(&self, monotonic_ns: u64) -> i64 {
-        let passed_ns = monotonic_ns.saturating_sub(self.monotonic_ns);
-        self.told_ns.saturating_add_unsigned(passed_ns)
-    }
-
-    /// The same, while it is not certain that it had to.
-    fn doubting(&mut self, wall_ns: i64, monotonic_ns: u64) -> Option<i64> {
-        let expected_ns = self.expected_ns(monotonic_ns);
-        let ahead = ahead(wall_ns, expected_ns);
-        let is_awaited = self.resumed_ns.is_some_and(|ns| can_follow(wall_ns, ns));
-        if is_awaited || ahead <= JUMP_MAX {
-            self.ahead_since_ns = None;
-            self.resumed_ns = self.resumed_ns.filter(|_| !is_awaited);
-            return None;
-        }
-        let since_ns = *self.ahead_since_ns.get_or_insert_with(|| {
-            tracing::warn!(
-                ?ahead,
-                probation = ?PROBATION,
-                "system clock jumped forward; the new time is adopted if it persists"
-            );
-            monotonic_ns
-        });
-        let lasted = Duration::from_nanos(monotonic_ns.saturating_sub(since_ns));
-        let is_certain = lasted >= PROBATION;
-        if is_certain {
-            self.resumed_ns = None;
-        }
-        (!is_certain).then_some(expected_ns)
-    }
-
-    /// Compares a clock that tells `wall_ns` with the time of others. It is believed as far as they go.
-    fn hear(&mut self, others_ns: i64, wall_ns: i64, monotonic_ns: u64) {
-        let expected_ns = self.expected_ns(monotonic_ns);
-        let is_right = ahead(wall_ns, others_ns) <= JUMP_MAX;
-        if !is_right && ahead(expected_ns, others_ns) > JUMP_MAX {
-            // They may be wrong themselves. Whether the clock stays where it is decides.
-            return;
-        }
-        self.told_ns = expected_ns.max(if is_right { wall_ns } else { others_ns });
-        self.monotonic_ns = monotonic_ns;
-        self.ahead_since_ns = (!is_right).then_some(monotonic_ns);
-        self.resumed_ns = None;
-    }
-}
-
-/// How far one time is ahead of another.
-fn ahead(ns: i64, of_ns: i64) -> Duration {
-    Duration::from_nanos(ns.saturating_sub(of_ns).max(0).unsigned_abs())
-}
-
-/// Whether a server that ran last at `recorded_ns` may well start at `wall_ns`.
+/// Whether a broker that last ran at `recorded_ns` may well start at `wall_ns`.
 fn can_follow(wall_ns: i64, recorded_ns: i64) -> bool {
-    wall_ns >= recorded_ns && ahead(wall_ns, recorded_ns) <= ABSENCE_MAX
+    (-CLOCK_TOLERANCE_NS..=MAX_ABSENCE_NS).contains(&wall_ns.saturating_sub(recorded_ns))
+}
+
+impl State {
+    /// Whether this broker's own clock has a vote.
+    fn is_plausible(&self, own_ns: i64, monotonic_ns: i64) -> bool {
+        let fits =
+            |(recorded_ns, until_ns)| monotonic_ns >= until_ns || can_follow(own_ns, recorded_ns);
+        own_ns >= EARLIEST_NS && self.last_run.is_none_or(fits)
+    }
+
+    /// The median of all clocks with a vote, the earlier on a tie; `None` if this broker's agrees with it.
+    fn overruled(&self, own_ns: i64, monotonic_ns: i64) -> Option<i64> {
+        let peer = |at: usize| self.peers_ns[at].saturating_add(monotonic_ns);
+        let median_ns = match (self.peers_ns.len(), self.is_plausible(own_ns, monotonic_ns)) {
+            (0, _) => own_ns,
+            (count, false) => peer((count - 1) / 2),
+            (1, true) => own_ns.min(peer(0)),
+            (count, true) => own_ns.clamp(peer(count / 2 - 1), peer(count / 2)),
+        };
+        // Less on the way back, so that a clock at the limit does not step to and fro.
+        let tolerance_ns = CLOCK_TOLERANCE_NS.unsigned_abs() >> u8::from(self.is_outvoted);
+        (median_ns.abs_diff(own_ns) > tolerance_ns).then_some(median_ns)
+    }
+
+    /// How far the time is from where it would be if no clock had been set.
+    fn step_ns(&self, own_ns: i64, monotonic_ns: i64) -> i64 {
+        let wall_ns = self.overruled(own_ns, monotonic_ns).unwrap_or(own_ns);
+        let steady_ns = self
+            .steady_ns
+            .saturating_add(monotonic_ns - self.monotonic_ns);
+        wall_ns.saturating_sub(steady_ns.saturating_add(self.skew_ns))
+    }
+
+    fn step(&mut self, step_ns: i64) {
+        if step_ns > 0 {
+            let trusted_ns = self.skew_ns - self.doubt_ns();
+            self.probation = Some((trusted_ns, self.monotonic_ns + CLOCK_PROBATION_NS));
+            self.stepped_ns = self.stepped_ns.saturating_add(step_ns);
+        }
+        self.skew_ns = self.skew_ns.saturating_add(step_ns);
+    }
+
+    fn doubt_ns(&self) -> i64 {
+        let probation = self
+            .probation
+            .filter(|(_, until_ns)| self.monotonic_ns < *until_ns);
+        let doubt_ns =
+            probation.map_or(0, |(trusted_ns, _)| self.skew_ns.saturating_sub(trusted_ns));
+        if doubt_ns > CLOCK_TOLERANCE_NS {
+            doubt_ns
+        } else {
+            0
+        }
+    }
 }
 
 impl SteadyClock {
     pub fn new(source: impl Clock + 'static) -> Self {
-        let latest = Reading {
-            told_ns: source.wall_ns(),
-            monotonic_ns: source.monotonic_ns(),
-            ahead_since_ns: None,
-            resumed_ns: None,
+        let state = State {
+            steady_ns: source.wall_ns(),
+            monotonic_ns: source.monotonic_ns() as i64,
+            ..State::default()
         };
         SteadyClock {
             source: Box::new(source),
-            latest: Mutex::new(latest),
+            state: Mutex::new(state),
         }
     }
 
@@ -143,238 +161,87 @@ impl SteadyClock {
         SteadyClock::new(SystemClock { started })
     }
 
-    /// Nanoseconds since the Unix epoch.
+    /// The machine's monotonic clock.
+    pub fn monotonic_ns(&self) -> i64 {
+        self.source.monotonic_ns() as i64
+    }
+
+    pub fn read(&self) -> Reading {
+        let mut state = self.state.lock();
+        let is_step = |step_ns: i64| step_ns.saturating_abs() > CLOCK_TOLERANCE_NS;
+        let sample = || (self.source.wall_ns(), self.monotonic_ns());
+        let (mut own_ns, mut monotonic_ns) = sample();
+        if is_step(state.step_ns(own_ns, monotonic_ns)) {
+            // The process may have been suspended between the two clocks.
+            (own_ns, monotonic_ns) = sample();
+        }
+        let step_ns = state.step_ns(own_ns, monotonic_ns);
+        let passed_ns = monotonic_ns - std::mem::replace(&mut state.monotonic_ns, monotonic_ns);
+        state.is_outvoted = state.overruled(own_ns, monotonic_ns).is_some();
+        if is_step(step_ns) {
+            state.steady_ns += passed_ns;
+            state.step(step_ns);
+        } else {
+            // A small correction backwards is absorbed at half pace.
+            state.steady_ns += (passed_ns + step_ns).max(passed_ns / 2);
+        }
+        Reading {
+            wall_ns: state.steady_ns.saturating_add(state.skew_ns),
+            steady_ns: state.steady_ns,
+            stepped_ns: state.stepped_ns,
+            doubt_ns: state.doubt_ns(),
+            is_outvoted: state.is_outvoted,
+        }
+    }
+
+    /// The wall time, nanoseconds since 1970.
     pub fn now_ns(&self) -> i64 {
-        let mut latest = self.latest.lock();
-        let (wall_ns, monotonic_ns) = (self.source.wall_ns(), self.source.monotonic_ns());
-        let doubted = latest.doubting(wall_ns, monotonic_ns);
-        let passed_ns = monotonic_ns.saturating_sub(latest.monotonic_ns);
-        let at_least_ns = latest.told_ns.saturating_add_unsigned(passed_ns / 2);
-        latest.told_ns = doubted.unwrap_or(wall_ns).max(at_least_ns);
-        latest.monotonic_ns = monotonic_ns;
-        latest.told_ns
+        self.read().wall_ns
     }
 
-    /// Goes on after `recorded_ns`, the time when the server ran last. To be called at the start, before anybody
-    /// has asked for the time.
-    pub fn resume(&self, recorded_ns: i64) {
-        let mut latest = self.latest.lock();
-        if !can_follow(latest.told_ns, recorded_ns) {
-            // A clock that is behind is followed: it goes on from where it is until it is set.
-            latest.told_ns = latest.told_ns.min(recorded_ns);
-            latest.resumed_ns = Some(recorded_ns);
+    /// Compares the clock with the time at which the broker last ran; whether they fit. Call it once, at the start.
+    pub fn resume(&self, recorded_ns: i64) -> bool {
+        let mut state = self.state.lock();
+        if can_follow(state.steady_ns, recorded_ns) {
+            return true;
         }
+        state.last_run = Some((recorded_ns, state.monotonic_ns + CLOCK_PROBATION_NS));
+        let absence_ns = state.steady_ns.saturating_sub(recorded_ns);
+        if absence_ns > 0 {
+            state.steady_ns = recorded_ns;
+            state.step(absence_ns);
+        }
+        false
     }
 
-    /// Begins with the time of other servers if the clock is ahead of it. Time may go back by that, so it is to be
-    /// called before a stream is opened.
-    pub fn begin_beside(&self, others_ns: i64) {
-        let mut latest = self.latest.lock();
-        latest.told_ns = latest.told_ns.min(others_ns);
-        latest.hear(others_ns, self.source.wall_ns(), self.source.monotonic_ns());
+    /// Replaces what is known of the peers' clocks: each minus [`monotonic_ns`](Self::monotonic_ns).
+    pub fn set_peers(&self, mut peers_ns: Vec<i64>) {
+        peers_ns.sort_unstable();
+        self.state.lock().peers_ns = peers_ns;
     }
 
-    /// Has the time of other servers decide whether a clock that is ahead is followed.
-    pub fn hear(&self, others_ns: i64) {
-        let mut latest = self.latest.lock();
-        let (wall_ns, monotonic_ns) = (self.source.wall_ns(), self.source.monotonic_ns());
-        latest.hear(others_ns, wall_ns, monotonic_ns);
+    /// Ends all doubt, because peers have confirmed the time. Call it only before streams are opened.
+    pub fn confirm(&self) {
+        self.read();
+        let mut state = self.state.lock();
+        (state.stepped_ns, state.probation) = (0, None);
     }
 
-    /// Whether the clock is too far ahead to be followed now.
+    /// Notes how many streams that are led here have timestamps that differ from the wall time.
+    pub fn set_streams_off(&self, count: usize) {
+        self.state.lock().streams_off = count;
+    }
+
+    /// Whether a step is on probation, peers outvote the clock, or a stream does not follow it.
     pub fn is_doubted(&self) -> bool {
-        self.now_ns();
-        self.latest.lock().ahead_since_ns.is_some()
+        let now = self.read();
+        now.doubt_ns > 0 || now.is_outvoted || self.state.lock().streams_off > 0
     }
 
-    /// The time if nothing speaks against it, so that others may go by it.
-    pub fn credible_ns(&self) -> Option<i64> {
-        let now_ns = self.now_ns();
-        let is_followed = now_ns.abs_diff(self.source.wall_ns()) <= JUMP_MAX.as_nanos() as u64;
-        let is_credible = is_followed && self.latest.lock().resumed_ns.is_none();
-        is_credible.then_some(now_ns)
-    }
-}
-
-/// The time of a stream as its leader goes on with it.
-///
-/// The clock of the leader before may have been ahead. Then the stream's time does not stand still until
-/// this one's has caught up, which would put off all that waits, but goes on at half its pace.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct StreamClock {
-    stream_ns: i64,
-    own_ns: i64,
-}
-
-impl StreamClock {
-    /// A leadership begins at `own_ns` by the leader's clock, and at `stream_ns` by the stream's.
-    pub fn new(stream_ns: i64, own_ns: i64) -> Self {
-        StreamClock { stream_ns, own_ns }
-    }
-
-    /// The stream's time at `now_ns` by the leader's clock, nanoseconds since 1970.
-    pub fn at(&self, now_ns: i64) -> i64 {
-        let passed_ns = now_ns.saturating_sub(self.own_ns);
-        now_ns.max(self.stream_ns.saturating_add(passed_ns / 2))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-
-    use super::*;
-
-    #[derive(Clone, Default)]
-    struct Dials {
-        wall_ns: Arc<AtomicI64>,
-        monotonic_ns: Arc<AtomicU64>,
-    }
-
-    impl Dials {
-        fn pass(&self, ns: u64) {
-            self.wall_ns.fetch_add(ns as i64, Ordering::Relaxed);
-            self.monotonic_ns.fetch_add(ns, Ordering::Relaxed);
-        }
-
-        fn jump(&self, ns: i64) {
-            self.wall_ns.fetch_add(ns, Ordering::Relaxed);
-        }
-    }
-
-    impl Clock for Dials {
-        fn wall_ns(&self) -> i64 {
-            self.wall_ns.load(Ordering::Relaxed)
-        }
-
-        fn monotonic_ns(&self) -> u64 {
-            self.monotonic_ns.load(Ordering::Relaxed)
-        }
-    }
-
-    #[test]
-    fn a_clock_that_is_right_is_followed() {
-        let dials = Dials::default();
-        let clock = SteadyClock::new(dials.clone());
-        for expected_ns in 1..=5 {
-            dials.pass(1);
-            assert_eq!(clock.now_ns(), expected_ns);
-        }
-        dials.jump(1000);
-        assert_eq!(clock.now_ns(), 1005);
-    }
-
-    #[test]
-    fn a_clock_far_ahead_is_followed_once_it_has_stayed_there() {
-        let (second, day) = (1_000_000_000, 86_400_000_000_000);
-        let dials = Dials::default();
-        let clock = SteadyClock::new(dials.clone());
-        dials.jump(2 * day);
-        for expected in 1..=2 {
-            dials.pass(second);
-            assert_eq!(clock.now_ns(), expected * second as i64);
-        }
-        dials.jump(-2 * day);
-        dials.pass(second);
-        assert_eq!(clock.now_ns(), 3 * second as i64, "it was a mistake");
-        dials.jump(2 * day);
-        assert_eq!(clock.now_ns(), 3 * second as i64);
-        dials.pass(600 * second);
-        assert_eq!(clock.now_ns(), 2 * day + 603 * second as i64);
-    }
-
-    /// A clock that tells `wall_ns` when its server starts.
-    fn started_at(wall_ns: i64) -> (Dials, SteadyClock) {
-        let dials = Dials::default();
-        dials.jump(wall_ns);
-        (dials.clone(), SteadyClock::new(dials))
-    }
-
-    const SECOND: i64 = 1_000_000_000;
-    const DAY: i64 = 86_400 * SECOND;
-
-    #[test]
-    fn a_clock_that_is_a_year_ahead_at_the_start_is_not_followed_until_it_has_stayed_there() {
-        let (dials, clock) = started_at(365 * DAY);
-        clock.resume(DAY);
-        assert_eq!(clock.now_ns(), DAY);
-        assert_eq!(clock.credible_ns(), None);
-        dials.pass(600 * SECOND as u64);
-        assert_eq!(clock.now_ns(), 365 * DAY + 600 * SECOND);
-
-        let (dials, clock) = started_at(365 * DAY);
-        clock.resume(DAY);
-        assert_eq!(clock.now_ns(), DAY);
-        dials.jump(-363 * DAY);
-        assert_eq!(clock.now_ns(), 2 * DAY, "it was set");
-        assert_eq!(clock.credible_ns(), Some(2 * DAY));
-    }
-
-    #[test]
-    fn a_server_that_was_off_for_a_while_goes_on_with_its_clock() {
-        let (_, clock) = started_at(20 * DAY);
-        clock.resume(DAY);
-        assert_eq!(clock.now_ns(), 20 * DAY);
-    }
-
-    #[test]
-    fn a_clock_that_lost_its_battery_is_followed_once_it_is_set() {
-        let (dials, clock) = started_at(0);
-        clock.resume(500 * DAY);
-        assert_eq!((clock.now_ns(), clock.credible_ns()), (0, None));
-        dials.jump(501 * DAY);
-        assert_eq!(clock.now_ns(), 501 * DAY);
-    }
-
-    #[test]
-    fn a_clock_is_believed_as_far_as_those_of_others_go() {
-        let (dials, clock) = started_at(10 * DAY);
-        clock.begin_beside(9 * DAY);
-        assert_eq!(clock.now_ns(), 9 * DAY);
-        for seconds in 1..=3 {
-            dials.pass(500 * SECOND as u64);
-            let others_ns = 9 * DAY + seconds * 500 * SECOND;
-            assert!(clock.is_doubted());
-            clock.hear(others_ns);
-            assert_eq!(clock.now_ns(), others_ns, "it alone is ahead");
-        }
-        clock.hear(10 * DAY + 1500 * SECOND);
-        assert_eq!(clock.now_ns(), 10 * DAY + 1500 * SECOND);
-        assert!(!clock.is_doubted());
-    }
-
-    #[test]
-    fn others_that_are_behind_do_not_keep_a_clock_from_being_followed() {
-        let (dials, clock) = started_at(10 * DAY);
-        dials.jump(DAY);
-        assert_eq!(clock.now_ns(), 10 * DAY);
-        dials.pass(600 * SECOND as u64);
-        clock.hear(DAY);
-        assert_eq!(clock.now_ns(), 11 * DAY + 600 * SECOND);
-    }
-
-    #[test]
-    fn a_stream_whose_time_is_ahead_goes_on_until_its_leader_has_caught_up() {
-        let clock = StreamClock::new(1100, 1000);
-        let times = [1000, 1100, 1200].map(|now_ns| clock.at(now_ns));
-        assert_eq!(times, [1100, 1150, 1200]);
-        assert_eq!(clock.at(1300), 1300);
-    }
-
-    #[test]
-    fn a_clock_set_back_is_waited_for_at_half_the_pace() {
-        let dials = Dials::default();
-        let clock = SteadyClock::new(dials.clone());
-        dials.pass(1000);
-        assert_eq!(clock.now_ns(), 1000);
-        dials.jump(-100);
-        assert_eq!(clock.now_ns(), 1000);
-        dials.pass(100);
-        assert_eq!(clock.now_ns(), 1050);
-        dials.pass(100);
-        assert_eq!(clock.now_ns(), 1100);
-        dials.pass(100);
-        assert_eq!(clock.now_ns(), 1200, "it has caught up");
+    /// This broker's own clock, for its peers; `None` if it is likely to be wrong.
+    pub fn vote_ns(&self) -> Option<i64> {
+        let (own_ns, monotonic_ns) = (self.source.wall_ns(), self.monotonic_ns());
+        let is_plausible = self.state.lock().is_plausible(own_ns, monotonic_ns);
+        is_plausible.then_some(own_ns)
     }
 }

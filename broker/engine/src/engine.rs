@@ -217,14 +217,14 @@ impl Engine {
         let (cluster, tasks) = (|| self.cluster.clone(), &self.cluster.tasks);
         let (api, quotas) = (|| self.api.clone(), || self.quotas.clone());
         self.cluster.announce_fenced_stores();
-        clocks::compare(&self.cluster).await;
+        let votes = clocks::compare(&self.cluster).await;
         let reconciler =
             Reconciler::start(api(), quotas(), self.streams_changed.clone(), changes).await;
         usage::settle_offer(&self.cluster);
         self.cluster.ready.send_replace(true);
         tasks.spawn(reconciler.run());
         tasks.spawn(housekeeping::run(cluster(), quotas()));
-        tasks.spawn(clocks::run(cluster()));
+        tasks.spawn(clocks::run(cluster(), votes));
         let engine = self.clone();
         tasks.spawn(async move { engine.tell_when_leading().await });
         tasks.spawn(relocation::run(cluster(), self.uplinks.clone()));

@@ -140,6 +140,7 @@ impl Env {
         self.system.get().map_or("", String::as_str)
     }
 
+    /// The wall time, for timestamps. It steps in either direction when the clock does.
     pub fn now_ns(&self) -> i64 {
         self.clock.now_ns()
     }

@@ -6,6 +6,7 @@
 pub(crate) mod advisory;
 pub(crate) mod archive;
 pub(crate) mod batch;
+mod clock;
 mod directory;
 mod error;
 pub(crate) mod events;
@@ -79,8 +80,8 @@ pub struct Replica {
     role_count: AtomicU64,
     elected: Mutex<Option<Instant>>,
     leadership_ended: Mutex<Option<Instant>>,
-    /// As of the last leadership here.
-    clock: RwLock<StreamClock>,
+    /// Locked after the state, if both are needed.
+    clock: Mutex<StreamClock>,
     log: OnceLock<Log>,
     directory: Directory,
     /// What has been received of a snapshot.
@@ -183,7 +184,7 @@ impl Replica {
             role_count: AtomicU64::new(0),
             elected: Mutex::default(),
             leadership_ended: Mutex::default(),
-            clock: RwLock::default(),
+            clock: Mutex::default(),
             log: OnceLock::new(),
             directory,
             staging: Mutex::default(),
@@ -290,12 +291,6 @@ impl Replica {
             Some(group) => group.confirm_leader().await,
             None => true,
         }
-    }
-
-    /// The stream's time if this replica leads, nanoseconds since 1970. Whatever waits in the stream and its
-    /// consumers waits by this clock.
-    pub fn now_ns(&self) -> i64 {
-        self.clock.read().at(self.env.now_ns())
     }
 
     /// How long nobody else leads; see [`Group::lease`].
@@ -465,9 +460,20 @@ impl Replica {
         action: Action,
         waiter: Option<Waiter>,
     ) -> Result<(), ProposeError> {
+        let time_ns = self.correct_clock(propose, &action)?;
+        self.propose_at(time_ns, propose, action, waiter)
+    }
+
+    fn propose_at(
+        &self,
+        time_ns: i64,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
         let proposal = waiter.map(|waiter| self.proposals.lock().register(waiter));
         let command = Command {
-            time_ns: self.now_ns(),
+            time_ns,
             proposal,
             action,
         };

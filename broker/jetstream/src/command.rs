@@ -35,7 +35,7 @@ pub struct ProposalId {
 /// One entry of a stream's log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Command {
-    /// The proposer's clock, nanoseconds since 1970. All time rules of the machine use it.
+    /// Stream time, as [`Timeline`](crate::stream::Timeline) explains it. All time rules of the machine use it.
     pub time_ns: i64,
     /// Who waits for the outcome; `None` if nobody does.
     pub proposal: Option<ProposalId>,
@@ -93,6 +93,13 @@ pub enum Action {
     ConsumerProgress(Vec<ConsumerProgress>),
     /// Nothing but the time: lets messages expire on an idle stream.
     Tick,
+    /// The leader's clock has stepped. Needs feature level 3.
+    SetClock {
+        /// The clock minus stream time.
+        offset_ns: i64,
+        /// How much of the clock's reading the leader doubts, if that is more than the step itself; otherwise 0.
+        doubt_ns: i64,
+    },
 }
 
 /// What the open batches of a stream may take up, as its leader sees it.

@@ -14,7 +14,7 @@ use messages::{Filters, MessageStore, StoredMessage};
 use crate::api::stream::{InfoRequest, MsgGetRequest, StoredMsg, StreamState};
 use crate::api::{Paged, SUBJECTS_PAGE};
 use crate::error::ApiError;
-use crate::stream::StreamMachine;
+use crate::stream::{StreamMachine, Timeline};
 use crate::timestamp::Timestamp;
 
 pub use direct::{DirectGet, DirectReply, MULTI_LAST_MAX, Malformed, parse_request};
@@ -88,7 +88,11 @@ pub fn summary(store: &dyn MessageStore) -> StreamState {
 ///
 /// # Errors
 /// [`ApiError::BAD_REQUEST`] if the request contradicts itself, [`ApiError::NO_MESSAGE_FOUND`].
-pub fn msg_get(store: &dyn MessageStore, request: &MsgGetRequest) -> Result<StoredMsg, ReadError> {
+pub fn msg_get(
+    store: &dyn MessageStore,
+    timeline: &Timeline,
+    request: &MsgGetRequest,
+) -> Result<StoredMsg, ReadError> {
     let by_last = !request.last_by_subj.is_empty();
     let by_next = !request.next_by_subj.is_empty();
     let by_time = request.start_time.is_some();
@@ -102,7 +106,7 @@ pub fn msg_get(store: &dyn MessageStore, request: &MsgGetRequest) -> Result<Stor
     }
     let found = match by_last {
         true => last_message(store, &request.last_by_subj)?,
-        false => first_message(store, request)?,
+        false => first_message(store, timeline, request)?,
     };
     Ok(stored_msg(
         &found.ok_or(ApiError::NO_MESSAGE_FOUND)?,
@@ -125,10 +129,11 @@ fn last_message(
 /// The message with the wanted sequence, or the first one from there or from a time on.
 fn first_message(
     store: &dyn MessageStore,
+    timeline: &Timeline,
     request: &MsgGetRequest,
 ) -> Result<Option<StoredMessage>, messages::Error> {
     let from = match request.start_time {
-        Some(time) => store.seq_at_time(time.0)?,
+        Some(time) => timeline.seq_at_time(store, time.0)?,
         None => request.seq,
     };
     if request.next_by_subj.is_empty() && request.start_time.is_none() {

@@ -51,7 +51,8 @@ impl Contents {
         let last_seq = state.last_seq;
         let consumers = stream.public_consumers().filter(|_| with_consumers);
         let consumers = consumers.map(|(name, consumer)| {
-            let file = ConsumerFile::of(&consumer.config, &consumer.state, last_seq);
+            let state = consumer.state.shifted(stream.timeline().offset_ns());
+            let file = ConsumerFile::of(&consumer.config, &state, last_seq);
             text_entry(format!("{CONSUMERS}{name}"), now_ns, &file)
         });
         let mut files: VecDeque<Entry> = consumers.collect();

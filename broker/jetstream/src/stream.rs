@@ -7,6 +7,7 @@
 //! - `publish.rs` judges one message (`rehearse.rs` without storing it), `batch.rs` an atomic batch, `fast.rs` follows fast ones, `counter.rs` counts, `copy.rs`
 //!   takes what mirrors and sources bring, `restore.rs` what a backup brings, `limits.rs` and `expiry.rs` remove what is too much or too
 //!   old, `manage.rs` changes the stream, `consumers.rs` its consumers.
+//! - `timeline.rs` relates the time of commands to timestamps.
 //! - `encoding.rs` is the state outside the message store as bytes, for checkpoints and snapshots.
 
 mod ahead;
@@ -31,6 +32,7 @@ mod restore;
 mod schedules;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod transfer;
 
 use std::collections::BTreeMap;
@@ -47,6 +49,7 @@ pub use dedupe::{PageStore, message_id};
 pub use effect::{Answer, BatchReply, Effect, PubAck, StoredBatch};
 pub use publish::MAX_HEADER_BYTES;
 pub use restore::Restoration;
+pub use timeline::{CLOCK_PROBATION_NS, CLOCK_TOLERANCE_NS, Timeline};
 
 use dedupe::Dedupe;
 use effect::Changes;
@@ -73,9 +76,7 @@ pub struct StreamMachine {
     aged_below: u64,
     /// Message id of the newest message, empty if it had none.
     last_msg_id: Vec<u8>,
-    /// The highest command time so far: clocks of different leaders may disagree, the stream's
-    /// time never goes back.
-    now_ns: i64,
+    timeline: Timeline,
     applied_index: u64,
     /// How far each source has been copied, by its key.
     copied: BTreeMap<String, Position>,
@@ -109,7 +110,7 @@ impl StreamMachine {
             ttls: Ttls::default(),
             aged_below: 0,
             last_msg_id: Vec::new(),
-            now_ns: created_ns,
+            timeline: Timeline::starting_at(created_ns),
             applied_index: 0,
             copied: BTreeMap::new(),
             schedules: Schedules::default(),
@@ -134,7 +135,7 @@ impl StreamMachine {
         effects: &mut Vec<Effect>,
     ) -> Result<(), messages::Error> {
         self.applied_index = index;
-        self.now_ns = self.now_ns.max(command.time_ns);
+        self.follow_time(command)?;
         let mut changes = Changes::default();
         if self.is_complete() {
             self.expire(&mut changes)?;
@@ -164,6 +165,7 @@ impl StreamMachine {
                 self.consumer_progress(progress, &mut changes, effects)?
             }
             Action::Tick => {}
+            Action::SetClock { .. } => effects.push(Effect::ClockSet),
             action => {
                 let outcome = self.manage(action, &mut changes, effects)?;
                 effects.push(Effect::Answered(outcome));
@@ -171,6 +173,24 @@ impl StreamMachine {
         }
         changes.report(effects);
         Ok(())
+    }
+
+    /// Moves the timeline on, before anything is judged by it.
+    fn follow_time(&mut self, command: &Command) -> Result<(), messages::Error> {
+        let former_offset_ns = self.timeline.trusted_offset_ns();
+        let mut has_stepped = self.timeline.advance(command.time_ns);
+        if let Action::SetClock {
+            offset_ns,
+            doubt_ns,
+        } = command.action
+        {
+            self.timeline.set_clock(offset_ns, doubt_ns);
+            has_stepped = true;
+        }
+        match has_stepped {
+            true => self.reschedule(former_offset_ns),
+            false => Ok(()),
+        }
     }
 
     pub fn config(&self) -> &StreamConfig {
@@ -259,9 +279,14 @@ impl StreamMachine {
         self.applied_index
     }
 
-    /// The time of the stream: the highest time of a command so far.
+    /// Stream time: the highest time of a command so far.
     pub fn now_ns(&self) -> i64 {
-        self.now_ns
+        self.timeline.now_ns()
+    }
+
+    /// How stream time relates to timestamps. Look-ups by time go through it.
+    pub fn timeline(&self) -> &Timeline {
+        &self.timeline
     }
 
     /// What a stream that never had a message calls its first sequence.

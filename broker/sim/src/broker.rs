@@ -14,6 +14,7 @@ use engine::archive::{Archive, Rules};
 use engine::batches::Batches;
 use engine::clock::SteadyClock;
 use engine::env::{Ceilings, Env, Offer, Options};
+use engine::level::Level;
 use engine::random::Random;
 use engine::{Engine, Founding, Start};
 use jetstream::api::account::AccountLimits;
@@ -97,6 +98,8 @@ pub struct Broker {
     pub fs: SimFs,
     pub pace: Pace,
     pub clock: SimClock,
+    /// The feature level at which it is pinned from its next start.
+    pub max_feature_level: Level,
     /// Where old segments go.
     pub archive: SimArchive,
     first_votes: FirstVotes,
@@ -128,6 +131,7 @@ impl Broker {
             fs,
             pace: Pace::new(Dice::of(seed, "disk")),
             clock: SimClock::new(0),
+            max_feature_level: Level::NEWEST,
             archive: SimArchive::new(Dice::of(seed, "archive")),
             first_votes: FirstVotes::default(),
             lives: 0,
@@ -242,6 +246,7 @@ impl Broker {
                 max_memory_bytes: OFFERED_BYTES,
                 ceilings: Ceilings {
                     max_replicated_streams: self.setup.max_ha_assets,
+                    max_feature_level: self.max_feature_level,
                     ..Ceilings::default()
                 },
             }),

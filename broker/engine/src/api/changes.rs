@@ -52,8 +52,10 @@ pub async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outc
 /// While a stream of this name waits for a backup: until it is complete, or given up because the client that sent
 /// the backup has gone.
 pub async fn wait_for_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) {
-    let until_ns = cluster.env.now_ns().saturating_add(RESTORING_MAX_NS);
-    while awaits_backup(cluster, account, stream).await && cluster.env.now_ns() < until_ns {
+    let until_ns = cluster.env.clock.monotonic_ns() + RESTORING_MAX_NS;
+    while awaits_backup(cluster, account, stream).await
+        && cluster.env.clock.monotonic_ns() < until_ns
+    {
         tokio::time::sleep(BEGINNING_POLL).await;
     }
 }
@@ -294,7 +296,7 @@ async fn info_once_led(
 ) -> Outcome {
     loop {
         let outcome = gathered_info(cluster, account, name, Verb::StreamCreate).await;
-        let is_young = cluster.env.now_ns() < created_ns.saturating_add(BEGINNING_MAX_NS);
+        let is_young = cluster.env.now_ns().abs_diff(created_ns) < BEGINNING_MAX_NS.unsigned_abs();
         if !is_young || !matches!(outcome, Outcome::Refused(_)) {
             return outcome;
         }

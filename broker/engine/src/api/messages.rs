@@ -23,10 +23,12 @@ pub async fn get(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     if !replica.confirm_leader().await {
         return Outcome::Leaderless;
     }
-    let found = replica.read_archived(|machine| match read::msg_get(machine.store(), &request) {
-        Ok(message) => Ok(Ok(message)),
-        Err(ReadError::Api(error)) => Ok(Err(error)),
-        Err(ReadError::Store(error)) => Err(error),
+    let found = replica.read_archived(|machine| {
+        match read::msg_get(machine.store(), machine.timeline(), &request) {
+            Ok(message) => Ok(Ok(message)),
+            Err(ReadError::Api(error)) => Ok(Err(error)),
+            Err(ReadError::Store(error)) => Err(error),
+        }
     });
     match found.await {
         Ok(Ok(message)) => Outcome::respond(Verb::StreamMsgGet, &MsgGetResponse { message }),

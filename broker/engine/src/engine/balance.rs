@@ -65,7 +65,8 @@ pub(super) async fn spread_leaderships(cluster: &Arc<Cluster>, uplinks: &Uplinks
 /// Whether nobody minds another leader. Who has just created a stream is using it.
 fn is_at_rest(replica: &Arc<LocalStream>) -> bool {
     let now_ns = replica.env.now_ns();
-    let is_settled = |leadership: Arc<Leadership>| now_ns - leadership.since_ns >= SETTLED_NS;
+    let is_settled =
+        |leadership: Arc<Leadership>| (now_ns - leadership.since_ns).abs() >= SETTLED_NS;
     replica.leadership().is_some_and(is_settled) && replica.assignment.read().moving.is_none()
 }
 

@@ -1,35 +1,39 @@
-//! Whether this server's clock is right: what it told before the last stop, and what other servers' tell.
-//!
-//! One clock that is a year ahead would have every message with an age limit expire in all streams that its server
-//! comes to lead. So before it opens any, it compares its time with theirs.
+//! Checks this broker's clock against its last run and its peers, and has the streams that it leads follow it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{MachineError, NodeId};
+use futures::future::join_all;
 use storage::format::{Format, NewerFormat};
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
-use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::clock::JUMP_MAX;
+use crate::clock::Reading;
 use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::format::json_version;
+use crate::level::Level;
 use crate::peer::rpc;
 
 const FORMAT: Format = Format::new("clock file", 1);
 const FILE: &str = "clock";
 const FILE_BYTES_MAX: u64 = 4096;
-/// How often the time is written down.
-const RECORD_EVERY: Duration = Duration::from_secs(600);
-/// How often a clock that is doubted is compared with those of others.
-const LOOK: Duration = Duration::from_secs(5);
-/// How long a start waits for a server that tells its time. Without one, what was written down has to do.
-const PATIENCE: Duration = Duration::from_secs(2);
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const SECOND_NS: i64 = 1_000_000_000;
+/// How often the time is written to the clock file.
+const RECORD_INTERVAL: Duration = Duration::from_secs(600);
+/// How often the clock is checked for steps while no command is proposed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often peers are asked while this broker's clock agrees with theirs.
+const VOTE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long the clock of a peer that does not answer still counts.
+const VOTE_TTL: Duration = Duration::from_secs(3600);
+/// How long a start waits for a peer's time.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
+const START_RETRY: Duration = Duration::from_millis(50);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Refuses a file of a newer release, which would be overwritten. A missing or corrupt one does no harm.
 pub(super) fn check_format(fs: &dyn FileSystem, store_dir: &Path) -> Result<(), NewerFormat> {
@@ -39,110 +43,181 @@ pub(super) fn check_format(fs: &dyn FileSystem, store_dir: &Path) -> Result<(), 
     }
 }
 
-/// Has time go on after what was written down last.
+/// Compares the clock with the time at which this broker last ran.
 pub(super) fn resume(env: &Env) {
-    if let Some(recorded_ns) = recorded_ns(env) {
-        env.clock.resume(recorded_ns);
+    if let Some(recorded_ns) = recorded_ns(env)
+        && !env.clock.resume(recorded_ns)
+    {
+        tracing::warn!(
+            gap_seconds = env.now_ns().saturating_sub(recorded_ns) / SECOND_NS,
+            "system clock is far from the time of the last run; \
+             the gap does not count toward the age of messages unless peers confirm it"
+        );
     }
 }
 
-/// Compares the clock with those of other servers, before streams are opened. Who was away for a moment needs not.
-pub(super) async fn compare(cluster: &Arc<Cluster>) {
-    let env = &cluster.env;
-    let recorded_ns = recorded_ns(env);
+/// Compares the clock with those of peers before streams are opened, unless this is a quick restart.
+pub(super) async fn compare(cluster: &Arc<Cluster>) -> Votes {
+    let (env, mut votes) = (&cluster.env, Votes::default());
     let away = |since_ns| Duration::from_nanos(env.now_ns().abs_diff(since_ns));
-    let was_here = recorded_ns.is_some_and(|ns| away(ns) <= RECORD_EVERY + JUMP_MAX);
-    if !env.is_clustered() || (was_here && !env.clock.is_doubted()) {
-        return;
+    if !env.is_clustered() || recorded_ns(env).is_some_and(|ns| away(ns) <= RECORD_INTERVAL) {
+        return votes;
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + START_TIMEOUT;
     while Instant::now() < deadline {
-        if let Some(others_ns) = ask(cluster).await {
-            // It is later than when this server ran last, whatever they tell.
-            return env
-                .clock
-                .begin_beside(others_ns.max(recorded_ns.unwrap_or(others_ns)));
+        votes.collect(env, peers_up(cluster)).await;
+        if !votes.clocks.is_empty() {
+            env.clock.confirm();
+            break;
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(START_RETRY).await;
     }
+    votes
 }
 
-/// Writes the time down now and then, and has others decide about a clock that is doubted.
-pub(super) async fn run(cluster: Arc<Cluster>) {
-    let mut ticks = tokio::time::interval(LOOK);
-    let mut next_record = Instant::now();
+/// Runs as long as the broker does.
+pub(super) async fn run(cluster: Arc<Cluster>, mut votes: Votes) {
+    let env = &cluster.env;
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut next_record, mut reported) = (Instant::now(), Report::default());
     loop {
         ticks.tick().await;
-        if Instant::now() >= next_record {
-            record(&cluster.env).await;
-            next_record = Instant::now() + RECORD_EVERY;
+        let peers = peers_up(&cluster);
+        if votes.is_stale(&peers) || env.clock.read().is_outvoted {
+            votes.collect(env, peers).await;
         }
-        if cluster.env.clock.is_doubted()
-            && let Some(others_ns) = ask(&cluster).await
-        {
-            cluster.env.clock.hear(others_ns);
+        let lags: Vec<i64> = cluster
+            .registry
+            .all()
+            .iter()
+            .map(|it| it.follow_clock())
+            .collect();
+        let now = env.clock.read();
+        let streams_off = lags.iter().filter(|lag_ns| **lag_ns != 0).count();
+        env.clock.set_streams_off(streams_off);
+        reported = reported.update(now, streams_off);
+        // The next start must not take a step for downtime while a stream has yet to account for it.
+        if Instant::now() >= next_record && lags.iter().all(|lag_ns| *lag_ns <= 0) {
+            record(env, now.wall_ns - now.doubt_ns).await;
+            next_record = Instant::now() + RECORD_INTERVAL;
         }
     }
 }
 
-/// What most other servers that can be reached vouch for: of their times the one in the middle.
-async fn ask(cluster: &Arc<Cluster>) -> Option<i64> {
-    let peers: Vec<NodeId> = cluster.peers_up.lock().iter().copied().collect();
-    let request = rpc::Time {};
-    let mut calls = JoinSet::new();
-    for peer in peers {
-        let peers = &*cluster.env.peers;
-        calls.spawn(rpc::call(peers, peer, &request, ASK_TIMEOUT));
+/// This broker's answer to [`rpc::Time`].
+pub(super) fn vote(env: &Env) -> Option<i64> {
+    // Older releases believe a single answer.
+    let abstains = env.level.get() < Level::V3 && env.clock.read().is_outvoted;
+    env.clock.vote_ns().filter(|_| !abstains)
+}
+
+fn peers_up(cluster: &Cluster) -> BTreeSet<NodeId> {
+    cluster.peers_up.lock().clone()
+}
+
+/// What peers have said about the time.
+#[derive(Default)]
+pub(super) struct Votes {
+    /// Each peer's clock minus this broker's monotonic clock, and when it was measured.
+    clocks: BTreeMap<NodeId, (i64, Instant)>,
+    /// Who was asked last, and when.
+    asked: Option<(BTreeSet<NodeId>, Instant)>,
+}
+
+impl Votes {
+    fn is_stale(&self, peers: &BTreeSet<NodeId>) -> bool {
+        let asked = self.asked.as_ref();
+        asked.is_none_or(|(asked, at)| asked != peers || at.elapsed() >= VOTE_INTERVAL)
     }
-    let mut times: Vec<i64> = Vec::new();
-    while let Some(answered) = calls.join_next().await {
-        times.extend(answered.ok().flatten().flatten());
+
+    /// Asks `peers`, and gives the result to the clock.
+    async fn collect(&mut self, env: &Env, peers: BTreeSet<NodeId>) {
+        let answers = join_all(peers.iter().map(|peer| ask(env, *peer))).await;
+        let mut answered = BTreeSet::new();
+        for (peer, answer) in peers.into_iter().zip(answers) {
+            match answer {
+                Some(Some(clock_ns)) => self.clocks.insert(peer, (clock_ns, Instant::now())),
+                Some(None) => self.clocks.remove(&peer),
+                None => continue,
+            };
+            answered.insert(peer);
+        }
+        self.asked = Some((answered, Instant::now()));
+        self.clocks.retain(|_, (_, at)| at.elapsed() < VOTE_TTL);
+        env.clock
+            .set_peers(self.clocks.values().map(|(ns, _)| *ns).collect());
     }
-    times.sort_unstable();
-    times.get(times.len() / 2).copied()
+}
+
+/// A peer's clock minus this broker's monotonic clock. The inner `None` is a peer that abstains.
+async fn ask(env: &Env, peer: NodeId) -> Option<Option<i64>> {
+    let sent_ns = env.clock.monotonic_ns();
+    let time_ns = rpc::call(&*env.peers, peer, &rpc::Time {}, RPC_TIMEOUT).await?;
+    let round_trip_ns = env.clock.monotonic_ns() - sent_ns;
+    // A process that was stalled can read an answer long after the timeout.
+    let is_timely = round_trip_ns <= RPC_TIMEOUT.as_nanos() as i64;
+    is_timely.then(|| time_ns.map(|ns| ns.saturating_sub(sent_ns + round_trip_ns / 2)))
+}
+
+/// What the log has said about the clock.
+#[derive(Default)]
+struct Report {
+    is_on_probation: bool,
+    is_outvoted: bool,
+    has_streams_off: bool,
+}
+
+impl Report {
+    /// Logs what has changed.
+    fn update(self, now: Reading, streams_off: usize) -> Report {
+        let new = Report {
+            is_on_probation: now.doubt_ns > 0,
+            is_outvoted: now.is_outvoted,
+            has_streams_off: streams_off > 0,
+        };
+        match (self.is_on_probation, new.is_on_probation) {
+            (false, true) => tracing::warn!(
+                step_seconds = now.doubt_ns / SECOND_NS,
+                "system clock jumped forward; schedules follow it if it persists"
+            ),
+            (true, false) => tracing::info!("system clock is no longer on probation"),
+            _ => {}
+        }
+        match (self.is_outvoted, new.is_outvoted) {
+            (false, true) => {
+                tracing::warn!("system clock disagrees with the other servers; using their time")
+            }
+            (true, false) => tracing::info!("system clock agrees with the other servers again"),
+            _ => {}
+        }
+        if new.has_streams_off && !self.has_streams_off {
+            tracing::warn!(
+                streams = streams_off,
+                "stream timestamps differ from the clock; correcting them needs feature level 3"
+            );
+        }
+        new
+    }
 }
 
 fn file(env: &Env) -> PathBuf {
     env.options.store_dir.join(FILE)
 }
 
-/// The time that was written down last; without it the clock is taken as it is.
+/// The time in the clock file; without it the clock is taken as it is.
 fn recorded_ns(env: &Env) -> Option<i64> {
     let text = read_either_copy(&*env.fs, &file(env), FILE_BYTES_MAX).ok()?;
     std::str::from_utf8(&text).ok()?.parse().ok()
 }
 
-async fn record(env: &std::sync::Arc<Env>) {
-    let (env, now_ns) = (env.clone(), env.now_ns());
-    let consensus = env.consensus.clone();
+async fn record(env: &Arc<Env>, time_ns: i64) {
+    let (env, consensus) = (env.clone(), env.consensus.clone());
     let write = move || {
-        let written = write_file_twice(&*env.fs, &file(&env), now_ns.to_string().as_bytes());
+        let written = write_file_twice(&*env.fs, &file(&env), time_ns.to_string().as_bytes());
         written.map_err(MachineError::new)
     };
     if let Err(error) = consensus.blocking(write).await {
         tracing::debug!(%error, "cannot write the clock file");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing;
-
-    const YEAR_NS: i64 = 365 * 86_400_000_000_000;
-
-    #[tokio::test]
-    async fn a_server_alone_goes_on_from_what_it_wrote_down() {
-        let (engine, _start) = testing::lone_server();
-        let env = engine.env();
-        record(env).await;
-        let now_ns = env.now_ns();
-        resume(env);
-        assert!(env.now_ns() >= now_ns);
-        // As if the clock had gone a year ahead while it was off.
-        let text = (now_ns - YEAR_NS).to_string();
-        write_file_twice(&*env.fs, &file(env), text.as_bytes()).unwrap();
-        resume(env);
-        assert!(env.now_ns() < now_ns - YEAR_NS / 2);
     }
 }

@@ -34,7 +34,7 @@ impl Engine {
             }
             Request::IsUnreachable(rpc) => rpc.reply(!cluster.is_online(rpc.node)),
             Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
-            Request::Time(rpc) => rpc.reply(env.clock.credible_ns()),
+            Request::Time(rpc) => rpc.reply(super::clocks::vote(env)),
             Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(&cluster.meta).await),
             Request::ReportGroups(rpc) => {
                 rpc.reply(stop_safety::report_groups(cluster, rpc.node).await)

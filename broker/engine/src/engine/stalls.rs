@@ -25,7 +25,7 @@ impl Stalls {
     }
 
     fn look_for_quorums(&mut self, cluster: &Arc<Cluster>) {
-        let (here, now_ns) = (cluster.env.node(), cluster.env.now_ns());
+        let (here, now_ns) = (cluster.env.node(), cluster.env.clock.monotonic_ns());
         let mut stalled = BTreeMap::new();
         for replica in cluster.registry.all() {
             let (group, replicas) = {

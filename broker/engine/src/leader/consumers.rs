@@ -228,6 +228,8 @@ impl Consumers {
                 ChangeEvent::ConsumerDeleted(name) => self.close(replica, &name, &mut out),
                 ChangeEvent::DeadLettersWaiting(name) => self.copy_dead_letters(name),
                 ChangeEvent::ConfigUpdated => self.config_changes += 1,
+                // Pauses end at another stream time.
+                ChangeEvent::ClockSet => self.all.ids().for_each(|id| self.ready.push(id)),
                 ChangeEvent::Copied { source, stalled } => self.copied.push((source, stalled)),
                 ChangeEvent::InterestChanged(name) => {
                     if let Some(id) = self.all.id(&name) {

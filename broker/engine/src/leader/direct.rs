@@ -115,7 +115,13 @@ impl Answer {
             let get = match &mut self.get {
                 Some(get) => get,
                 None => {
-                    match DirectGet::start(store, &self.stream, &self.wanted, ANSWER_BYTES_MAX)? {
+                    match DirectGet::start(
+                        store,
+                        machine.timeline(),
+                        &self.stream,
+                        &self.wanted,
+                        ANSWER_BYTES_MAX,
+                    )? {
                         Ok(get) => self.get.insert(get),
                         Err(refusal) => {
                             out.push(outgoing(&self.reply, refusal));

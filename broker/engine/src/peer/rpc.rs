@@ -119,7 +119,7 @@ rpcs! {
     "misses": IsUnreachable { node: NodeId } -> bool;
     /// The highest feature level that the callee accepts. A level 1 server does not support this.
     "level": AcceptedLevel {} -> Level;
-    /// The callee's time in Unix nanoseconds, unless it doubts its clock.
+    /// The callee's own clock in Unix nanoseconds, unless that is likely to be wrong.
     "time": Time {} -> Option<i64>;
     /// The meta group's read index; `None` unless the callee is its leader.
     "meta_index": MetaReadIndex {} -> Option<u64>;

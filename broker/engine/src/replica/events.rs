@@ -36,6 +36,7 @@ pub enum ChangeEvent {
     /// This consumer has new dead letters in the log.
     DeadLettersWaiting(String),
     ConfigUpdated,
+    ClockSet,
     /// A stretch of this source came through the log; `stalled` tells why the stream could not
     /// take all of it.
     Copied {
@@ -59,6 +60,7 @@ impl ChangeEvent {
             Effect::ConsumerDeleted { name } => ChangeEvent::ConsumerDeleted(name),
             Effect::DeadLettersWaiting { name } => ChangeEvent::DeadLettersWaiting(name),
             Effect::ConfigUpdated => ChangeEvent::ConfigUpdated,
+            Effect::ClockSet => ChangeEvent::ClockSet,
             Effect::Copied { source, stalled } => ChangeEvent::Copied { source, stalled },
             Effect::Published { .. }
             | Effect::Judged { .. }

@@ -21,7 +21,6 @@ use super::error::store_error;
 use super::events::ChangeEvent;
 use super::{Replica, State, is_large, snapshot};
 use crate::bus::Outgoing;
-use crate::clock::StreamClock;
 use crate::level::Level;
 use crate::replica::proposals::{Decision, Undecided, Waiter};
 
@@ -42,8 +41,10 @@ impl Machine for Replica {
             Role::Leader { .. } => {
                 *self.elected.lock() = Some(Instant::now());
                 self.proposals.lock().forget_all();
-                let stream_ns = self.read(|machine| machine.now_ns());
-                *self.clock.write() = StreamClock::new(stream_ns, self.env.now_ns());
+                self.read(|machine| {
+                    let mut clock = self.clock.lock();
+                    clock.take_over(machine.timeline(), self.env.clock.read());
+                });
             }
             Role::Follower { .. } if self.is_leader() => {
                 *self.leadership_ended.lock() = Some(Instant::now());
@@ -266,6 +267,8 @@ impl Replica {
                 }
                 outcome.take(&self.acks, waiter, is_leader, &mut effects);
             }
+            let now = self.env.clock.read();
+            self.clock.lock().applied(state.machine.timeline(), now);
             if !outcome.purges.is_empty()
                 && let Some(mailbox) = self.mailbox()
             {

@@ -92,7 +92,8 @@ impl<'a> Scan<'a> {
     fn new(replica: &'a Replica, window_ns: i64) -> Self {
         replica.read(|machine| {
             let store = machine.store();
-            let first_seq = store.seq_at_time(machine.now_ns().saturating_sub(window_ns));
+            let since_ns = machine.now_ns().saturating_sub(window_ns);
+            let first_seq = machine.timeline().seq_stored_since(store, since_ns);
             Scan {
                 replica,
                 // `Nats-Expected-Last-Msg-Id` refers to the last message, however old it is.

@@ -113,7 +113,7 @@ pub async fn invite(replica: Arc<LocalStream>, leadership: Arc<Leadership>) {
     {
         return;
     }
-    let readers = replica.remote_pulls.take(replica.env.now_ns()).into_iter();
+    let readers = replica.remote_pulls.take(replica.now_ns()).into_iter();
     let headers = status::line(status::LEADERSHIP_CHANGE);
     let invitations = readers.map(|reader| Outgoing {
         headers: headers.clone(),

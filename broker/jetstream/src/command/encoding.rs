@@ -38,6 +38,7 @@ const FAST_BATCH: u8 = 13;
 const COPY_REMEMBERING_IDS: u8 = 14;
 const REMEMBER_IDS: u8 = 15;
 const STORE_DEAD_LETTERS: u8 = 16;
+const SET_CLOCK: u8 = 17;
 const SET_ASSIGNMENT_VERSION: u8 = 18;
 
 const RESTORE_BEGIN: u8 = 1;
@@ -152,6 +153,7 @@ impl Action {
             Action::DeleteConsumer { .. } => DELETE_CONSUMER,
             Action::ConsumerProgress(_) => CONSUMER_PROGRESS,
             Action::Tick => TICK,
+            Action::SetClock { .. } => SET_CLOCK,
             Action::Restore(_) => RESTORE,
         }
     }
@@ -203,6 +205,13 @@ fn write_action(out: &mut Writer, action: &Action) {
             }
         }
         Action::Tick => {}
+        Action::SetClock {
+            offset_ns,
+            doubt_ns,
+        } => {
+            out.i64(*offset_ns);
+            out.i64(*doubt_ns);
+        }
         Action::Restore(part) => write_restore(out, part),
     }
 }
@@ -242,6 +251,10 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
         },
         CONSUMER_PROGRESS => Action::ConsumerProgress(read_progress(input)?),
         TICK => Action::Tick,
+        SET_CLOCK => Action::SetClock {
+            offset_ns: input.i64("clock offset")?,
+            doubt_ns: input.i64("clock doubt")?,
+        },
         RESTORE => Action::Restore(read_restore(input)?),
         _ => return Err(input.newer("command kind")),
     })

@@ -108,6 +108,8 @@ pub struct Delivery {
     last_acked_ns: Option<i64>,
     /// When a client last used the consumer.
     last_used_ns: i64,
+    /// The clock minus stream time. All other times here are stream times.
+    clock_offset_ns: i64,
     /// Reused by `record`.
     done: Vec<u64>,
 }
@@ -142,6 +144,7 @@ impl Delivery {
             last_delivered_ns: None,
             last_acked_ns: None,
             last_used_ns: now_ns,
+            clock_offset_ns: 0,
             done: Vec::new(),
             config,
             state,
@@ -188,6 +191,16 @@ impl Delivery {
     /// While the server is short of memory, few messages may be unacknowledged whatever the configuration allows.
     pub fn set_short_of_memory(&mut self, is_short: bool) {
         self.is_short_of_memory = is_short;
+    }
+
+    /// Sets the stream's [clock offset](crate::stream::Timeline::offset_ns), for pauses and reported times.
+    pub fn set_clock_offset(&mut self, offset_ns: i64) {
+        self.clock_offset_ns = offset_ns;
+    }
+
+    /// A stream time by the clock, nanoseconds since 1970.
+    pub fn wall_ns(&self, time_ns: i64) -> i64 {
+        time_ns.saturating_add(self.clock_offset_ns)
     }
 
     /// Tells a push consumer whether somebody listens on its deliver subject.
@@ -310,7 +323,7 @@ impl Delivery {
         let pause = self
             .config
             .pause_until
-            .map(|until| until.0)
+            .map(|until| until.0.saturating_sub(self.clock_offset_ns))
             .filter(|_| self.is_wanted());
         let pause = pause.filter(|&until_ns| until_ns > self.pace.seen_ns());
         [
@@ -349,9 +362,9 @@ impl Delivery {
             },
             num_pending: self.num_pending,
             push_bound: matches!(&self.mode, Mode::Push(push) if push.is_active()),
-            last_delivered_ns: self.last_delivered_ns,
-            last_acked_ns: self.last_acked_ns,
-            pinned: self.pinned(),
+            last_delivered_ns: self.last_delivered_ns.map(|ns| self.wall_ns(ns)),
+            last_acked_ns: self.last_acked_ns.map(|ns| self.wall_ns(ns)),
+            pinned: self.pinned().map(|(id, ns)| (id, self.wall_ns(ns))),
             dead_letter_error: self.dead_letters.error.clone(),
         }
     }
@@ -410,7 +423,7 @@ impl Delivery {
         skips: &mut usize,
         out: &mut Vec<Action>,
     ) -> Result<Result<u64, Wait>, Error> {
-        if !self.is_wanted() || self.config.is_paused(now_ns) {
+        if !self.is_wanted() || self.config.is_paused(self.wall_ns(now_ns)) {
             return Ok(Err(Wait::Input));
         }
         let has_more = self.num_pending > 0 || self.redelivery.queued() > 0;

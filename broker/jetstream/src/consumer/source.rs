@@ -2,6 +2,8 @@
 
 use messages::{Error, Filters, MessageStore, StoredMessage};
 
+use crate::stream::Timeline;
+
 /// The stream as one consumer sees it: an implementation is bound to the consumer's filters.
 pub trait MessageSource {
     /// Sequence of the oldest message of the whole stream; last + 1 if it is empty.
@@ -65,6 +67,7 @@ impl Gaps {
 /// A message store narrowed to a consumer's filters.
 pub struct StoreSource<'a> {
     pub store: &'a dyn MessageStore,
+    pub timeline: &'a Timeline,
     pub filters: &'a Filters,
     pub gaps: Gaps,
     pub reach: &'a dyn Fn(&[u8]) -> Reach,
@@ -112,7 +115,7 @@ impl MessageSource for StoreSource<'_> {
     }
 
     fn seq_at_time(&self, time_ns: i64) -> Result<u64, Error> {
-        self.store.seq_at_time(time_ns)
+        self.timeline.seq_at_time(self.store, time_ns)
     }
 
     fn has_interest(&self, reply: &[u8]) -> bool {

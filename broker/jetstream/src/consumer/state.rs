@@ -27,7 +27,7 @@ pub struct SequencePair {
 pub struct Pending {
     /// Consumer sequence of its first delivery.
     pub consumer_seq: u64,
-    /// When its ack wait began, nanoseconds since 1970.
+    /// When its ack wait began, in stream time.
     pub time_ns: i64,
     /// How often it was delivered.
     pub deliveries: u32,
@@ -125,6 +125,16 @@ impl State {
             exhausted,
             dead_letters: None,
         })
+    }
+
+    /// A copy with its times moved: between stream time and the clock, for a backup or another stream.
+    #[must_use]
+    pub fn shifted(&self, by_ns: i64) -> State {
+        let mut state = self.clone();
+        for pending in state.pending.values_mut() {
+            pending.time_ns = pending.time_ns.saturating_add(by_ns);
+        }
+        state
     }
 
     /// The last delivery.

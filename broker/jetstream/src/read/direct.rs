@@ -8,6 +8,7 @@ use wire::headers::Builder;
 
 use super::{filter, last_message};
 use crate::api::stream::MsgGetRequest;
+use crate::stream::Timeline;
 use crate::timestamp::Timestamp;
 
 /// Most subjects a request for the last message of many can match.
@@ -79,6 +80,7 @@ impl DirectGet {
     /// The outer error is the store's. The inner one is the only reply to send.
     pub fn start(
         store: &dyn MessageStore,
+        timeline: &Timeline,
         stream: &str,
         request: &MsgGetRequest,
         max_bytes: u64,
@@ -106,10 +108,10 @@ impl DirectGet {
             done: false,
         };
         if !request.multi_last.is_empty() {
-            return get.choose(store, request);
+            return get.choose(store, timeline, request);
         }
         if request.last_by_subj.is_empty() {
-            get.source = get.first(store, request)?;
+            get.source = get.first(store, timeline, request)?;
         }
         Ok(Ok(get))
     }
@@ -138,10 +140,11 @@ impl DirectGet {
     fn first(
         &mut self,
         store: &dyn MessageStore,
+        timeline: &Timeline,
         request: &MsgGetRequest,
     ) -> Result<Source, messages::Error> {
         let from_seq = match request.start_time {
-            Some(time) => store.seq_at_time(time.0)?,
+            Some(time) => timeline.seq_at_time(store, time.0)?,
             None => request.seq,
         };
         if request.next_by_subj.is_empty() && !self.batch {
@@ -157,11 +160,12 @@ impl DirectGet {
     fn choose(
         mut self,
         store: &dyn MessageStore,
+        timeline: &Timeline,
         request: &MsgGetRequest,
     ) -> Result<Result<DirectGet, DirectReply>, messages::Error> {
         let last_seq = store.last_seq();
         let up_to_seq = match request.up_to_time {
-            Some(time) => store.seq_at_time(time.0)?.saturating_sub(1),
+            Some(time) => timeline.seq_at_time(store, time.0)?.saturating_sub(1),
             None if request.up_to_seq > 0 => request.up_to_seq,
             None => last_seq,
         };

@@ -33,7 +33,7 @@ fn request(json: &str) -> MsgGetRequest {
 }
 
 fn get(json: &str) -> Result<u64, ApiError> {
-    match msg_get(&store(), &request(json)) {
+    match msg_get(&store(), &Timeline::default(), &request(json)) {
         Ok(message) => Ok(message.seq),
         Err(ReadError::Api(error)) => Err(error),
         Err(ReadError::Store(error)) => panic!("{error}"),
@@ -76,7 +76,7 @@ fn a_message_is_found_by_sequence_subject_or_time() {
 
 #[test]
 fn a_message_is_given_in_base64() {
-    let message = msg_get(&store(), &request(r#"{"seq":5}"#)).unwrap();
+    let message = msg_get(&store(), &Timeline::default(), &request(r#"{"seq":5}"#)).unwrap();
     let json = serde_json::to_string(&message).unwrap();
     let expected = concat!(
         r#"{"subject":"kv.b","seq":5,"hdrs":"TkFUUy8xLjANCks6IHYNCg0K","data":"djU=","#,
@@ -93,7 +93,7 @@ fn direct(json: &str) -> Vec<(String, String)> {
         Err(malformed) => return vec![text(malformed.reply())],
     };
     let mut replies = Vec::new();
-    match DirectGet::start(&store, "KV", &request, 1000).unwrap() {
+    match DirectGet::start(&store, &Timeline::default(), "KV", &request, 1000).unwrap() {
         Err(only) => replies.push(text(only)),
         Ok(mut get) => {
             while let Some(reply) = get.next(&store).unwrap() {
@@ -218,7 +218,7 @@ fn too_many_subjects_are_refused() {
             .unwrap();
     }
     let wanted = parse_request(br#"{"multi_last":["k.*"]}"#, "").unwrap();
-    let refused = DirectGet::start(&store, "KV", &wanted, 1000)
+    let refused = DirectGet::start(&store, &Timeline::default(), "KV", &wanted, 1000)
         .unwrap()
         .unwrap_err();
     assert_eq!(refused.headers, "NATS/1.0 413 Too Many Results\r\n\r\n");

@@ -38,6 +38,7 @@ impl StreamMachine {
         let filters = filters_of(config);
         let source = StoreSource {
             store: &*self.store,
+            timeline: &self.timeline,
             filters: &filters,
             gaps: Gaps::UNKNOWN,
             reach: &|_| Reach::Nobody,
@@ -45,7 +46,7 @@ impl StreamMachine {
         let state = State::start(config, &source)?;
         let consumer = Consumer {
             config: config.clone(),
-            created_ns: self.now_ns,
+            created_ns: self.timeline.wall_ns(),
             state,
             filters,
         };

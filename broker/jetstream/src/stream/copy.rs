@@ -105,7 +105,8 @@ impl StreamMachine {
             if copied.remembers_ids
                 && let Some(id) = message_id(&copy.message.headers)
             {
-                self.dedupe.remember(id, copy.seq, copy.time_ns);
+                let time_ns = self.timeline.time_of_copy(copy.time_ns);
+                self.dedupe.remember(id, copy.seq, time_ns);
             }
         }
         self.store.skip_to(copied.up_to.saturating_add(1));
@@ -120,7 +121,11 @@ impl StreamMachine {
 
     /// Adds ids that the leader read from a mirror's messages before its promotion.
     pub(super) fn remember_ids(&mut self, ids: &[MessageId]) {
-        self.dedupe.merge(ids);
+        let in_stream_time = ids.iter().map(|id| MessageId {
+            time_ns: self.timeline.time_of_copy(id.time_ns),
+            ..id.clone()
+        });
+        self.dedupe.merge(&in_stream_time.collect::<Vec<_>>());
         if let Some(last) = ids.last().filter(|id| id.seq == self.store.last_seq()) {
             self.last_msg_id = last.id.to_vec();
         }
@@ -148,10 +153,12 @@ impl StreamMachine {
             &message.headers,
             &message.payload,
         )?;
+        self.timeline.record_copy(copy.seq, copy.time_ns);
         changes.stored(copy.seq);
         let ttl = headers.ttl.filter(|_| self.config.allow_msg_ttl);
         if let Some(ttl) = ttl.and_then(headers::ttl) {
-            self.ttls.insert(copy.seq, ttl, copy.time_ns);
+            let time_ns = self.timeline.time_of_copy(copy.time_ns);
+            self.ttls.insert(copy.seq, ttl, time_ns);
         }
         self.trim_subject(&message.subject, changes)?;
         self.trim_stream(changes)?;

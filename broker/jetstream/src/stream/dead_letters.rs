@@ -87,7 +87,7 @@ impl StreamMachine {
         // A sender has no identity besides its key. The field has the time instead, in a form that sorts.
         let position = Position {
             seq: number,
-            identity: format!("{:020}", self.now_ns),
+            identity: format!("{:020}", self.now_ns()),
         };
         if self.copied.insert(sender, position).is_some() || self.copied.len() <= MAX_SENDERS {
             return;

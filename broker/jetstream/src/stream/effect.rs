@@ -59,6 +59,8 @@ pub enum Effect {
     DeadLettersWaiting { name: String },
     /// The stream's configuration changed.
     ConfigUpdated,
+    /// The offset between stream time and the clock may have changed.
+    ClockSet,
 }
 
 /// The answer to a command that is not a publish.

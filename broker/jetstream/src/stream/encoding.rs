@@ -12,6 +12,7 @@ use super::expiry::Ttls;
 use super::fast::Batches;
 use super::restore::Restoration;
 use super::schedules::Schedules;
+use super::timeline::Timeline;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::encoding::{read_consumer, read_json, write_json};
 use crate::consumer::State;
@@ -26,6 +27,7 @@ const VERSION_DEAD_LETTERS_PAGED: u8 = 9;
 /// Says in a second byte whether it is paged, and ends with tagged fields. It is written only if one of them is set,
 /// which takes a command of feature level 3.
 const VERSION_TAGGED: u8 = 10;
+const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
 /// Largest tagged field, bytes.
 const MAX_TAGGED_BYTES: usize = 1024 * 1024;
@@ -74,7 +76,7 @@ impl StreamMachine {
         }
         write_json(&mut out, &self.config);
         out.i64(self.created_ns);
-        out.i64(self.now_ns);
+        out.i64(self.now_ns());
         out.u64(self.applied_index);
         out.bytes(&self.last_msg_id);
         self.dedupe.encode(page_keys, &mut out);
@@ -106,7 +108,10 @@ impl StreamMachine {
             out.u64(self.assignment_version);
             out.finish()
         });
-        let fields = [(TAG_ASSIGNMENT_VERSION, version)];
+        let fields = [
+            (TAG_CLOCK, self.timeline.encode_steps()),
+            (TAG_ASSIGNMENT_VERSION, version),
+        ];
         let set = fields
             .into_iter()
             .filter_map(|(tag, field)| Some((tag, field?)));
@@ -118,6 +123,7 @@ impl StreamMachine {
         let mut field = Reader::new(input.bytes(MAX_TAGGED_BYTES, "tagged field")?);
         match tag {
             TAG_ASSIGNMENT_VERSION => self.assignment_version = field.u64("assignment version")?,
+            TAG_CLOCK => self.timeline.decode_steps(&mut field)?,
             _ => return Err(input.newer("stream state")),
         }
         field.finish("end of tagged field")
@@ -157,7 +163,7 @@ impl StreamMachine {
             assignment_version: 0,
             created_ns: input.i64("creation time")?,
             store,
-            now_ns: input.i64("stream time")?,
+            timeline: Timeline::starting_at(input.i64("stream time")?),
             applied_index: input.u64("applied index")?,
             last_msg_id: input.bytes(MAX_NAME_BYTES, "last message id")?.to_vec(),
             dedupe: Dedupe::decode(&mut input, pages)?,

@@ -113,20 +113,24 @@ impl Ttls {
 }
 
 impl StreamMachine {
-    /// The earliest time at which a tick could remove something, carry out a schedule or give up a fast batch,
-    /// nanoseconds since 1970.
+    /// The earliest stream time at which a tick could remove something, carry out a schedule or give up a fast batch.
     pub fn next_expiry_ns(&self) -> Option<i64> {
         if !self.is_complete() {
             return None;
         }
-        let ttl = self.ttls.by_deadline.first().map(|(deadline, _)| *deadline);
-        let others = [
-            self.next_aged_ns(),
+        let deadlines = [
+            self.next_removal_ns(),
             self.next_id_sweep_ns(),
-            self.schedules.next_deadline(),
+            self.next_schedule_ns(),
             self.batches.next_deadline(),
         ];
-        others.into_iter().chain([ttl]).flatten().min()
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// The stream time at which the next message expires.
+    pub fn next_removal_ns(&self) -> Option<i64> {
+        let ttl = self.ttls.by_deadline.first().map(|(deadline, _)| *deadline);
+        ttl.into_iter().chain(self.next_aged_ns()).min()
     }
 
     /// When a stream without other commands should free the message ids that have expired.
@@ -154,18 +158,21 @@ impl StreamMachine {
             // A message that can not be read now is looked at again when it could have expired.
             false => match self.store.time_of(seq) {
                 Ok(Some(time_ns)) => time_ns,
-                Ok(None) | Err(_) => self.now_ns,
+                Ok(None) | Err(_) => {
+                    return Some(self.now_ns().saturating_add(self.config.max_age_ns));
+                }
             },
         };
-        Some(time_ns.saturating_add(self.config.max_age_ns))
+        let stored_ns = self.timeline.stored_at(seq, time_ns);
+        Some(stored_ns.saturating_add(self.config.max_age_ns))
     }
 
     /// Removes what is too old at the stream's time.
     pub(super) fn expire(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
         self.dedupe
-            .expire(self.now_ns, self.config.duplicate_window_ns);
-        self.batches.expire(self.now_ns);
-        while let Some(seq) = self.ttls.pop_due(self.now_ns) {
+            .expire(self.now_ns(), self.config.duplicate_window_ns);
+        self.batches.expire(self.now_ns());
+        while let Some(seq) = self.ttls.pop_due(self.now_ns()) {
             self.expire_message(seq, changes)?;
         }
         if self.config.max_age_ns > 0 {
@@ -175,6 +182,7 @@ impl StreamMachine {
             self.ttls.forget_below(self.store.state().first_seq);
         }
         self.forget_gone();
+        self.timeline.forget_runs(&*self.store);
         Ok(())
     }
 
@@ -190,12 +198,17 @@ impl StreamMachine {
     }
 
     fn expire_aged(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
-        let youngest_ns = self.now_ns.saturating_sub(self.config.max_age_ns);
+        let youngest_ns = self.now_ns().saturating_sub(self.config.max_age_ns);
         let state = self.store.state();
-        if state.messages == 0 || self.store.first_time_ns() > youngest_ns {
+        let oldest_ns = self
+            .timeline
+            .stored_at(state.first_seq, self.store.first_time_ns());
+        if state.messages == 0 || oldest_ns > youngest_ns {
             return Ok(());
         }
-        let keep_from = self.store.seq_at_time(youngest_ns.saturating_add(1))?;
+        let keep_from = self
+            .timeline
+            .seq_stored_since(&*self.store, youngest_ns.saturating_add(1))?;
         if keep_from <= self.aged_below {
             return Ok(());
         }
@@ -273,10 +286,11 @@ impl StreamMachine {
             headers: headers.into(),
             payload: Bytes::new(),
         };
-        let (seq, time_ns) = (self.store.last_seq() + 1, self.now_ns);
+        let seq = self.store.last_seq() + 1;
+        let time_ns = self.timeline.stamp(seq);
         self.store
             .append(seq, time_ns, subject, &marker.headers, b"")?;
-        self.ttls.set(seq, time_ns.saturating_add(ttl_ns));
+        self.ttls.set(seq, self.now_ns().saturating_add(ttl_ns));
         changes.stored(seq);
         let place = Place {
             seq,

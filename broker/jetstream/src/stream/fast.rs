@@ -108,7 +108,7 @@ impl StreamMachine {
             self.batches.remove(place.id);
             return Err(ApiError::REQUIRED_API_LEVEL);
         }
-        let deadline_ns = self.now_ns.saturating_add(bounds.idle_ns);
+        let deadline_ns = self.now_ns().saturating_add(bounds.idle_ns);
         let is_next = self.batches.arrive(&place, reply, deadline_ns, told);
         Ok(is_next.then_some(place))
     }

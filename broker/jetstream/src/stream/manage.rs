@@ -50,6 +50,7 @@ impl StreamMachine {
             | Action::AtomicBatch { .. }
             | Action::Copy(_)
             | Action::ConsumerProgress(_)
+            | Action::SetClock { .. }
             | Action::Tick => {
                 unreachable!("apply carries these out itself")
             }

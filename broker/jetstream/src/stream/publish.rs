@@ -268,14 +268,14 @@ impl StreamMachine {
         let last_for_subject = self.last_to_republish(&subject);
         let seq = self.append(&subject, &message)?;
         changes.stored(seq);
-        self.ttls.insert(seq, ttl, self.now_ns);
+        self.ttls.insert(seq, ttl, self.now_ns());
         self.remember(msg_id.as_deref(), seq);
         self.trim_subject(&subject, changes)?;
         self.trim_stream(changes)?;
         self.roll_up(rollup, &subject, seq, changes, effects)?;
         self.follow_schedule(scheduling, &subject, seq, changes)?;
         if let Some(last_seq) = last_for_subject {
-            let time_ns = self.now_ns;
+            let time_ns = self.timeline.wall_ns();
             let place = Place {
                 seq,
                 time_ns,
@@ -513,7 +513,7 @@ impl StreamMachine {
         let seq = self.store.last_seq() + 1;
         self.store.append(
             seq,
-            self.now_ns,
+            self.timeline.stamp(seq),
             subject,
             &message.headers,
             &message.payload,
@@ -526,7 +526,7 @@ impl StreamMachine {
         if let Some(id) = msg_id {
             self.last_msg_id.extend_from_slice(id);
             if self.config.duplicate_window_ns > 0 {
-                self.dedupe.remember(id, seq, self.now_ns);
+                self.dedupe.remember(id, seq, self.now_ns());
             }
         }
     }

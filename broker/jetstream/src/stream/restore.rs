@@ -111,7 +111,8 @@ impl StreamMachine {
     }
 
     fn restore_consumer(&mut self, name: &str, config: &ConsumerConfig, state: &State) {
-        let consumer = Consumer::new(config.clone(), self.now_ns, state.clone());
+        let state = state.shifted(self.timeline.offset_ns().saturating_neg());
+        let consumer = Consumer::new(config.clone(), self.timeline.wall_ns(), state);
         self.consumers.insert(name.to_owned(), consumer);
     }
 
@@ -122,7 +123,8 @@ impl StreamMachine {
         copy: &CopiedMessage,
         changes: &mut Changes,
     ) -> Result<Result<(), ApiError>, messages::Error> {
-        let (seq, time_ns, message) = (copy.seq, copy.time_ns, &copy.message);
+        let (seq, message) = (copy.seq, &copy.message);
+        let time_ns = self.timeline.time_of_copy(copy.time_ns);
         if seq <= self.store.last_seq() {
             return Ok(Err(refused("messages are out of order")));
         }
@@ -138,18 +140,19 @@ impl StreamMachine {
         };
         if ttl
             .deadline_ns(time_ns)
-            .is_some_and(|due| due <= self.now_ns)
+            .is_some_and(|due| due <= self.now_ns())
         {
             self.store.skip_to(seq.saturating_add(1));
             return Ok(Ok(()));
         }
         self.store.append(
             seq,
-            time_ns,
+            copy.time_ns,
             &message.subject,
             &message.headers,
             &message.payload,
         )?;
+        self.timeline.record_copy(seq, copy.time_ns);
         changes.stored(seq);
         self.ttls.insert(seq, ttl, time_ns);
         self.remember_restored(headers.msg_id, seq, time_ns);
@@ -157,7 +160,7 @@ impl StreamMachine {
             self.restore_position(source);
         }
         let subject = &message.subject;
-        match judge_begin(&headers, subject, &self.config, self.now_ns) {
+        match judge_begin(&headers, subject, &self.config, self.timeline.wall_ns()) {
             Ok(Some(schedule)) => self.begin_schedule(&schedule, subject, seq),
             _ if headers.scheduler.is_none() => self.schedules.forget(subject),
             _ => {}
@@ -186,7 +189,7 @@ impl StreamMachine {
         let Some(id) = msg_id else { return };
         self.last_msg_id.extend_from_slice(id);
         let window_ns = self.config.duplicate_window_ns;
-        if time_ns > self.now_ns.saturating_sub(window_ns) {
+        if time_ns > self.now_ns().saturating_sub(window_ns) {
             self.dedupe.remember(id, seq, time_ns);
         }
     }

@@ -2,8 +2,10 @@
 //!
 //! A message with a `Nats-Schedule` stays where it is and is the schedule. What it makes and when
 //! is decided here, with the time of commands: a leader only has to propose a tick in time.
+//! Schedules go by the timeline's trusted time, which follows a forward step of the clock only after a probation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use messages::StoredMessage;
@@ -26,6 +28,10 @@ const MAX_SCHEDULES: usize = 256 * 1024 * 1024;
 const MAX_SUBJECT_BYTES: usize = 64 * 1024;
 /// Most schedules that one command carries out. The next tick goes on.
 const MAX_DUE: usize = 1000;
+/// A publisher that names a time this soon by a doubted clock is taken to agree with that clock,
+const SOON_NS: RangeInclusive<i64> = 1_000_000_000..=60_000_000_000;
+/// provided that the doubted step is so large that a coincidence is unlikely.
+const LARGE_STEP_NS: i64 = 3_600_000_000_000;
 
 /// The schedules of a stream: one for each subject that has one.
 #[derive(Debug, Default)]
@@ -79,11 +85,6 @@ impl Schedules {
     fn next_due(&self, now_ns: i64) -> Option<Bytes> {
         let (due_ns, subject) = self.by_time.first()?;
         (*due_ns <= now_ns).then(|| subject.clone())
-    }
-
-    /// When the next schedule is due, nanoseconds since 1970.
-    pub(super) fn next_deadline(&self) -> Option<i64> {
-        self.by_time.first().map(|(due_ns, _)| *due_ns)
     }
 
     pub(super) fn encode(&self, out: &mut Writer) {
@@ -183,6 +184,15 @@ fn judge_subjects(
     }
 }
 
+fn stored_schedule(headers: &PublishHeaders<'_>) -> Option<Schedule> {
+    let text = |bytes| std::str::from_utf8(bytes).unwrap_or_default();
+    Schedule::parse(
+        text(headers.schedule?),
+        headers.schedule_time_zone.map(text),
+    )
+    .ok()
+}
+
 /// A schedule as it is stored: it replaces the one its subject had.
 pub(super) fn replacing(message: &Publish) -> Publish {
     let headers = match wire::headers::get(&message.headers, "Nats-Rollup") {
@@ -205,7 +215,7 @@ impl StreamMachine {
         headers: &PublishHeaders<'_>,
         subject: &[u8],
     ) -> Result<Scheduling, ApiError> {
-        let begins = judge_begin(headers, subject, &self.config, self.now_ns)?;
+        let begins = judge_begin(headers, subject, &self.config, self.timeline.wall_ns())?;
         let ends = self.judge_end(headers, subject)?;
         Ok(Scheduling {
             is_plain: begins.is_none() && ends.is_none(),
@@ -262,10 +272,54 @@ impl StreamMachine {
 
     /// The message with this sequence is the schedule of its subject from now on.
     pub(super) fn begin_schedule(&mut self, schedule: &Schedule, subject: &Bytes, seq: u64) {
-        match schedule.next_ns(self.now_ns, self.now_ns) {
+        let (wall_ns, trusted_ns) = (self.timeline.wall_ns(), self.timeline.trusted_ns());
+        let doubt_ns = wall_ns.saturating_sub(trusted_ns);
+        let due_ns = match schedule {
+            Schedule::At(time_ns)
+                if doubt_ns >= LARGE_STEP_NS
+                    && SOON_NS.contains(&time_ns.saturating_sub(wall_ns)) =>
+            {
+                Some(time_ns.saturating_sub(doubt_ns))
+            }
+            Schedule::Every(_) => schedule.next_ns(trusted_ns, trusted_ns),
+            Schedule::At(_) | Schedule::Cron(..) => schedule.next_ns(wall_ns, wall_ns),
+        };
+        match due_ns {
             Some(due_ns) => self.schedules.set(subject, seq, due_ns),
             None => self.schedules.forget(subject),
         }
+    }
+
+    /// The stream time at which schedules next need a tick.
+    pub(super) fn next_schedule_ns(&self) -> Option<i64> {
+        let (due_ns, _) = self.schedules.by_time.first()?;
+        let due_ns = due_ns.saturating_sub(self.timeline.trusted_offset_ns());
+        Some(due_ns.min(self.timeline.doubted_until_ns().unwrap_or(i64::MAX)))
+    }
+
+    /// Recomputes when schedules are due after the clock has stepped, or a step has become trusted.
+    pub(super) fn reschedule(&mut self, former_offset_ns: i64) -> Result<(), messages::Error> {
+        let step_ns = self
+            .timeline
+            .trusted_offset_ns()
+            .saturating_sub(former_offset_ns);
+        let wall_ns = self.timeline.wall_ns();
+        for (subject, entry) in self.schedules.by_subject.clone() {
+            let message = self.read_to_decide(entry.seq)?;
+            let headers = message
+                .as_ref()
+                .map(|it| PublishHeaders::parse(&it.headers));
+            let due_ns = match headers.as_ref().and_then(stored_schedule) {
+                Some(Schedule::At(time_ns)) => time_ns,
+                Some(Schedule::Every(_)) => entry.due_ns.saturating_add(step_ns),
+                Some(cron) => entry
+                    .due_ns
+                    .min(cron.next_ns(wall_ns, wall_ns).unwrap_or(i64::MAX)),
+                None => continue,
+            };
+            self.schedules.set(&subject, entry.seq, due_ns);
+        }
+        Ok(())
     }
 
     /// Removes a schedule with its message.
@@ -285,7 +339,7 @@ impl StreamMachine {
         effects: &mut Vec<Effect>,
     ) -> Result<(), messages::Error> {
         for _ in 0..MAX_DUE {
-            let Some(subject) = self.schedules.next_due(self.now_ns) else {
+            let Some(subject) = self.schedules.next_due(self.timeline.trusted_ns()) else {
                 break;
             };
             let Some(entry) = self.schedules.remove(&subject) else {
@@ -308,14 +362,12 @@ impl StreamMachine {
         effects: &mut Vec<Effect>,
     ) -> Result<(), messages::Error> {
         let headers = PublishHeaders::parse(&message.headers);
-        let text = |bytes| std::str::from_utf8(bytes).unwrap_or_default();
-        let pattern = text(headers.schedule.unwrap_or_default());
-        let Ok(schedule) = Schedule::parse(pattern, headers.schedule_time_zone.map(text)) else {
+        let Some(schedule) = stored_schedule(&headers) else {
             return Ok(());
         };
         let next_ns = match schedule {
             Schedule::At(_) => None,
-            schedule => schedule.next_ns(entry.due_ns, self.now_ns),
+            schedule => schedule.next_ns(entry.due_ns, self.timeline.trusted_ns()),
         };
         let made = self.made_by(subject, message, &headers, next_ns)?;
         match self.publish(&made, Origin::Schedule, changes, effects) {

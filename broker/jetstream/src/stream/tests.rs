@@ -1,4 +1,5 @@
 mod batches;
+mod clocks;
 mod consumers;
 mod copies;
 mod counters;

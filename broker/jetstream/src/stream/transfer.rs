@@ -57,7 +57,7 @@ impl StreamMachine {
         let consumers = self.consumers.iter().map(|(name, one)| Restore::Consumer {
             name: name.clone(),
             config: Box::new(one.config.clone()),
-            state: one.state.clone(),
+            state: one.state.shifted(self.timeline.offset_ns()),
         });
         let positions = self.copied.iter().map(|(source, at)| Restore::Position {
             source: source.clone(),
@@ -83,7 +83,7 @@ impl StreamMachine {
             let entry = MessageId {
                 id: Bytes::copy_from_slice(id),
                 seq,
-                time_ns,
+                time_ns: time_ns.saturating_add(self.timeline.offset_ns()),
             };
             match batches.last_mut() {
                 Some(batch) if batch.len() < MAX_BATCH_IDS && bytes < MAX_BATCH_BYTES / 2 => {

@@ -211,6 +211,10 @@ definitions! {
     DEAD_LETTERS_DROPPED: COUNTER "weir_consumer_dead_letters_dropped_total" ["account", "stream", "consumer"]
         "Dead letters whose original was removed by a limit, purge or deletion before its copy was confirmed.";
 
+    // Clocks.
+    CLOCK_DOUBTED: GAUGE "weir_clock_doubted" []
+        "1 while a forward step of the clock is on probation, the other servers outvote the clock, or a stream's timestamps do not follow it.";
+
     // Upgrades.
     FEATURE_LEVEL: GAUGE "weir_feature_level" []
         "Feature level in use. Releases that do not support it cannot join the cluster.";

@@ -18,6 +18,7 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
     let (requests, errors) = engine.accounts().api_counts();
     sheet.count(&API_REQUESTS, &[], requests);
     sheet.count(&API_ERRORS, &[], errors);
+    sheet.count(&CLOCK_DOUBTED, &[], engine.env().clock.is_doubted().into());
     sheet.count(&FEATURE_LEVEL, &[], engine.env().level.get().0.into());
     sheet.count(&FEATURE_LEVEL_SUPPORTED, &[], Level::NEWEST.0.into());
     let offer = engine.env().offer();

@@ -1,44 +1,469 @@
-//! What becomes of streams when the clock of a broker is wrong.
+//! Streams under wrong and stepping clocks. A clock's offset of 0 is the correct time.
 
 use std::time::Duration;
 
-use serde_json::json;
+use consensus::NodeId;
+use engine::bus::Outgoing;
+use engine::clock::Clock;
+use engine::level::Level;
+use jetstream::StreamMachine;
+use jetstream::timestamp::Timestamp;
+use serde_json::{Value, json};
 use sim::broker::ACCOUNT;
-use sim::scenario::{PATIENCE, ask, client, play, publish};
+use sim::client::Client;
+use sim::clock::SimClock;
+use sim::cluster::Cluster;
+use sim::run::Plan;
+use sim::scenario::{PATIENCE, client, play_plan};
+use tokio::time::{Instant, sleep, sleep_until};
 
 const STREAM: &str = "S";
-const MAX_AGE: Duration = Duration::from_secs(3600);
-const DAY_NS: i64 = 86_400_000_000_000;
+const SECOND: i64 = 1_000_000_000;
+const HOUR: i64 = 3600 * SECOND;
+const DAY: i64 = 24 * HOUR;
+const YEAR: i64 = 365 * DAY;
+const MAX_AGE: Duration = Duration::from_secs(60);
+/// Enough for an election.
+const SETTLE: Duration = Duration::from_secs(8);
+const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+/// One or three brokers with one stream.
+struct Site<'a> {
+    cluster: &'a mut Cluster,
+    client: Client,
+    nodes: &'static [NodeId],
+    correct: SimClock,
+    /// The highest feature level of a standalone broker.
+    level: Level,
+}
+
+/// A message and when it was published.
+#[derive(Clone, Copy)]
+struct Sent {
+    seq: u64,
+    at: Instant,
+}
+
+/// Plays a scenario whose brokers start with their clocks at `offset_ns`.
+fn play(brokers: usize, offset_ns: i64, scenario: impl AsyncFnOnce(&mut Site<'_>)) {
+    play_at(Level::NEWEST, brokers, offset_ns, scenario);
+}
+
+fn play_at(
+    level: Level,
+    brokers: usize,
+    offset_ns: i64,
+    scenario: impl AsyncFnOnce(&mut Site<'_>),
+) {
+    let plan = Plan {
+        is_founded: brokers > 1,
+        ..Plan::new(1)
+    };
+    play_plan(&plan, async |cluster| {
+        let mut site = Site {
+            client: client(cluster, "one"),
+            cluster,
+            nodes: &NODES[..brokers],
+            correct: SimClock::new(0),
+            level,
+        };
+        site.set_clocks(offset_ns);
+        site.start().await;
+        let config = json!({
+            "name": STREAM, "subjects": ["s.>"], "num_replicas": brokers, "max_age": MAX_AGE.as_nanos() as u64,
+            "allow_msg_ttl": true, "allow_msg_schedules": true,
+        });
+        site.api("STREAM.CREATE.S", config).await;
+        scenario(&mut site).await;
+    });
+}
+
+impl Site<'_> {
+    fn set_clock(&self, node: NodeId, offset_ns: i64) {
+        self.cluster.brokers[&node].clock.set_offset_ns(offset_ns);
+    }
+
+    fn set_clocks(&self, offset_ns: i64) {
+        self.nodes
+            .iter()
+            .for_each(|node| self.set_clock(*node, offset_ns));
+    }
+
+    async fn start(&mut self) {
+        let [node] = self.nodes else {
+            self.nodes.iter().for_each(|node| self.cluster.start(*node));
+            return sleep(SETTLE).await;
+        };
+        let broker = self.cluster.broker(*node).expect("it exists");
+        broker.max_feature_level = self.level;
+        broker.start_alone().await.expect("it starts");
+        sleep(Duration::from_millis(500)).await;
+    }
+
+    async fn restart_at(&mut self, offset_ns: i64) {
+        for node in self.nodes {
+            self.cluster.crash(*node).await;
+        }
+        self.set_clocks(offset_ns);
+        self.start().await;
+    }
+
+    async fn api(&mut self, subject: &str, body: Value) -> Value {
+        let answer = self.client.api(subject, &body, PATIENCE).await;
+        let answer = answer.expect("an answer");
+        assert!(answer.get("error").is_none(), "{subject}: {answer}");
+        answer
+    }
+
+    async fn publish_with(&mut self, subject: &str, headers: &str) -> Sent {
+        let mut message = Outgoing::new(format!("s.{subject}"), "x");
+        message.headers = format!("NATS/1.0\r\n{headers}\r\n").into();
+        let at = Instant::now();
+        let ack = self.client.request(message, PATIENCE).await;
+        let ack: Value = serde_json::from_slice(&ack.expect("an ack").payload).expect("JSON");
+        let seq = ack["seq"].as_u64().filter(|seq| *seq > 0);
+        let seq = seq.unwrap_or_else(|| panic!("{ack}"));
+        Sent { seq, at }
+    }
+
+    async fn publish(&mut self) -> Sent {
+        self.publish_with("a", "").await
+    }
+
+    /// Publishes, and checks that the timestamp is the correct time.
+    async fn publish_on_time(&mut self) -> Sent {
+        let sent = self.publish().await;
+        let timestamp_ns = self.read(|machine| machine.store().time_of(sent.seq));
+        let error_ns = timestamp_ns.expect("readable").expect("stored") - self.correct.wall_ns();
+        assert!(
+            error_ns.abs() < SECOND,
+            "the timestamp is off by {error_ns} ns"
+        );
+        sent
+    }
+
+    /// Schedules a message for `s.<name>`, by the correct time.
+    async fn schedule(&mut self, name: &str, delay: Duration) -> Instant {
+        let due = Instant::now() + delay;
+        let time = Timestamp(self.correct.wall_ns() + delay.as_nanos() as i64);
+        let headers = format!("Nats-Schedule: @at {time}\r\nNats-Schedule-Target: s.{name}\r\n");
+        self.publish_with(&format!("plan.{name}"), &headers).await;
+        due
+    }
+
+    fn leader(&self) -> NodeId {
+        match self.nodes {
+            [node] => *node,
+            _ => self.cluster.leader_of(STREAM).expect("a leader"),
+        }
+    }
+
+    fn engine(&self, node: NodeId) -> &engine::Engine {
+        self.cluster.brokers[&node].engine().expect("it runs")
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> T {
+        let replica = self.engine(self.leader()).replica(ACCOUNT, STREAM);
+        replica.expect("a replica").read(read)
+    }
+
+    async fn move_leader(&self, to: NodeId) {
+        if self.leader() != to {
+            let replica = self.engine(self.leader()).replica(ACCOUNT, STREAM);
+            let group = replica.and_then(|replica| replica.group().cloned());
+            group
+                .expect("a group")
+                .transfer_leader(Some(to))
+                .await
+                .expect("a transfer");
+            sleep(seconds(1)).await;
+        }
+        assert_eq!(self.leader(), to);
+    }
+
+    fn is_doubted(&self, node: NodeId) -> bool {
+        self.engine(node).env().clock.is_doubted()
+    }
+
+    /// Checks that `has_happened` turns true at `due`: not earlier, and at most `slack` later.
+    async fn expect(
+        &self,
+        due: Instant,
+        slack: Duration,
+        has_happened: impl Fn(&StreamMachine) -> bool,
+    ) {
+        let just_before = due - Duration::from_millis(200);
+        if Instant::now() <= just_before {
+            sleep_until(just_before).await;
+            assert!(!self.read(&has_happened), "it happened early");
+        }
+        sleep_until(due + slack + seconds(1)).await;
+        assert!(self.read(&has_happened), "it is overdue");
+    }
+
+    async fn expect_expiry(&self, sent: Sent, life: Duration, slack: Duration) {
+        assert!(
+            Instant::now() < sent.at + life - seconds(1),
+            "too late to tell"
+        );
+        let is_gone = |machine: &StreamMachine| !machine.store().contains(sent.seq);
+        self.expect(sent.at + life, slack, is_gone).await;
+    }
+
+    async fn expect_firing(&self, name: &str, due: Instant, slack: Duration) {
+        assert!(Instant::now() < due - seconds(1), "too late to tell");
+        let subject = format!("s.{name}");
+        let has_fired =
+            |machine: &StreamMachine| machine.store().subject_count(subject.as_bytes()) > 0;
+        self.expect(due, slack, has_fired).await;
+    }
+}
 
 #[test]
-fn a_broker_that_starts_days_ahead_and_then_leads_has_nothing_expire() {
-    play(async |cluster| {
-        let mut client = client(cluster, "one");
-        let max_age = MAX_AGE.as_nanos() as u64;
+fn after_forty_days_off_new_messages_have_the_correct_time() {
+    for brokers in [1, 3] {
+        play(brokers, -40 * DAY, async |site| {
+            site.publish().await;
+            site.restart_at(0).await;
+            assert!(site.is_doubted(site.leader()));
+            let since = Timestamp(site.correct.wall_ns() - 60 * SECOND).to_string();
+            let sent = site.publish_on_time().await;
+            let found = site
+                .api("STREAM.MSG.GET.S", json!({ "start_time": since }))
+                .await;
+            assert_eq!(found["message"]["seq"], sent.seq);
+            let due = site.schedule("soon", seconds(3)).await;
+            site.expect_firing("soon", due, Duration::ZERO).await;
+            site.expect_expiry(sent, MAX_AGE, Duration::ZERO).await;
+            assert!(!site.read(|machine| machine.store().contains(1)));
+        });
+    }
+}
+
+#[test]
+fn ordinary_downtime_counts_toward_the_age() {
+    play(1, -DAY, async |site| {
+        site.publish().await;
+        site.restart_at(0).await;
+        assert_eq!(site.read(|machine| machine.store().state().messages), 0);
+        assert!(!site.is_doubted(site.leader()));
+    });
+}
+
+/// No battery, the last saved time, a virtual machine that was paused, or a clock that ran ahead.
+#[test]
+fn messages_live_for_max_age_when_a_running_clock_is_corrected() {
+    for (brokers, offset_ns) in [
+        (1, -57 * YEAR),
+        (1, -14 * HOUR),
+        (1, -30 * SECOND),
+        (1, YEAR),
+        (3, -14 * HOUR),
+        (3, HOUR),
+    ] {
+        play(brokers, offset_ns, async |site| {
+            let before = site.publish().await;
+            site.set_clocks(0);
+            sleep(seconds(5)).await;
+            let after = site.publish_on_time().await;
+            site.expect_expiry(before, MAX_AGE, Duration::ZERO).await;
+            site.expect_expiry(after, MAX_AGE, Duration::ZERO).await;
+        });
+    }
+}
+
+#[test]
+fn messages_live_for_max_age_when_a_stopped_broker_s_clock_is_corrected() {
+    for offset_ns in [-57 * YEAR, -14 * HOUR] {
+        play(1, 0, async |site| {
+            let first = site.publish().await;
+            site.restart_at(offset_ns).await;
+            sleep(seconds(10)).await;
+            let second = site.publish().await;
+            site.restart_at(0).await;
+            site.publish_on_time().await;
+            site.expect_expiry(first, MAX_AGE, seconds(2)).await;
+            site.expect_expiry(second, MAX_AGE, seconds(2)).await;
+        });
+    }
+}
+
+#[test]
+fn a_clock_that_is_ahead_for_a_while_removes_and_fires_nothing() {
+    for (brokers, offset_ns) in [(1, YEAR), (1, 45 * SECOND), (3, YEAR)] {
+        play(brokers, 0, async |site| {
+            let config = json!({ "name": "C", "inactive_threshold": 50 * SECOND });
+            site.api(
+                "CONSUMER.CREATE.S.C",
+                json!({ "stream_name": STREAM, "config": config }),
+            )
+            .await;
+            let sent = site.publish().await;
+            let before = site.schedule("before", seconds(40)).await;
+            site.set_clocks(offset_ns);
+            sleep(seconds(5)).await;
+            let during = site.schedule("during", seconds(3)).await;
+            site.expect_firing("during", during, Duration::ZERO).await;
+            sleep(seconds(10)).await;
+            site.set_clocks(0);
+            site.expect_firing("before", before, Duration::ZERO).await;
+            site.api("CONSUMER.INFO.S.C", Value::Null).await;
+            site.publish_on_time().await;
+            site.expect_expiry(sent, MAX_AGE, Duration::ZERO).await;
+        });
+    }
+}
+
+#[test]
+fn doubt_survives_restarts() {
+    for (steps_while_running, offset_ns) in [(true, DAY), (false, YEAR)] {
+        play(1, 0, async |site| {
+            let sent = site.publish().await;
+            let due = site.schedule("later", seconds(40)).await;
+            if steps_while_running {
+                site.set_clocks(offset_ns);
+                sleep(seconds(2)).await;
+            }
+            for _ in 0..2 {
+                site.restart_at(offset_ns).await;
+                sleep(seconds(3)).await;
+            }
+            site.restart_at(0).await;
+            // The time between the last command and this start cannot be verified.
+            site.expect_firing("later", due, seconds(10)).await;
+            site.expect_expiry(sent, MAX_AGE, seconds(10)).await;
+        });
+    }
+}
+
+#[test]
+fn a_stream_that_is_created_during_doubt_fires_nothing_early() {
+    play(1, 0, async |site| {
+        site.api("STREAM.DELETE.S", Value::Null).await;
+        site.set_clocks(DAY);
+        let config = json!({ "name": STREAM, "subjects": ["s.>"], "allow_msg_schedules": true });
+        site.api("STREAM.CREATE.S", config).await;
+        let due = site.schedule("later", seconds(20)).await;
+        site.expect_firing("later", due, Duration::ZERO).await;
+    });
+}
+
+#[test]
+fn a_new_leader_does_not_take_a_step_for_idle_time() {
+    play(3, -14 * HOUR, async |site| {
+        let sent = site.publish().await;
+        let leader = site.leader();
+        site.cluster.crash(leader).await;
+        site.set_clocks(0);
+        sleep(2 * SETTLE).await;
+        site.publish_on_time().await;
+        site.expect_expiry(sent, MAX_AGE, 2 * SETTLE).await;
+    });
+}
+
+#[test]
+fn one_wrong_clock_of_three_is_outvoted() {
+    for (is_restarted, offset_ns) in [
+        (true, 10 * DAY),
+        (true, -57 * YEAR),
+        (false, 10 * DAY),
+        (false, -DAY),
+    ] {
+        play(3, 0, async |site| {
+            let first = site.publish().await;
+            let due = site.schedule("later", seconds(40)).await;
+            let [wrong, right, _] = NODES;
+            if is_restarted {
+                site.cluster.crash(wrong).await;
+            }
+            site.set_clock(wrong, offset_ns);
+            if is_restarted {
+                site.cluster.start(wrong);
+            }
+            sleep(SETTLE).await;
+            site.move_leader(wrong).await;
+            assert_eq!(
+                [wrong, right].map(|node| site.is_doubted(node)),
+                [true, false]
+            );
+            let second = site.publish_on_time().await;
+            site.move_leader(right).await;
+            site.expect_firing("later", due, Duration::ZERO).await;
+            site.expect_expiry(first, MAX_AGE, Duration::ZERO).await;
+            site.expect_expiry(second, MAX_AGE, Duration::ZERO).await;
+        });
+    }
+}
+
+/// At level 2 the stream is what a released version would have written.
+#[test]
+fn a_stream_that_is_a_year_ahead_returns_to_the_correct_time() {
+    play_at(Level::V2, 1, YEAR, async |site| {
+        let old = site.publish().await;
+        site.restart_at(0).await;
+        sleep(seconds(5)).await;
+        assert!(site.is_doubted(site.leader()));
+        assert!(!site.read(|machine| machine.timeline().is_set()));
+
+        site.level = Level::NEWEST;
+        site.restart_at(0).await;
+        let since = Timestamp(site.correct.wall_ns()).to_string();
+        let new = site.publish_on_time().await;
         let config =
-            json!({ "name": STREAM, "subjects": ["s"], "num_replicas": 3, "max_age": max_age });
-        ask(&mut client, &format!("STREAM.CREATE.{STREAM}"), &config).await;
-        publish(&mut client).await;
+            json!({ "name": "C", "deliver_policy": "by_start_time", "opt_start_time": since });
+        let info = site
+            .api(
+                "CONSUMER.CREATE.S.C",
+                json!({ "stream_name": STREAM, "config": config }),
+            )
+            .await;
+        assert_eq!(info["num_pending"], 1);
+        let brief = site.publish_with("b", "Nats-TTL: 5s\r\n").await;
+        let due = site.schedule("later", seconds(20)).await;
+        site.expect_expiry(brief, seconds(5), Duration::ZERO).await;
+        site.expect_firing("later", due, Duration::ZERO).await;
+        site.expect_expiry(old, MAX_AGE, seconds(4)).await;
+        site.expect_expiry(new, MAX_AGE, Duration::ZERO).await;
+        assert!(!site.is_doubted(site.leader()));
+    });
+}
 
-        let wrong = cluster.nodes()[0];
-        cluster.crash(wrong).await;
-        let broker = cluster.broker(wrong).expect("it is there");
-        broker.clock.set_offset_ns(10 * DAY_NS);
-        cluster.start(wrong);
-        for _ in 0..20 {
-            tokio::time::sleep(PATIENCE).await;
-            let leader = cluster.leader_of(STREAM).filter(|leader| *leader != wrong);
-            let engine = leader.and_then(|leader| cluster.brokers[&leader].engine());
-            let group = engine.and_then(|engine| engine.replica(ACCOUNT, STREAM)?.group().cloned());
-            let Some(group) = group else { break };
-            group.transfer_leader(Some(wrong)).await.ok();
-        }
-        assert_eq!(cluster.leader_of(STREAM), Some(wrong));
+#[test]
+fn a_pause_ends_by_the_clock() {
+    play(1, YEAR, async |site| {
+        site.publish().await;
+        site.set_clocks(0);
+        let until = Timestamp(site.correct.wall_ns() + 10 * SECOND).to_string();
+        let due = Instant::now() + seconds(10);
+        let _inbox = site.client.listen(site.leader(), "pushed".to_owned());
+        let config =
+            json!({ "durable_name": "C", "deliver_subject": "pushed", "pause_until": until });
+        site.api(
+            "CONSUMER.CREATE.S.C",
+            json!({ "stream_name": STREAM, "config": config }),
+        )
+        .await;
+        let has_delivered = |machine: &StreamMachine| {
+            let consumer = machine.consumers().get("C").expect("it exists");
+            consumer.state.delivered().stream_seq == 1
+        };
+        site.expect(due, Duration::ZERO, has_delivered).await;
+    });
+}
 
-        publish(&mut client).await;
-        let engine = cluster.brokers[&wrong].engine();
-        let asset = engine.and_then(|engine| engine.replica(ACCOUNT, STREAM));
-        let state = asset.map(|asset| asset.read(|machine| machine.store().state()));
-        assert_eq!(state.map(|state| state.messages), Some(2));
+#[test]
+fn below_level_3_a_step_forward_waits_until_it_ages_no_message() {
+    play_at(Level::V2, 1, -14 * HOUR, async |site| {
+        site.set_clocks(0);
+        sleep(seconds(590)).await;
+        let sent = site.publish().await;
+        site.expect_expiry(sent, MAX_AGE, Duration::ZERO).await;
+        sleep(seconds(1)).await;
+        site.publish_on_time().await;
+        assert!(!site.read(|machine| machine.timeline().is_set()));
     });
 }

@@ -44,7 +44,8 @@ impl Consumers {
         out: &mut Vec<Outgoing>,
     ) {
         if let Some((name, consumer)) = self.all.get_mut(id)
-            && let Some(until) = consumer.paused_until.take_if(|until| until.0 <= now_ns)
+            && let wall_ns = consumer.delivery.wall_ns(now_ns)
+            && let Some(until) = consumer.paused_until.take_if(|until| until.0 <= wall_ns)
         {
             out.push(consumer_paused(replica, name, Some(until)));
         }

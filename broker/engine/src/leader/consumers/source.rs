@@ -9,7 +9,7 @@ use std::sync::Arc;
 use jetstream::StreamMachine;
 use jetstream::consumer::source::{Gaps, Reach, StoreSource};
 use jetstream::consumer::{Action, Delivery, Setup};
-use messages::{Filters, MessageStore};
+use messages::Filters;
 
 use super::{Consumer, Consumers};
 use crate::budget::Holding;
@@ -26,7 +26,7 @@ impl Consumers {
     ) -> T {
         let mut caused = Vec::new();
         let result = replica.read(|machine| {
-            self.drain(machine.store(), &mut caused);
+            self.drain(machine, &mut caused);
             work(self, machine)
         });
         if !caused.is_empty() {
@@ -71,6 +71,7 @@ impl Consumers {
             let (news, gaps) = this.feed.read(subscription);
             let source = StoreSource {
                 store: machine.store(),
+                timeline: machine.timeline(),
                 filters,
                 gaps,
                 reach: &reach,
@@ -79,6 +80,7 @@ impl Consumers {
                 // It causes no actions: removals that concern unacknowledged messages were read when they were drained.
                 delivery.catch_up(&news, &source, &mut Vec::new());
             }
+            delivery.set_clock_offset(machine.timeline().offset_ns());
             delivery.set_short_of_memory(replica.env.memory.state.is_short());
             if delivery.has_dead_letter_stream() {
                 delivery.allow_dead_letters(replica.env.level.get() >= Level::V2);
@@ -95,7 +97,7 @@ impl Consumers {
         })
     }
 
-    fn drain(&mut self, store: &dyn MessageStore, caused: &mut Vec<(u32, Vec<Action>)>) {
+    fn drain(&mut self, machine: &StreamMachine, caused: &mut Vec<(u32, Vec<Action>)>) {
         let purges = std::mem::take(&mut *self.mailbox.purges.lock());
         if self.all.is_empty() {
             return;
@@ -105,12 +107,12 @@ impl Consumers {
                 consumer.delivery.purged(first_seq);
             }
         }
-        let journal = store.take_journal();
+        let journal = machine.store().take_journal();
         if journal.is_empty() {
             return;
         }
         let Some(changes) = journal.changes() else {
-            return crate::blocking::run(true, || self.resync(store, caused));
+            return crate::blocking::run(true, || self.resync(machine, caused));
         };
         let wakeups = self.feed.record(changes);
         wakeups.run.iter().for_each(|id| self.ready.push(*id));
@@ -122,9 +124,11 @@ impl Consumers {
                 continue;
             };
             let mut actions = Vec::new();
-            consumer
-                .delivery
-                .catch_up(&news, &unattended(store, &consumer.filters), &mut actions);
+            consumer.delivery.catch_up(
+                &news,
+                &unattended(machine, &consumer.filters),
+                &mut actions,
+            );
             consumer.memory.set(consumer.delivery.memory_bytes());
             if consumer.delivery.has_progress() {
                 self.ready.push(id);
@@ -134,16 +138,17 @@ impl Consumers {
         self.feed.trim(wakeups);
     }
 
-    fn resync(&mut self, store: &dyn MessageStore, caused: &mut Vec<(u32, Vec<Action>)>) {
+    fn resync(&mut self, machine: &StreamMachine, caused: &mut Vec<(u32, Vec<Action>)>) {
         for id in Vec::from_iter(self.all.ids()) {
             let Some((_, consumer)) = self.all.get_mut(id) else {
                 continue;
             };
-            self.feed.skip(&mut consumer.subscription, store.last_seq());
+            self.feed
+                .skip(&mut consumer.subscription, machine.store().last_seq());
             let mut actions = Vec::new();
             consumer
                 .delivery
-                .resync(&unattended(store, &consumer.filters), &mut actions);
+                .resync(&unattended(machine, &consumer.filters), &mut actions);
             self.ready.push(id);
             caused.extend((!actions.is_empty()).then_some((id, actions)));
         }
@@ -162,7 +167,10 @@ impl Consumers {
             Arc::new(replicated.config.clone()),
             replicated.filters.clone(),
         );
-        let paused_until = config.pause_until.filter(|until| until.0 > now_ns);
+        let offset_ns = machine.timeline().offset_ns();
+        let paused_until = config
+            .pause_until
+            .filter(|until| until.0 > now_ns.saturating_add(offset_ns));
         let max_message_bytes = match u64::try_from(machine.config().max_msg_size) {
             Ok(max) if max > 0 => max,
             _ => replica.env.bus.max_payload(&self.account),
@@ -177,7 +185,7 @@ impl Consumers {
             .map(|(_, former)| former);
         // That of the former one, if there was one: its timers stay valid.
         let id = self.all.next_id();
-        let source = unattended(store, &filters);
+        let source = unattended(machine, &filters);
         let mut consumer = match former {
             Some(mut former) => {
                 self.feed.unsubscribe(former.subscription, &former.filters);
@@ -213,6 +221,7 @@ impl Consumers {
                 }
             }
         };
+        consumer.delivery.set_clock_offset(offset_ns);
         consumer.memory.set(consumer.delivery.memory_bytes());
         self.feed.set_interest(
             &mut consumer.subscription,
@@ -224,9 +233,10 @@ impl Consumers {
 }
 
 /// A source for work that sends nothing.
-fn unattended<'a>(store: &'a dyn MessageStore, filters: &'a Filters) -> StoreSource<'a> {
+fn unattended<'a>(machine: &'a StreamMachine, filters: &'a Filters) -> StoreSource<'a> {
     StoreSource {
-        store,
+        store: machine.store(),
+        timeline: machine.timeline(),
         filters,
         gaps: Gaps::UNKNOWN,
         reach: &|_| Reach::Ready,
