@@ -129,7 +129,7 @@ impl Consensus {
     ) -> Result<(), OpenError> {
         let _opening = self.shared.begin(group)?;
         self.shared.check_loss(group)?;
-        Ok(raft::leave_others(&self.shared.options, group, machine).await?)
+        Ok(raft::convert_to_local(&self.shared.options, group, machine).await?)
     }
 
     /// Whether what is stored of a group belongs to this server alone.
@@ -148,7 +148,7 @@ impl Consensus {
     ) -> Result<(), OpenError> {
         let _opening = self.shared.begin(group)?;
         self.shared.check_loss(group)?;
-        Ok(raft::admit_others(&self.shared.options, group, machine).await?)
+        Ok(raft::convert_to_replicated(&self.shared.options, group, machine).await?)
     }
 
     /// Makes this and all earlier changes of kind ([`Consensus::leave_others`], [`Consensus::admit_others`]) durable.

@@ -8,10 +8,8 @@
 //!                       Transport          (the other side: Replica::answer)
 //! ```
 
-mod allegiance;
-mod alone;
-mod company;
 mod continuity;
+mod follower_lease;
 mod frame;
 mod log_store;
 mod network;
@@ -19,14 +17,16 @@ mod receive;
 mod record;
 mod rejoin;
 mod replica;
+mod sole_voter;
 mod state;
-mod survivor;
+mod to_local;
+mod to_replicated;
 mod types;
 
 #[cfg(test)]
 mod suite;
 
-pub(crate) use alone::leave_others;
-pub(crate) use company::admit_others;
 pub use frame::reencode_frame;
 pub(crate) use replica::{Replica, refuse_unknown, request_group};
+pub(crate) use to_local::convert_to_local;
+pub(crate) use to_replicated::convert_to_replicated;

@@ -14,8 +14,8 @@ use storage::wal::Log;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, timeout};
 
-use super::allegiance::Allegiance;
 use super::continuity::{Continuity, Proposal};
+use super::follower_lease::FollowerLease;
 use super::frame::{Refused, Request, append_answer, refuse, transfer_answer, vote_answer};
 use super::receive::Receiver;
 use super::state::{Applied, State};
@@ -48,7 +48,7 @@ pub(crate) struct Replica {
     requests: Arc<InFlight>,
     log: Log,
     reachable: Reachable,
-    allegiance: Allegiance,
+    follower_lease: FollowerLease,
     /// The term in which a majority last said that this replica leads, and when it was asked to.
     confirmed: parking_lot::Mutex<Option<(u64, Instant)>>,
     /// The latest term in which this replica led and asked for another leader.
@@ -159,7 +159,7 @@ impl Replica {
         let raft = &self.raft;
         let stopped = || refuse(Refused::Stopped);
         match request {
-            Request::Append(rpc) if !self.allegiance.admits(rpc.vote.leader_id.term) => {
+            Request::Append(rpc) if !self.follower_lease.grant(rpc.vote.leader_id.term) => {
                 refuse(Refused::Busy)
             }
             Request::Append(rpc) => {
@@ -183,14 +183,15 @@ impl Replica {
                 }
             }
             Request::Transfer(rpc) => {
-                self.allegiance.release(rpc.from_leader().leader_id.term);
+                self.follower_lease
+                    .release(rpc.from_leader().leader_id.term);
                 match raft.handle_transfer_leader(rpc).await {
                     Ok(_) => transfer_answer(),
                     Err(_) => stopped(),
                 }
             }
             Request::ResumePoint => self.resume_point().await,
-            Request::Snapshot(part) if !self.allegiance.admits(part.vote.leader_id.term) => {
+            Request::Snapshot(part) if !self.follower_lease.grant(part.vote.leader_id.term) => {
                 refuse(Refused::Busy)
             }
             Request::Snapshot(part) => {

@@ -1,4 +1,4 @@
-//! How long a leader may act as the only one, and how the others respect that.
+//! Leader leases, and how followers respect them when they vote.
 
 use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
@@ -35,7 +35,7 @@ impl Replica {
         }
     }
 
-    /// Has a majority say anew that this replica leads.
+    /// Renews the lease by confirming the leadership with a quorum.
     pub(crate) async fn renew_lease(&self) -> bool {
         let (role, asked) = (self.role(), Instant::now());
         let Role::Leader { term } = role else {
@@ -48,7 +48,7 @@ impl Replica {
         is_renewed
     }
 
-    /// Answers a candidate, once no leader has a lease by what this replica answered.
+    /// Answers a candidate once the lease that this replica granted has expired.
     pub(super) async fn vote_for(
         &self,
         request: VoteRequest<Types>,
@@ -61,7 +61,7 @@ impl Replica {
         let _turn = self.electing.lock().await;
         let followed = self.followed();
         if request.vote.leader_id.term > followed.term {
-            self.leave(followed).await;
+            self.expire_lease(followed).await;
         }
         self.raft.vote(request).await
     }
@@ -75,28 +75,28 @@ impl Replica {
         }
     }
 
-    /// Stops answering a leader, and returns when it has no lease any more: by the time, by its own word, or
-    /// because its process has ended.
-    pub(super) async fn leave(&self, followed: Followed) {
+    /// Stops answering a leader, and waits until its lease has expired, it has released the lease, or its
+    /// process has ended.
+    pub(super) async fn expire_lease(&self, followed: Followed) {
         let lease = self.options.timing.lease_of_others();
         match followed.leader {
-            // By its own vote it leads no more.
+            // A leader steps down when it votes in a later term.
             Some(leader) if leader == self.options.node => {}
             Some(leader) => tokio::select! {
                 biased;
-                () = self.allegiance.leave(followed.term, lease) => {}
+                () = self.follower_lease.expire(followed.term, lease) => {}
                 () = self.reachable.ended(leader) => {}
             },
-            // Whom it voted for last may be about to lead, and is still answered.
+            // The candidate that it last voted for may be about to lead, and is still answered.
             None => {
                 let before = followed.term.saturating_sub(1);
-                self.allegiance.leave(before, lease).await;
+                self.follower_lease.expire(before, lease).await;
             }
         }
     }
 }
 
-/// Whom a replica follows, as of one moment.
+/// A replica's term and leader at one moment.
 #[derive(Clone, Copy)]
 pub(super) struct Followed {
     pub(super) term: u64,

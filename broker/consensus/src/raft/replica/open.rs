@@ -5,7 +5,7 @@ use tokio::sync::Semaphore;
 use super::super::log_store::LogStore;
 use super::super::network::Network;
 use super::super::rejoin;
-use super::super::survivor;
+use super::super::sole_voter;
 use super::super::types::Runtime;
 use super::*;
 use crate::kind::Kind;
@@ -34,14 +34,14 @@ impl Replica {
         let mut store = open_log(options, &log, &stop, &applied)?;
         if let Start::Alone(voter_sets) = &start {
             let continued =
-                survivor::continue_alone(voter_sets, options.node, &mut store, &mut state);
+                sole_voter::force_membership(voter_sets, options.node, &mut store, &mut state);
             continued.await.map_err(|error| StorageError::Log {
                 group,
                 reason: error.to_string(),
             })?;
         }
         let raft = run_raft(options, snapshot_window, group, store, state).await?;
-        let (allegiance, votes_from) = bonds(&raft, options);
+        let (follower_lease, votes_from) = restore_lease(&raft, options);
         let limits = &options.limits;
         let replica = Arc::new(Self {
             group,
@@ -54,7 +54,7 @@ impl Replica {
             requests: InFlight::new(config::REQUESTS_MAX, config::REQUEST_BYTES_MAX),
             log,
             reachable: reachable.clone(),
-            allegiance,
+            follower_lease,
             confirmed: parking_lot::Mutex::default(),
             handed_over: AtomicU64::new(0),
             votes_from,
@@ -152,16 +152,16 @@ async fn run_raft(
     Ok(raft)
 }
 
-/// To whom a replica may be bound by what it answered before it was started again, and until when it
-/// therefore votes for nobody.
-fn bonds(raft: &Raft<Types, State>, options: &Options) -> (Allegiance, Instant) {
+/// Returns the lease that the replica may have granted before a restart, and the time before which it
+/// must therefore not vote.
+fn restore_lease(raft: &Raft<Types, State>, options: &Options) -> (FollowerLease, Instant) {
     let now = Instant::now();
     let has_voted = raft.server_metrics().borrow_watched().vote.leader_id.term > 0;
     match has_voted {
         true => (
-            Allegiance::restored(),
+            FollowerLease::restored(),
             now + options.timing.lease_of_others(),
         ),
-        false => (Allegiance::default(), now),
+        false => (FollowerLease::default(), now),
     }
 }

@@ -128,7 +128,7 @@ impl Replica {
         }
         let ready = async {
             // All do this now, so that they have votes to give when the first of them stands.
-            self.leave(followed).await;
+            self.expire_lease(followed).await;
             // Who cannot win would only use up the next term, and with it the vote that another one needs.
             let turn = match self.is_behind(&voters).await {
                 true => voters.len() as u32,

@@ -1,7 +1,7 @@
-//! A replica whose group will never have a majority again goes on as a local group.
+//! Converts a replica whose group has lost its quorum for good into a local group.
 //!
-//! Everything in its log counts as committed: what was acknowledged and came here is in there, and nobody is left who could
-//! tell it from the rest. What only the lost replicas had is lost.
+//! Its whole log counts as committed, because no remaining replica can tell the acknowledged entries from
+//! the rest. Entries that only the lost replicas had are lost.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use crate::{GroupId, Machine, Options, StorageError, blocking};
 /// How much of the log is held in memory at a time while it is applied.
 const READ_BYTES_MAX: u64 = 4 << 20;
 
-/// Has the machine apply all that the log holds and keep it in a checkpoint of a local group, then drops the log.
-pub(crate) async fn leave_others(
+/// Applies the whole log, checkpoints the machine as a local group, and removes the log.
+pub(crate) async fn convert_to_local(
     options: &Options,
     group: GroupId,
     machine: Arc<dyn Machine>,
@@ -27,8 +27,8 @@ pub(crate) async fn leave_others(
     let log = options.wal.log(group);
     let failed = |error: wal::Error| log_error(group, &error);
     let seal = machine.seal();
-    // After a crash in the middle only the log is left to go.
-    // The seal of a local group that was empty outlives `admit_others`, so it says nothing about the log.
+    // A crash after the checkpoint leaves only the log to remove.
+    // The seal of a local group that was empty outlives `convert_to_replicated`, so it says nothing about the log.
     let is_local = |seal: &Bytes| seal.first() == Some(&LOCAL_SEAL) && *seal != encode_seal(0);
     if !seal.as_ref().is_some_and(is_local) {
         let next = apply_all(group, &log, seal, &*machine)?;
@@ -45,7 +45,7 @@ pub(crate) async fn leave_others(
     Kind::Local.claim(group, &log)
 }
 
-/// Applies what is newer than the machine's checkpoint. Returns the next index.
+/// Applies the entries after the machine's checkpoint. Returns the next index.
 fn apply_all(
     group: GroupId,
     log: &Log,

@@ -1,31 +1,30 @@
-//! A local group goes on as a replicated one, whose only member is this server until others are added.
+//! Standalone-to-cluster migration: converts a local group into a replicated one with this server as its only voter.
 //!
-//! What the machine holds counts as the effect of entries that are in no log any more, as after a checkpoint: whoever joins
-//! gets a snapshot.
+//! The machine's state counts as a compacted log, so every new member receives a snapshot.
 
 use std::sync::Arc;
 
-use super::alone::log_error;
 use super::record::Seal;
+use super::to_local::log_error;
 use super::types::{LogId, Membership, StoredMembership};
 use crate::codec::Malformed;
 use crate::kind::Kind;
 use crate::{GroupId, Machine, Options, StorageError, blocking, local};
 
-/// The term of what a local group applied. Leaders have higher ones, so that it marks nothing else.
+/// The term given to a local group's entries. Every elected leader has a higher one.
 const TERM: u64 = 0;
 
-/// Has the machine apply all that the log holds and keep it in a checkpoint of a replicated group, then drops the log.
-pub(crate) async fn admit_others(
+/// Applies the whole log, checkpoints the machine as a replicated group, and removes the log.
+pub(crate) async fn convert_to_replicated(
     options: &Options,
     group: GroupId,
     machine: Arc<dyn Machine>,
 ) -> Result<(), StorageError> {
     let log = options.wal.log(group);
     let failed = |reason: String| StorageError::Machine { group, reason };
-    // After a crash in the middle only the log is left to go.
-    let is_kept = is_kept(&*machine).map_err(|error| failed(error.to_string()))?;
-    if !is_kept {
+    // A crash after the checkpoint leaves only the log to remove.
+    let is_converted = is_converted(&*machine).map_err(|error| failed(error.to_string()))?;
+    if !is_converted {
         let last = local::apply_all(group, &log, &*machine).await?;
         if last > 0 {
             let seal = seal(options, last);
@@ -39,7 +38,7 @@ pub(crate) async fn admit_others(
     Kind::Replicated.claim(group, &log)
 }
 
-fn is_kept(machine: &dyn Machine) -> Result<bool, Malformed> {
+fn is_converted(machine: &dyn Machine) -> Result<bool, Malformed> {
     let seal = machine.seal().map(Seal::decode).transpose()?;
     let applied = seal.and_then(|seal| seal.applied);
     // The first entry of a group, which names its founders, has this term too.

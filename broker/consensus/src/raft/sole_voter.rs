@@ -16,7 +16,7 @@ use super::types::{Entry, LogId, Membership, Payload, Vote};
 use crate::NodeId;
 
 /// Changes nothing unless the voters are still `voter_sets`. Raft must not be running.
-pub(super) async fn continue_alone(
+pub(super) async fn force_membership(
     voter_sets: &[BTreeSet<NodeId>],
     node: NodeId,
     store: &mut LogStore,
@@ -33,8 +33,8 @@ pub(super) async fn continue_alone(
     let voted = store.read_vote().await?.map(|vote| vote.leader_id.term);
     let term = voted.unwrap_or(0).max(last.leader_id.term) + 1;
     store.save_vote(&Vote::new(term, node)).await?;
-    let alone = Membership::new_with_defaults(vec![[node].into()], []);
+    let membership = Membership::new_with_defaults(vec![[node].into()], []);
     let position = LogId::new_term_index(term, last.index + 1);
-    let entry = Entry::new(position, Payload::Membership(alone));
+    let entry = Entry::new(position, Payload::Membership(membership));
     Ok(store.blocking_append([entry]).await?)
 }
