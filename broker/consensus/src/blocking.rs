@@ -1,5 +1,6 @@
 //! Runs machine calls that may take long where the options say.
 
+use crate::stop::Stop;
 use crate::{Blocking, MachineError};
 
 /// Runs `call` inline or on the pool of blocking threads, and waits for it.
@@ -14,4 +15,14 @@ pub(crate) async fn run<T: Send + 'static>(
             Err(error) => Err(MachineError::new(error)),
         },
     }
+}
+
+/// The same for the machine of an open group, under [`Stop::guard`].
+pub(crate) async fn run_guarded<T: Send + 'static>(
+    mode: Blocking,
+    stop: &Stop,
+    call: impl FnOnce() -> Result<T, MachineError> + Send + 'static,
+) -> Result<T, MachineError> {
+    let stop = stop.clone();
+    run(mode, move || stop.guard(call)?).await
 }

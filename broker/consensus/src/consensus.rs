@@ -15,6 +15,7 @@ use crate::kind::Kind;
 use crate::local::Local;
 use crate::raft::{self, Replica};
 use crate::reachable::Reachable;
+use crate::stop::Stop;
 use crate::{
     BoxFuture, Group, GroupId, Limits, Machine, MachineError, NodeId, OpenError, Options,
     StorageError, blocking,
@@ -109,7 +110,8 @@ impl Consensus {
     ) -> Result<Group, OpenError> {
         let opening = self.shared.begin(group)?;
         self.shared.check_loss(group)?;
-        let local = Local::open(&self.shared.options, group, machine).await?;
+        let local = Local::open(&self.shared.options, group, machine, opening.stop.clone());
+        let local = opening.run(local).await??;
         Ok(opening.finish(Driver::Local(local)))
     }
 
@@ -127,9 +129,10 @@ impl Consensus {
         group: GroupId,
         machine: Arc<dyn Machine>,
     ) -> Result<(), OpenError> {
-        let _opening = self.shared.begin(group)?;
+        let opening = self.shared.begin(group)?;
         self.shared.check_loss(group)?;
-        Ok(raft::convert_to_local(&self.shared.options, group, machine).await?)
+        let converted = raft::convert_to_local(&self.shared.options, group, machine);
+        Ok(opening.run(converted).await??)
     }
 
     /// Whether what is stored of a group belongs to this server alone.
@@ -146,9 +149,10 @@ impl Consensus {
         group: GroupId,
         machine: Arc<dyn Machine>,
     ) -> Result<(), OpenError> {
-        let _opening = self.shared.begin(group)?;
+        let opening = self.shared.begin(group)?;
         self.shared.check_loss(group)?;
-        Ok(raft::convert_to_replicated(&self.shared.options, group, machine).await?)
+        let converted = raft::convert_to_replicated(&self.shared.options, group, machine);
+        Ok(opening.run(converted).await??)
     }
 
     /// Makes this and all earlier changes of kind ([`Consensus::leave_others`], [`Consensus::admit_others`]) durable.
@@ -186,8 +190,9 @@ impl Consensus {
                 group,
                 start,
                 machine,
-            )
-            .await?;
+                opening.stop.clone(),
+            );
+            let replica = opening.run(replica).await??;
             Ok(opening.finish(Driver::Replicated(replica)))
         })
     }
@@ -249,7 +254,7 @@ impl Consensus {
             if let Driver::Replicated(replica) = group.driver
                 && replica.leader() == Some(lost)
             {
-                tokio::spawn(replica.take_over_from(lost));
+                replica.stop().spawn(replica.clone().take_over_from(lost));
             }
         }
     }
@@ -286,6 +291,7 @@ impl Shared {
         Ok(Opening {
             home: self.clone(),
             group,
+            stop: Stop::new(group),
             open: false,
         })
     }
@@ -322,10 +328,20 @@ impl Shared {
 struct Opening {
     home: Arc<Shared>,
     group: GroupId,
+    stop: Stop,
     open: bool,
 }
 
 impl Opening {
+    /// Opening replays the log on the caller's task, which a panic of the machine must not end.
+    async fn run<T>(&self, step: impl Future<Output = T>) -> Result<T, StorageError> {
+        let outcome = self.stop.contain_task(step).await;
+        outcome.map_err(|error| StorageError::Machine {
+            group: self.group,
+            reason: error.to_string(),
+        })
+    }
+
     fn finish(mut self, driver: Driver) -> Group {
         let group = Group {
             id: self.group,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::consensus::Shared;
 use crate::local::Local;
 use crate::raft::Replica;
+use crate::stop::Stop;
 use crate::{BoxFuture, ChangeError, GroupId, Lease, NodeId, ProposeError, Release, Role};
 
 /// A change on its way. Boxed, as all that runs openraft: else each crate that waits for it has a copy of
@@ -331,9 +332,30 @@ impl Group {
 
     /// Whether the group has stopped here: it was shut down, or its log or machine failed.
     pub fn is_stopped(&self) -> bool {
+        self.stop().is_raised()
+    }
+
+    /// Why the replica is out of service: a broken invariant, a panic, or a failure of its log. `None` while it
+    /// runs, and after an orderly stop.
+    pub fn failure(&self) -> Option<&str> {
+        self.stop().failure()
+    }
+
+    /// Takes this replica out of service, because the code above it has found its state unusable.
+    pub fn fail(&self, reason: &str) {
+        self.stop().fail(reason);
+    }
+
+    /// Runs a task that serves this replica. If it panics, the replica is taken out of service, so that another
+    /// one can lead.
+    pub async fn supervise(&self, task: impl Future<Output = ()>) {
+        self.stop().contain_task(task).await.ok();
+    }
+
+    fn stop(&self) -> &Stop {
         match &self.driver {
-            Driver::Local(local) => local.is_stopped(),
-            Driver::Replicated(replica) => replica.is_stopped(),
+            Driver::Local(local) => local.stop(),
+            Driver::Replicated(replica) => replica.stop(),
         }
     }
 

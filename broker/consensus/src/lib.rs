@@ -15,7 +15,8 @@
 //!   members), on every replica, in the same order and at the same index;
 //! - [`Role::Leader`] is reported only when every command of earlier leaders has been applied, so
 //!   a new leader never decides anything on a stale state;
-//! - all calls into one [`Machine`] come from one place at a time, in log order.
+//! - all calls into one [`Machine`] come from one place at a time, in log order;
+//! - a broken Raft invariant or a panic stops only the replica concerned ([`Group::failure`]).
 //!
 //! What the crate must not know: streams, subjects, consumers, sockets and files. Commands are
 //! bytes, peers are a [`Transport`], the disk is a [`storage::wal::Wal`]. It reads no clock but

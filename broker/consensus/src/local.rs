@@ -32,6 +32,8 @@ const CHECKPOINTS_WAITING_MAX: usize = 4;
 /// A single server is its own leader for ever.
 const TERM: u64 = 1;
 
+type CheckpointRequests = mpsc::Receiver<oneshot::Sender<Result<(), StorageError>>>;
+
 /// Log and machine of one group.
 pub(crate) struct Local {
     group: GroupId,
@@ -67,6 +69,7 @@ impl Local {
         options: &Options,
         group: GroupId,
         machine: Arc<dyn Machine>,
+        stop: Stop,
     ) -> Result<Arc<Self>, OpenError> {
         let log = options.wal.log(group);
         Kind::Local.claim(group, &log)?;
@@ -89,16 +92,16 @@ impl Local {
             }),
             applied: AtomicU64::new(next - 1),
             checkpoints,
-            stop: Stop::new(),
-            stopped: Stop::new(),
+            stop,
+            stopped: Stop::new(group),
         });
         machine.role(Role::Leader { term: TERM });
         tokio::spawn(local.clone().run(machine, requests));
         Ok(local)
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
-        self.stop.is_raised()
+    pub(crate) fn stop(&self) -> &Stop {
+        &self.stop
     }
 
     /// A caller that `rests` until the command is applied may write the log itself.
@@ -132,34 +135,36 @@ impl Local {
         Ok(queue.commands.len() == 1)
     }
 
-    async fn run(
-        self: Arc<Self>,
-        machine: Arc<dyn Machine>,
-        mut requests: mpsc::Receiver<oneshot::Sender<Result<(), StorageError>>>,
-    ) {
-        let mut batch = Vec::new();
-        // Also when the machine panics: then nothing more may be taken.
+    async fn run(self: Arc<Self>, machine: Arc<dyn Machine>, requests: CheckpointRequests) {
         let _end = End(&self);
+        self.stop
+            .contain_task(self.serve(&machine, requests))
+            .await
+            .ok();
+        let step_down = || machine.role(Role::Follower { leader: None });
+        self.stop.contain(step_down).ok();
+    }
+
+    /// Applies commands and writes checkpoints until the group stops.
+    async fn serve(&self, machine: &Arc<dyn Machine>, mut requests: CheckpointRequests) {
+        let mut batch = Vec::new();
         loop {
             tokio::select! {
                 biased;
                 Some(answer) = requests.recv() => {
-                    let _ = answer.send(self.write_checkpoint(&machine).await);
+                    let _ = answer.send(self.write_checkpoint(machine).await);
                 }
                 () = self.durable.wake.notified() => {}
                 () = self.stop.stopped() => break,
             }
-            while self.apply_some(&*machine, &mut batch) {
+            while self.apply_some(&**machine, &mut batch) {
                 tokio::task::yield_now().await;
             }
             if self.durable.failed.load(Ordering::Acquire) {
-                tracing::error!(group = %self.group, "Raft group stopped: WAL failure");
-                self.stop.raise();
+                self.stop.fail("Raft log failed");
                 break;
             }
         }
-        self.stop.raise();
-        machine.role(Role::Follower { leader: None });
     }
 
     /// Applies durable commands, up to one batch. `true` if there may be more.
@@ -184,8 +189,18 @@ impl Local {
             return false;
         };
         let last = *last;
-        machine.apply_batch(batch);
+        let applied = self.applied_index();
+        if last != applied + batch.len() as u64 {
+            self.stop.fail(&format!(
+                "Raft invariant violated: applied entries must be contiguous ({} entries up to {last} after {applied})",
+                batch.len()
+            ));
+        }
+        let outcome = self.stop.guard(|| machine.apply_batch(batch));
         batch.clear();
+        if outcome.is_err() {
+            return false;
+        }
         self.applied.store(last, Ordering::Release);
         permits.len() == APPLY_BATCH_MAX
     }
@@ -196,12 +211,14 @@ impl Local {
             return Ok(());
         }
         let (machine, seal) = (machine.clone(), encode_seal(applied));
-        blocking::run(self.options.blocking, move || machine.checkpoint(seal))
-            .await
-            .map_err(|error| StorageError::Machine {
-                group: self.group,
-                reason: error.to_string(),
-            })?;
+        blocking::run_guarded(self.options.blocking, &self.stop, move || {
+            machine.checkpoint(seal)
+        })
+        .await
+        .map_err(|error| StorageError::Machine {
+            group: self.group,
+            reason: error.to_string(),
+        })?;
         self.log
             .purge_to(applied)
             .map_err(|error| log_error(self.group, &error))

@@ -11,6 +11,7 @@
 mod continuity;
 mod follower_lease;
 mod frame;
+mod invariants;
 mod log_store;
 mod network;
 mod receive;

@@ -1,30 +1,97 @@
-//! A flag that a group is stopping, for those who wait.
+//! Stops one group, in order or after a failure, without affecting the others.
 
-use std::sync::Arc;
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, OnceLock};
 
+use futures::FutureExt;
 use tokio::sync::watch;
 
-/// Raised once; clones mean the same flag.
+use crate::{GroupId, MachineError};
+
+/// A group's stop flag, which is raised once. Clones share it.
 #[derive(Debug, Clone)]
-pub(crate) struct Stop(Arc<watch::Sender<bool>>);
+pub(crate) struct Stop(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    group: GroupId,
+    is_raised: watch::Sender<bool>,
+    failure: OnceLock<String>,
+}
 
 impl Stop {
-    pub(crate) fn new() -> Self {
-        Self(Arc::new(watch::Sender::new(false)))
+    pub(crate) fn new(group: GroupId) -> Self {
+        Self(Arc::new(Shared {
+            group,
+            is_raised: watch::Sender::new(false),
+            failure: OnceLock::new(),
+        }))
     }
 
     pub(crate) fn raise(&self) {
-        self.0.send_replace(true);
+        self.0.is_raised.send_replace(true);
+    }
+
+    /// Takes the replica out of service. The first reason is kept.
+    pub(crate) fn fail(&self, reason: &str) {
+        if self.0.failure.set(reason.to_owned()).is_ok() {
+            tracing::error!(group = %self.0.group, reason, "Raft group stopped");
+        }
+        self.raise();
+    }
+
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.0.failure.get().map(String::as_str)
     }
 
     pub(crate) fn is_raised(&self) -> bool {
-        *self.0.borrow()
+        *self.0.is_raised.borrow()
     }
 
     /// Returns when the flag is raised.
     pub(crate) async fn stopped(&self) {
-        let mut watch = self.0.subscribe();
+        let mut watch = self.0.is_raised.subscribe();
         // The sender lives as long as `self`, so the only way out is the flag.
         let _ = watch.wait_for(|raised| *raised).await;
+    }
+
+    /// Calls into the state machine. A panic fails the group. After any failure the call is refused, so that a
+    /// half-applied state never reaches a checkpoint or a snapshot.
+    pub(crate) fn guard<T>(&self, call: impl FnOnce() -> T) -> Result<T, MachineError> {
+        match self.failure() {
+            Some(reason) => Err(MachineError::new(reason)),
+            None => self.contain(call),
+        }
+    }
+
+    /// Like [`Stop::guard`], but also runs after a failure.
+    pub(crate) fn contain<T>(&self, call: impl FnOnce() -> T) -> Result<T, MachineError> {
+        catch_unwind(AssertUnwindSafe(call)).map_err(|panic| self.panicked(&*panic))
+    }
+
+    /// Runs a future of the group. A panic fails the group.
+    pub(crate) async fn contain_task<T>(
+        &self,
+        task: impl Future<Output = T>,
+    ) -> Result<T, MachineError> {
+        let outcome = AssertUnwindSafe(task).catch_unwind().await;
+        outcome.map_err(|panic| self.panicked(&*panic))
+    }
+
+    /// Spawns a task of the group. A panic fails the group.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let (stop, task) = (self.clone(), Box::pin(task));
+        tokio::spawn(async move { stop.contain_task(task).await.ok() });
+    }
+
+    fn panicked(&self, panic: &(dyn Any + Send)) -> MachineError {
+        let message = match panic.downcast_ref::<String>() {
+            Some(message) => message.as_str(),
+            None => panic.downcast_ref::<&str>().unwrap_or(&"no message"),
+        };
+        let reason = format!("panic: {message}");
+        self.fail(&reason);
+        MachineError::new(reason)
     }
 }

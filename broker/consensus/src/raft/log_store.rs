@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use storage::wal::{self, Log};
 use tokio::sync::oneshot;
 
+use super::invariants::{Invariants, Step};
 use super::record::{
     decode_entry, decode_log_id, decode_log_id_option, decode_vote, encode_entry,
     encode_log_id_option, encode_vote,
 };
 use super::types::{Command, Entry, LogId, Types, Vote};
 use crate::codec::Malformed;
-use crate::stop::Stop;
 
 /// Keys of the small values that are kept beside the entries of a group.
 pub(super) mod key {
@@ -45,16 +45,20 @@ const BUSY_RETRY: Duration = Duration::from_millis(2);
 #[derive(Clone)]
 pub(crate) struct LogStore {
     log: Log,
-    stop: Stop,
+    invariants: Invariants,
     append_bytes_max: u64,
 }
 
 impl LogStore {
     /// Opens what is stored. A purge that was interrupted by a crash is finished.
-    pub(crate) fn open(log: Log, stop: Stop, append_bytes_max: u64) -> io::Result<Self> {
+    pub(crate) fn open(
+        log: Log,
+        invariants: Invariants,
+        append_bytes_max: u64,
+    ) -> io::Result<Self> {
         let store = Self {
             log,
-            stop,
+            invariants,
             append_bytes_max,
         };
         if let Some(purged) = store.purged()?
@@ -62,6 +66,8 @@ impl LogStore {
         {
             store.log.purge_to(purged.index).map_err(to_io)?;
         }
+        let committed = store.position(key::COMMITTED)?;
+        store.invariants.check(Step::Commit(committed))?;
         Ok(store)
     }
 
@@ -138,7 +144,7 @@ impl LogStore {
             }
             tokio::select! {
                 biased;
-                () = self.stop.stopped() => return Err(to_io(error)),
+                () = self.invariants.stop().stopped() => return Err(to_io(error)),
                 () = tokio::time::sleep(if is_full { ROOM_RETRY } else { BUSY_RETRY }) => {}
             }
         }
@@ -217,6 +223,8 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let (stored, new) = (self.vote()?, *vote);
+        self.invariants.check(Step::Vote { stored, new })?;
         let vote = encode_vote(vote);
         let mut durable = None;
         self.with_room(|| {
@@ -232,11 +240,12 @@ impl RaftLogStorage<Types> for LogStore {
         tokio::select! {
             biased;
             result = wait => result.map_err(|_| to_io(wal::Error::Closed))?.map_err(to_io),
-            () = self.stop.stopped() => Err(to_io(wal::Error::Closed)),
+            () = self.invariants.stop().stopped() => Err(to_io(wal::Error::Closed)),
         }
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.invariants.check(Step::Commit(committed))?;
         let committed = encode_log_id_option(committed.as_ref());
         self.with_room(|| self.log.set_state_lazy(key::COMMITTED, committed.clone()))
             .await
@@ -251,15 +260,18 @@ impl RaftLogStorage<Types> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut first = None;
-        let records: Vec<Bytes> = entries
-            .into_iter()
-            .map(|mut entry| {
-                first.get_or_insert(entry.log_id.index);
-                leave_out_void(&mut entry);
-                encode_entry(&entry)
-            })
-            .collect();
+        let (mut first, mut previous) = (None, None);
+        let entries = entries.into_iter();
+        let mut records: Vec<Bytes> = Vec::with_capacity(entries.size_hint().0);
+        for mut entry in entries {
+            self.invariants.check(Step::Append {
+                previous: previous.replace(entry.log_id),
+                entry: entry.log_id,
+            })?;
+            first.get_or_insert(entry.log_id.index);
+            leave_out_void(&mut entry);
+            records.push(encode_entry(&entry));
+        }
         let Some(first) = first else {
             callback.io_completed(Ok(()));
             return Ok(());
@@ -284,11 +296,13 @@ impl RaftLogStorage<Types> for LogStore {
         if from >= self.log.next_index() {
             return Ok(());
         }
+        self.invariants.check(Step::Truncate { from })?;
         self.with_room(|| self.log.truncate_from(from, |_| {}))
             .await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        self.invariants.check(Step::Purge { upto: upto.index })?;
         let purged = encode_log_id_option(Some(&upto));
         self.with_room(|| self.log.set_state_lazy(key::PURGED, purged.clone()))
             .await?;

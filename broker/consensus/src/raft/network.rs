@@ -27,6 +27,7 @@ use super::frame::{
 use super::state::{SnapshotData, SnapshotOf};
 use super::types::{LogId, Types, Vote};
 
+use crate::stop::Stop;
 use crate::{
     Blocking, BoxFuture, GroupId, Lane, Limits, NodeId, Timing, Transport, TransportError,
 };
@@ -40,6 +41,7 @@ pub(crate) struct Network {
     pub timing: Timing,
     pub limits: Limits,
     pub blocking: Blocking,
+    pub stop: Stop,
     /// See [`crate::Machine::may_lag_on_followers`].
     pub coalesces_commits: bool,
     /// Numbers the snapshot transfers of this replica.

@@ -63,7 +63,11 @@ impl Replica {
         if self.is_installing() {
             return refuse(Refused::Busy);
         }
-        match blocking::run(self.blocking(), move || Ok(machine.resume_point())).await {
+        match blocking::run_guarded(self.blocking(), self.stop(), move || {
+            Ok(machine.resume_point())
+        })
+        .await
+        {
             Ok(point) => resume_answer(&point),
             Err(_) => refuse(Refused::Failed),
         }
@@ -86,7 +90,7 @@ impl Replica {
         };
         if !part.chunk.is_empty() {
             let (mut writer, chunk) = (transfer.writer, part.chunk);
-            let stored = blocking::run(self.blocking(), move || {
+            let stored = blocking::run_guarded(self.blocking(), self.stop(), move || {
                 writer.chunk(chunk)?;
                 Ok(writer)
             });
@@ -121,7 +125,8 @@ impl Replica {
             }
             *self.receiver.current.lock() = None;
             let machine = self.machine().ok_or(Refused::Stopped)?;
-            let writer = blocking::run(self.blocking(), move || machine.receive());
+            let writer =
+                blocking::run_guarded(self.blocking(), self.stop(), move || machine.receive());
             let writer = writer.await.map_err(|error| {
                 tracing::warn!(group = %self.group(), %error, "cannot start receiving snapshot");
                 Refused::Failed

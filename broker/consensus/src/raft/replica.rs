@@ -144,9 +144,9 @@ impl Replica {
             return Box::pin(std::future::ready(refuse(Refused::Busy)));
         };
         let answer = async move {
-            let answer = self.answer_one(request).await;
+            let answer = self.stop.contain_task(self.answer_one(request)).await;
             drop(permit);
-            answer
+            answer.unwrap_or_else(|_| refuse(Refused::Stopped))
         };
         let mut answer: BoxFuture<'static, Bytes> = Box::pin(tokio::task::unconstrained(answer));
         match answer.as_mut().now_or_never() {
@@ -205,8 +205,8 @@ impl Replica {
         self.applied.role()
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
-        self.stop.is_raised()
+    pub(crate) fn stop(&self) -> &Stop {
+        &self.stop
     }
 
     pub(crate) fn leader(&self) -> Option<NodeId> {

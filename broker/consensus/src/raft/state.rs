@@ -13,6 +13,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 
 use super::continuity::Continuity;
+use super::invariants::{Invariants, Step};
 use super::record::Seal;
 use super::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
 use crate::blocking;
@@ -72,6 +73,7 @@ pub(crate) struct State {
     continuity: Arc<Continuity>,
     checkpoint: Option<SnapshotMeta>,
     stop: Stop,
+    invariants: Invariants,
     commands: Vec<(u64, Bytes)>,
     responders: Vec<ApplyResponder<Types>>,
 }
@@ -92,7 +94,7 @@ impl State {
         group: GroupId,
         machine: Arc<dyn Machine>,
         blocking: Blocking,
-        stop: Stop,
+        invariants: Invariants,
     ) -> io::Result<Self> {
         let seal = match machine.seal() {
             Some(seal) => Some(Seal::decode(seal).map_err(io::Error::other)?)
@@ -101,7 +103,9 @@ impl State {
         };
         let applied = Applied::default();
         let checkpoint = seal.as_ref().map(meta);
-        *applied.seal.lock() = seal.unwrap_or_default();
+        let seal = seal.unwrap_or_default();
+        invariants.check(Step::Checkpointed(seal.applied))?;
+        *applied.seal.lock() = seal;
         Ok(Self {
             group,
             machine,
@@ -110,7 +114,8 @@ impl State {
             wanted: Role::Follower { leader: None },
             continuity: Arc::default(),
             checkpoint,
-            stop,
+            stop: invariants.stop().clone(),
+            invariants,
             commands: Vec::new(),
             responders: Vec::new(),
         })
@@ -167,7 +172,8 @@ impl State {
             }
             role => role,
         };
-        self.applied.report(&*self.machine, role);
+        let report = || self.applied.report(&*self.machine, role);
+        self.stop.guard(report).ok();
     }
 
     fn applied_term(&self) -> Option<u64> {
@@ -185,7 +191,9 @@ impl State {
             return Ok(None);
         }
         let (machine, bytes) = (self.machine.clone(), seal.encode());
-        blocking::run(self.blocking, move || machine.checkpoint(bytes)).await?;
+        blocking::run_guarded(self.blocking, &self.stop, move || machine.checkpoint(bytes)).await?;
+        let step = Step::Checkpointed(seal.applied);
+        self.invariants.check(step).map_err(MachineError::new)?;
         self.checkpoint = Some(meta(&seal));
         Ok(seal.applied)
     }
@@ -196,7 +204,7 @@ impl State {
         let mut said = false;
         loop {
             let seal = seal.clone();
-            let attempt = blocking::run(self.blocking, move || {
+            let attempt = blocking::run_guarded(self.blocking, &self.stop, move || {
                 let result = writer.finish(seal);
                 Ok((writer, result))
             });
@@ -219,6 +227,13 @@ impl State {
         }
     }
 
+    /// Records why the task that applies is about to end, unless the group is being shut down.
+    fn fail(&self, what: &str, error: &io::Error) {
+        if !self.stop.is_raised() {
+            self.stop.fail(&format!("{what}: {error}"));
+        }
+    }
+
     fn take(&mut self, entry: Entry, responder: Option<ApplyResponder<Types>>) {
         match entry.payload {
             EntryPayload::Normal(command) => {
@@ -233,9 +248,10 @@ impl State {
         self.responders.extend(responder);
     }
 
-    fn flush(&mut self, last: LogId) {
+    fn flush(&mut self, last: LogId) -> io::Result<()> {
         if !self.commands.is_empty() {
-            self.machine.apply_batch(&mut self.commands);
+            let apply = || self.machine.apply_batch(&mut self.commands);
+            self.stop.guard(apply).map_err(io::Error::other)?;
             self.commands.clear();
         }
         self.applied.seal.lock().applied = Some(last);
@@ -245,13 +261,16 @@ impl State {
         if matches!(self.wanted, Role::Leader { .. }) {
             self.report_role();
         }
+        Ok(())
     }
 }
 
 impl Drop for State {
-    /// The task that applies ended, perhaps because the machine panicked: openraft itself would go
-    /// on without it.
+    /// openraft ends the task that applies when its log fails, and would itself go on without that task.
     fn drop(&mut self) {
+        if self.applied.running.load(Ordering::Acquire) && !self.stop.is_raised() {
+            self.stop.fail("Raft log failed");
+        }
         self.stop.raise();
     }
 }
@@ -270,20 +289,26 @@ impl RaftStateMachine<Types> for State {
         Strm: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
         let mut last = None;
+        let mut previous = self.applied.seal.lock().applied;
         while let Some(item) = entries.next().await {
-            let (entry, responder) = item?;
+            let (entry, responder) =
+                item.inspect_err(|error| self.fail("cannot read the Raft log", error))?;
             let log_id = entry.log_id;
+            self.invariants.check(Step::Apply {
+                previous: previous.replace(log_id),
+                entry: log_id,
+            })?;
             self.take(entry, responder);
             last = Some(log_id);
             if self.commands.len() >= APPLY_BATCH_MAX {
-                self.flush(log_id);
+                self.flush(log_id)?;
                 last = None;
                 // A long replay must leave the thread to others now and then.
                 tokio::task::yield_now().await;
             }
         }
         if let Some(last) = last {
-            self.flush(last);
+            self.flush(last)?;
         }
         Ok(())
     }
@@ -314,7 +339,12 @@ impl RaftStateMachine<Types> for State {
             applied: meta.last_log_id,
             membership: meta.last_membership.clone(),
         };
-        self.finish(writer, seal.encode()).await?;
+        let (applied, snapshot) = (self.applied.seal.lock().applied, seal.applied);
+        self.invariants
+            .check(Step::InstallSnapshot { applied, snapshot })?;
+        let installed = self.finish(writer, seal.encode()).await;
+        installed.inspect_err(|error| self.fail("cannot install a snapshot", error))?;
+        self.invariants.check(Step::Checkpointed(snapshot))?;
         tracing::info!(group = %self.group, applied = ?seal.applied, "snapshot installed");
         *self.applied.seal.lock() = seal;
         self.checkpoint = Some(meta.clone());
@@ -331,7 +361,8 @@ impl RaftStateMachine<Types> for State {
         }
         let seal = self.applied.seal.lock().clone();
         let machine = self.machine.clone();
-        let reader = blocking::run(self.blocking, move || machine.snapshot()).await;
+        let reader =
+            blocking::run_guarded(self.blocking, &self.stop, move || machine.snapshot()).await;
         Ok(Some(Snapshot {
             meta: meta(&seal),
             snapshot: SnapshotData::Out(reader),

@@ -16,6 +16,7 @@ use storage::wal::{self, Wal};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
+use super::invariants::Invariants;
 use super::log_store::LogStore;
 use super::state::{Builder, SnapshotData, SnapshotOf, State};
 use super::types::{LogId, Runtime, SnapshotMeta, StoredMembership, Types};
@@ -130,11 +131,12 @@ impl StoreBuilder<Types, LogStore, Direct, Writer> for Stores {
                 wake.notified().await;
             }
         });
+        let unchecked = || Invariants::unchecked(Stop::new(GROUP));
         let limit = Limits::default().append_bytes_max as u64;
-        let store = LogStore::open(log, Stop::new(), limit).expect("opens");
+        let store = LogStore::open(log, unchecked(), limit).expect("opens");
         let machine: Arc<dyn Machine> = Arc::new(Sealed::default());
         let state =
-            State::open(GROUP, machine.clone(), Blocking::Inline, Stop::new()).expect("opens");
+            State::open(GROUP, machine.clone(), Blocking::Inline, unchecked()).expect("opens");
         Ok((Writer(writer), store, Direct { state, machine }))
     }
 }

@@ -96,6 +96,7 @@ impl Machine for Ledger {
 
     fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError> {
         let state = self.state.lock();
+        assert!(!state.panics, "as asked");
         if state.checkpoint_error {
             return Err(MachineError::new("no room for the checkpoint"));
         }

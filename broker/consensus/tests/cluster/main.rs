@@ -2,6 +2,7 @@
 //! clock (but for `threads`). Every test ends by checking that no two replicas disagree and no term had two leaders.
 
 mod damaged;
+mod failures;
 mod harness;
 mod leaders;
 mod ledger;

@@ -295,23 +295,6 @@ async fn a_local_group_becomes_a_replicated_one_and_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_panics_stops_its_replica() {
-    let mut cluster = Cluster::start(3, 20).await;
-    let leader = cluster.leader().await;
-    cluster.commit(leader, 5).await;
-    cluster.server(leader).ledger().state().panics = true;
-    let group = cluster.server(leader).group().clone();
-    group.propose(command(0)).expect("taken");
-    until("it takes no more", || {
-        group.propose(command(0)) == Err(ProposeError::Closed)
-    })
-    .await;
-    let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-    let next = cluster.leader_among(&others).await;
-    cluster.commit(next, 5).await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_replica_whose_others_are_lost_goes_on_alone_with_all_that_it_has() {
     let mut cluster = Cluster::start(3, 5).await;
     let leader = cluster.leader().await;

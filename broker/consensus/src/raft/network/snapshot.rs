@@ -142,11 +142,12 @@ impl Peer {
     ) -> Result<(Box<dyn SnapshotReader>, Option<Bytes>), MachineError> {
         let mut tries = SNAPSHOT_CHUNK_TRIES;
         loop {
-            let (back, chunk) = blocking::run(self.network.blocking, move || {
-                let chunk = reader.next_chunk();
-                Ok((reader, chunk))
-            })
-            .await?;
+            let (back, chunk) =
+                blocking::run_guarded(self.network.blocking, &self.network.stop, move || {
+                    let chunk = reader.next_chunk();
+                    Ok((reader, chunk))
+                })
+                .await?;
             reader = back;
             tries -= 1;
             match chunk {

@@ -2,6 +2,7 @@
 
 use tokio::sync::Semaphore;
 
+use super::super::invariants::Invariants;
 use super::super::log_store::LogStore;
 use super::super::network::Network;
 use super::super::rejoin;
@@ -20,18 +21,19 @@ impl Replica {
         group: GroupId,
         start: Start,
         machine: Arc<dyn Machine>,
+        stop: Stop,
     ) -> Result<Arc<Self>, OpenError> {
-        let stop = Stop::new();
-        let mut state = State::open(group, machine.clone(), options.blocking, stop.clone())
+        let invariants = Invariants::new(stop.clone());
+        let mut state = State::open(group, machine.clone(), options.blocking, invariants.clone())
             .map_err(|error| StorageError::Machine {
-                group,
-                reason: error.to_string(),
-            })?;
+            group,
+            reason: error.to_string(),
+        })?;
         let settled = rejoin::settle(options, group, start.clone(), &mut state).await?;
         let (applied, continuity) = (state.applied(), state.continuity());
         let log = options.wal.log(group);
         Kind::Replicated.claim(group, &log)?;
-        let mut store = open_log(options, &log, &stop, &applied)?;
+        let mut store = open_log(options, &log, invariants, &applied)?;
         if let Start::Alone(voter_sets) = &start {
             let continued =
                 sole_voter::force_membership(voter_sets, options.node, &mut store, &mut state);
@@ -40,7 +42,7 @@ impl Replica {
                 reason: error.to_string(),
             })?;
         }
-        let raft = run_raft(options, snapshot_window, group, store, state).await?;
+        let raft = run_raft(options, snapshot_window, group, store, state, &stop).await?;
         let (follower_lease, votes_from) = restore_lease(&raft, options);
         let limits = &options.limits;
         let replica = Arc::new(Self {
@@ -70,7 +72,7 @@ impl Replica {
     }
 
     async fn take_part(self: &Arc<Self>, start: Start) {
-        tokio::spawn(self.clone().watch_roles());
+        self.stop.spawn(self.clone().watch_roles());
         let voters = self.members().voters;
         if voters == BTreeSet::from([self.options.node]) {
             // Nobody else could be elected, so there is nothing to wait for.
@@ -78,9 +80,9 @@ impl Replica {
         }
         match start {
             Start::Founding(members) if voters.is_empty() => {
-                drop(tokio::spawn(self.clone().found(members)));
+                self.stop.spawn(self.clone().found(members));
             }
-            _ => drop(tokio::spawn(self.clone().wake())),
+            _ => self.stop.spawn(self.clone().wake()),
         }
     }
 }
@@ -88,7 +90,7 @@ impl Replica {
 fn open_log(
     options: &Options,
     log: &Log,
-    stop: &Stop,
+    invariants: Invariants,
     applied: &Applied,
 ) -> Result<LogStore, OpenError> {
     let group = log.group();
@@ -97,7 +99,7 @@ fn open_log(
         reason: error.to_string(),
     };
     let append_bytes_max = options.limits.append_bytes_max as u64;
-    let store = LogStore::open(log.clone(), stop.clone(), append_bytes_max).map_err(failed)?;
+    let store = LogStore::open(log.clone(), invariants, append_bytes_max).map_err(failed)?;
     match is_continuous(group, &store, applied).map_err(failed)? {
         true => Ok(store),
         false => Err(OpenError::Damaged(group)),
@@ -122,6 +124,7 @@ async fn run_raft(
     group: GroupId,
     store: LogStore,
     state: State,
+    stop: &Stop,
 ) -> Result<Raft<Types, State>, OpenError> {
     let config = config::of(options).map_err(OpenError::Timing)?;
     let network = Network {
@@ -131,6 +134,7 @@ async fn run_raft(
         timing: options.timing.clone(),
         limits: options.limits.clone(),
         blocking: options.blocking,
+        stop: stop.clone(),
         coalesces_commits: state.may_lag_on_followers(),
         snapshot_window,
         transfers: Arc::new(AtomicU64::new(0)),

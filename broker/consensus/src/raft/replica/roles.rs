@@ -183,8 +183,27 @@ impl Replica {
             .collect()
     }
 
-    /// Passes each change of role to the machine's task.
+    /// Runs until the replica stops for any reason, then shuts openraft down.
     pub(super) async fn watch_roles(self: Arc<Self>) {
+        self.stop.contain_task(self.report_roles()).await.ok();
+        if !self.stop.is_raised() {
+            let state = self.raft.metrics().borrow_watched().running_state.clone();
+            self.stop.fail(&match state {
+                Err(fatal) => format!("Raft log failed: {fatal}"),
+                Ok(()) => "Raft task ended unexpectedly".to_owned(),
+            });
+        }
+        let _ = self.raft.shutdown().await;
+        if let Some(machine) = self.machine() {
+            let role = Role::Follower { leader: None };
+            self.stop
+                .contain(|| self.applied.report(&*machine, role))
+                .ok();
+        }
+    }
+
+    /// Passes each change of role to the machine's task.
+    async fn report_roles(&self) {
         let mut metrics = self.raft.server_metrics();
         let mut last = None;
         loop {
@@ -207,18 +226,8 @@ impl Replica {
                 changed = metrics.changed() => if changed.is_err() { break },
             }
         }
-        if !self.stop.is_raised() {
-            let metrics = self.raft.metrics();
-            let state = metrics.borrow_watched().running_state.clone();
-            tracing::error!(group = %self.group, ?state, "Raft group stopped unexpectedly");
-        }
-        self.stop.raise();
-        let _ = self.raft.shutdown().await;
-        if let Some(machine) = self.machine() {
-            let role = Role::Follower { leader: None };
-            self.applied.report(&*machine, role);
-        }
     }
+
     /// After a command was refused: does not lead before all that were proposed are settled.
     async fn pause(&self) {
         tracing::debug!(group = %self.group, "leadership suspended until pending proposals are resolved");
