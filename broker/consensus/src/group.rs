@@ -45,9 +45,9 @@ pub struct Members {
 pub struct ReplicaStatus {
     /// The replica.
     pub node: NodeId,
-    /// It has every entry that the leader has, and was heard of lately.
+    /// It has every committed entry, was heard of lately, and is not leaving newer entries unacknowledged.
     pub current: bool,
-    /// It is reachable, and has answered within an election timeout.
+    /// It is reachable, has answered within an election timeout, and is not leaving entries unacknowledged.
     pub is_responsive: bool,
     /// Index of the last entry that it is known to have.
     pub matched: u64,

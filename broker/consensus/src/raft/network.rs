@@ -2,6 +2,7 @@
 
 mod commits;
 mod snapshot;
+mod unanswered;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -32,6 +33,8 @@ use crate::{
     Blocking, BoxFuture, GroupId, Lane, Limits, NodeId, Timing, Transport, TransportError,
 };
 
+pub(crate) use unanswered::Unanswered;
+
 /// Makes clients for the peers of one group.
 #[derive(Clone)]
 pub(crate) struct Network {
@@ -42,6 +45,7 @@ pub(crate) struct Network {
     pub limits: Limits,
     pub blocking: Blocking,
     pub stop: Stop,
+    pub unanswered: Unanswered,
     /// See [`crate::Machine::may_lag_on_followers`].
     pub coalesces_commits: bool,
     /// Numbers the snapshot transfers of this replica.
@@ -71,6 +75,7 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, to: NodeId, _: &()) -> Peer {
+        self.unanswered.forget(to);
         self.peer(to, Lane::Append(self.group))
     }
 
@@ -171,13 +176,24 @@ impl RaftNetworkV2<Types> for Peer {
         let answers = commits::coalesce(input, is_notice)
             .map(move |rpc| {
                 let (prev, last) = range(&rpc);
+                let unanswered = &this.network.unanswered;
+                let last_index = rpc.entries.last().map(|entry| entry.log_id.index);
+                if let Some(index) = last_index {
+                    unanswered.sent(this.to, index);
+                }
                 let answer = this.call(
                     this.lane,
                     &Request::Append(rpc),
                     timeout,
                     read_append_answer,
                 );
-                async move { answer.await.map(|answer| (answer, prev, last)) }
+                async move {
+                    let answer = answer.await?;
+                    if let Some(index) = last_index.filter(|_| answer.is_success()) {
+                        unanswered.acknowledged(this.to, index);
+                    }
+                    Ok::<_, RPCError<Types>>((answer, prev, last))
+                }
             })
             .buffered(window);
         let results = stream::unfold(Some((Box::pin(answers), None)), |state| async move {
@@ -240,6 +256,7 @@ impl RaftNetworkV2<Types> for Peer {
             closed = cancel => Err(closed.into()),
             result = self.send_snapshot(vote, snapshot) => result,
         }
+        .inspect(|_| self.network.unanswered.forget(self.to))
     }
 
     async fn transfer_leader(

@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::continuity::{Continuity, Proposal};
 use super::follower_lease::FollowerLease;
 use super::frame::{Refused, Request, append_answer, refuse, transfer_answer, vote_answer};
+use super::network::Unanswered;
 use super::receive::Receiver;
 use super::state::{Applied, State};
 use super::types::{Command, LogId, Ticket, Types, Vote};
@@ -49,6 +50,7 @@ pub(crate) struct Replica {
     log: Log,
     reachable: Reachable,
     follower_lease: FollowerLease,
+    unanswered: Unanswered,
     /// The term in which a majority last said that this replica leads, and when it was asked to.
     confirmed: parking_lot::Mutex<Option<(u64, Instant)>>,
     /// The latest term in which this replica led and asked for another leader.
@@ -254,16 +256,24 @@ impl Replica {
                 let silent = heard.map(|heard| openraft::Instant::elapsed(&*heard));
                 let lately = silent.is_some_and(|silent| silent <= lease);
                 let matched_next = matched.map_or(0, |log_id| log_id.index + 1);
+                let lag = next.saturating_sub(matched_next);
+                let answers = lately && !self.is_stalled(*node, lag);
                 ReplicaStatus {
                     node: *node,
-                    is_responsive: lately && self.reachable.is(*node),
+                    is_responsive: answers && self.reachable.is(*node),
                     matched: matched_next.saturating_sub(1),
-                    current: lately && matched_next > committed,
-                    lag: next.saturating_sub(matched_next),
+                    current: answers && matched_next > committed,
+                    lag,
                     last_seen_ns: silent.map(|silent| silent.as_nanos() as u64),
                 }
             })
             .collect()
+    }
+
+    /// Whether a follower lacks entries and has acknowledged none of them for a heartbeat interval.
+    fn is_stalled(&self, node: NodeId, lag: u64) -> bool {
+        let limit = Duration::from_millis(self.options.timing.heartbeat_ms);
+        lag > 0 && self.unanswered.exceeds(node, limit)
     }
 
     pub(crate) fn support_without(&self, node: NodeId) -> Option<Support> {
@@ -280,6 +290,7 @@ impl Replica {
         let heard = self.heard_lately().into_iter();
         heard
             .filter(|replica| replica.lag <= config::CAUGHT_UP_ENTRIES)
+            .filter(|replica| !self.is_stalled(replica.node, replica.lag))
             .map(|replica| replica.node)
             .chain([self.options.node])
             .collect()

@@ -25,6 +25,8 @@ struct Wires {
     delay_ms: u64,
     /// How many answers to the last part of a snapshot are still to be lost.
     last_part_answers_to_lose: u64,
+    /// Log entries are lost, while heartbeats and votes pass.
+    loses_entries: bool,
     seed: u64,
     pub requests: u64,
     pub bytes: u64,
@@ -38,6 +40,7 @@ impl Network {
             loss: 0,
             delay_ms: 1,
             last_part_answers_to_lose: 0,
+            loses_entries: false,
             seed,
             requests: 0,
             bytes: 0,
@@ -69,6 +72,10 @@ impl Network {
     /// Loses the next answers to last parts of snapshots.
     pub fn lose_answers_to_last_parts(&self, count: u64) {
         self.0.lock().last_part_answers_to_lose = count;
+    }
+
+    pub fn lose_entries(&self, loses: bool) {
+        self.0.lock().loses_entries = loses;
     }
 
     /// Separates one server from all others.
@@ -111,6 +118,9 @@ impl Network {
     }
 
     async fn exchange(self, from: NodeId, to: NodeId, lane: Lane, request: Bytes) -> Option<Bytes> {
+        if matches!(lane, Lane::Append(_)) && self.0.lock().loses_entries {
+            return None;
+        }
         tokio::time::sleep(self.passes(from, to)?).await;
         let server = self.server(to)?;
         let answer = server.handle(from, request).await;

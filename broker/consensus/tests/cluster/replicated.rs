@@ -338,3 +338,28 @@ async fn a_replica_whose_others_are_lost_goes_on_alone_with_all_that_it_has() {
     server.open_local().await;
     assert_eq!(applied(server).last(), Some(&more));
 }
+
+#[tokio::test(start_paused = true)]
+async fn followers_that_answer_heartbeats_but_receive_no_entries_are_not_current() {
+    let mut cluster = Cluster::start(3, 25).await;
+    let leader = cluster.leader().await;
+    cluster.commit(leader, 5).await;
+    cluster.agree().await;
+    let group = cluster.server(leader).group().clone();
+    let current = || group.replicas().iter().filter(|it| it.current).count();
+    cluster.sends(20).await;
+    group.propose(command(100)).expect("taken");
+    tokio::task::yield_now().await;
+    assert_eq!(current(), 2, "an entry in flight is no stall");
+
+    cluster.network.lose_entries(true);
+    group.propose(command(101)).expect("taken");
+    until("no follower is current", || current() == 0).await;
+    assert!(group.replicas().iter().all(|it| !it.is_responsive));
+    assert_eq!(group.hears_majority(), Some(true));
+    let follower = consensus::NodeId(leader % 3 + 1);
+    assert!(!group.support_without(follower).expect("it leads").holds());
+
+    cluster.network.lose_entries(false);
+    until("both are current again", || current() == 2).await;
+}

@@ -42,7 +42,21 @@ impl Replica {
                 reason: error.to_string(),
             })?;
         }
-        let raft = run_raft(options, snapshot_window, group, store, state, &stop).await?;
+        let unanswered = Unanswered::default();
+        let network = Network {
+            group,
+            node: options.node,
+            transport: options.transport.clone(),
+            timing: options.timing.clone(),
+            limits: options.limits.clone(),
+            blocking: options.blocking,
+            stop: stop.clone(),
+            unanswered: unanswered.clone(),
+            coalesces_commits: state.may_lag_on_followers(),
+            snapshot_window,
+            transfers: Arc::new(AtomicU64::new(0)),
+        };
+        let raft = run_raft(options, network, store, state).await?;
         let (follower_lease, votes_from) = restore_lease(&raft, options);
         let limits = &options.limits;
         let replica = Arc::new(Self {
@@ -57,6 +71,7 @@ impl Replica {
             log,
             reachable: reachable.clone(),
             follower_lease,
+            unanswered,
             confirmed: parking_lot::Mutex::default(),
             handed_over: AtomicU64::new(0),
             votes_from,
@@ -120,25 +135,12 @@ fn is_continuous(group: GroupId, store: &LogStore, applied: &Applied) -> std::io
 /// Starts openraft, and waits until it knows what is stored.
 async fn run_raft(
     options: &Options,
-    snapshot_window: Arc<Semaphore>,
-    group: GroupId,
+    network: Network,
     store: LogStore,
     state: State,
-    stop: &Stop,
 ) -> Result<Raft<Types, State>, OpenError> {
     let config = config::of(options).map_err(OpenError::Timing)?;
-    let network = Network {
-        group,
-        node: options.node,
-        transport: options.transport.clone(),
-        timing: options.timing.clone(),
-        limits: options.limits.clone(),
-        blocking: options.blocking,
-        stop: stop.clone(),
-        coalesces_commits: state.may_lag_on_followers(),
-        snapshot_window,
-        transfers: Arc::new(AtomicU64::new(0)),
-    };
+    let group = network.group;
     let applied = state.applied();
     let raft = Raft::build(options.node, Arc::new(config), network, store, state);
     let started = Runtime::scope(config::seed(options, group), async {
