@@ -19,9 +19,9 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
+use crate::failure_detector::FailureDetector;
 use crate::jetstream::{Fenced, Superseded};
 use crate::peers::{Channel, Dialer, PeerStream, Peers, Reply, Service};
-use crate::pulse::Pulses;
 
 /// How often somebody is looked for where a server was that lost its connections.
 const KNOCKS: usize = 5;
@@ -40,7 +40,7 @@ pub struct Links {
     fenced: Arc<BTreeSet<ClusterId>>,
     superseded: Superseded,
     places: Arc<RwLock<Places>>,
-    pulses: Arc<Pulses>,
+    detector: Arc<FailureDetector>,
 }
 
 /// Where servers are reached.
@@ -97,7 +97,7 @@ impl Links {
             fenced: Arc::new(fenced),
             superseded,
             places: Arc::default(),
-            pulses: Arc::new(Pulses::new(max_rtt)),
+            detector: Arc::new(FailureDetector::new(max_rtt)),
         }
     }
 
@@ -195,7 +195,7 @@ impl Links {
     fn disconnect(&self, node: NodeId, engine: &Engine, peers: &Peers) {
         peers.forget(node);
         engine.peer_changed(node, false);
-        self.pulses.end(node);
+        self.detector.unwatch(node);
     }
 
     /// Tells JetStream who has come, and who is gone.
@@ -231,7 +231,7 @@ impl Links {
                     peers.forget(node);
                 }
                 engine.peer_changed(node, true);
-                self.listen_to(node, &event.server_id, engine, peers);
+                self.detect_failure(node, &event.server_id, engine, peers);
             }
             _ => {
                 let Some(node) = self.places.write().go(&event.server_id) else {
@@ -262,26 +262,26 @@ impl Links {
         }
     }
 
-    /// JetStream is also told when a server falls silent behind a route that stands.
-    fn listen_to(&self, node: NodeId, server_id: &str, engine: &Engine, peers: &Peers) {
+    /// Notifies JetStream when a server stops answering although its route is open.
+    fn detect_failure(&self, node: NodeId, server_id: &str, engine: &Engine, peers: &Peers) {
         let (peers, others) = (peers.clone(), peers.clone());
-        let ask = Arc::new(move |limit| {
+        let probe = Arc::new(move |limit| {
             let answer = peers.ping(node, limit);
             Box::pin(async move { answer.await.is_ok() }) as BoxFuture<'static, bool>
         });
         let (engine, hub, server_id) = (engine.clone(), self.hub.clone(), server_id.to_owned());
-        let tell = Box::new(move |is_up| {
+        let on_change = Box::new(move |is_up| {
             hub.set_responsive(&server_id, is_up);
             others.reconnect(node);
             engine.peer_changed(node, is_up);
         });
-        self.pulses.begin(node, ask, tell);
+        self.detector.watch(node, probe, on_change);
     }
 
     /// Whether a server is connected and answers.
     fn is_online(&self, node: NodeId) -> bool {
         let is_connected = self.places.read().0.contains_key(&node);
-        node == self.here || is_connected && !self.pulses.is_silent(node)
+        node == self.here || is_connected && !self.detector.is_suspected(node)
     }
 }
 
@@ -327,7 +327,7 @@ impl Presence {
         hub.set_route_info_extra(Value::Null);
         hub.end_peer_streams();
         hub.unwatch_routes(self.watch);
-        self.links.pulses.end_all();
+        self.links.detector.unwatch_all();
         *self.links.places.write() = Places::default();
         self.peers.forget_all();
     }
@@ -412,7 +412,7 @@ impl Service for Answers {
                 let engine = self.0.clone();
                 Box::pin(async move { engine.handle_peer(from, request).await })
             }
-            Some(Channel::Pulse) => Box::pin(async { Ok(Bytes::new()) }),
+            Some(Channel::Ping) => Box::pin(async { Ok(Bytes::new()) }),
             None => Box::pin(async { Err(UnsupportedRpc::new("unknown channel")) }),
         }
     }

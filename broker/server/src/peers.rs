@@ -56,13 +56,13 @@ pub trait Service: Send + Sync {
 pub enum Channel {
     Consensus = 0,
     JetStream = 1,
-    /// Nobody: the answer itself is what counts.
-    Pulse = 2,
+    /// The failure detector and keepalives. The answer is empty.
+    Ping = 2,
 }
 
 impl Channel {
     pub fn of(byte: u8) -> Option<Self> {
-        let all = [Channel::Consensus, Channel::JetStream, Channel::Pulse];
+        let all = [Channel::Consensus, Channel::JetStream, Channel::Ping];
         all.into_iter().find(|channel| *channel as u8 == byte)
     }
 }
@@ -115,7 +115,7 @@ impl Peers {
         self.send(
             to,
             (Traffic::Control, 0),
-            Channel::Pulse,
+            Channel::Ping,
             Bytes::new(),
             timeout,
         )
