@@ -104,7 +104,7 @@ impl JetStream {
             recovery::fenced(options),
             superseded.clone(),
         );
-        let peers = Peers::new(Arc::new(links.clone()), sizing.peer_queue_bytes());
+        let peers = Peers::new(Arc::new(links.clone()), sizing.peer_queue_bytes(), max_rtt);
         let consensus = Consensus::new(consensus::Options {
             node: identity.node,
             wal: log.wal.clone(),

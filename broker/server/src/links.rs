@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 
 use crate::failure_detector::FailureDetector;
 use crate::jetstream::{Fenced, Superseded};
-use crate::peers::{Channel, Dialer, PeerStream, Peers, Reply, Service};
+use crate::peers::{self, Channel, Dialer, PeerStream, Peers, Reply, Service};
 
 /// How often somebody is looked for where a server was that lost its connections.
 const KNOCKS: usize = 5;
@@ -41,6 +41,7 @@ pub struct Links {
     superseded: Superseded,
     places: Arc<RwLock<Places>>,
     detector: Arc<FailureDetector>,
+    max_rtt: Duration,
 }
 
 /// Where servers are reached.
@@ -98,6 +99,7 @@ impl Links {
             superseded,
             places: Arc::default(),
             detector: Arc::new(FailureDetector::new(max_rtt)),
+            max_rtt,
         }
     }
 
@@ -296,13 +298,13 @@ pub struct Presence {
 impl Presence {
     /// Serves the requests of the other servers, introduces this one, and follows who comes and goes.
     pub fn begin(links: Links, peers: Peers, engine: Engine) -> Presence {
-        let hub = links.hub.clone();
+        let (hub, max_rtt) = (links.hub.clone(), links.max_rtt);
         *links.lineage.write() = engine.lineage().borrow().clone();
         let service = Arc::new(Answers(engine.clone(), links.clone()));
         hub.on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
             if let Some(from) = Hello::decode(&hello.hello) {
                 let stream: Box<dyn PeerStream> = Box::new(stream);
-                tokio::spawn(Peers::serve(from, stream, service.clone()));
+                tokio::spawn(peers::serve(from, stream, service.clone(), max_rtt));
             }
         }));
         hub.set_route_info_extra(links.hello());

@@ -1,6 +1,9 @@
 //! Requests between the servers of a cluster, beside the routes. Each kind of [`Traffic`] has a connection of its own, so
 //! that heartbeats and votes never wait behind data.
 
+#[cfg(test)]
+mod dead_path_tests;
+mod keepalive;
 mod link;
 
 use std::collections::HashMap;
@@ -9,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use consensus::{BoxFuture, Lane, NodeId, Transport, TransportError};
 use engine::level::Level;
 use engine::peer::frame::Kind;
@@ -17,13 +20,11 @@ use engine::peer::{Hello, UnsupportedRpc};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use link::{Failure, Link, read_frame};
+use link::{Ended, Failure, Link};
 
 /// How long log entries and snapshots may wait and travel at least. A connection loses nothing, and is dropped when
-/// its server falls silent.
+/// its path is dead.
 const BULK_TIMEOUT_MIN: Duration = Duration::from_secs(60);
-/// Requests of one peer that are handled at the same time.
-const HANDLED_AT_ONCE_MAX: usize = 4096;
 /// Bytes of answers that may wait for one connection.
 const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
@@ -76,6 +77,7 @@ pub struct Peers {
 struct Shared {
     dialer: Arc<dyn Dialer>,
     queue_bytes_max: usize,
+    keepalive_timeout: Duration,
     links: Mutex<HashMap<(NodeId, Traffic), Arc<Link>>>,
     next_id: AtomicU64,
 }
@@ -91,13 +93,14 @@ enum Traffic {
 
 impl Peers {
     /// Requests fail at once while more than `queue_bytes_max` wait for their connection.
-    pub fn new(dialer: Arc<dyn Dialer>, queue_bytes_max: usize) -> Self {
+    pub fn new(dialer: Arc<dyn Dialer>, queue_bytes_max: usize, max_rtt: Duration) -> Self {
         Peers {
             shared: Arc::new(Shared {
                 dialer,
                 queue_bytes_max,
+                keepalive_timeout: keepalive::timeout(max_rtt),
                 links: Mutex::default(),
-                next_id: AtomicU64::new(1),
+                next_id: AtomicU64::new(keepalive::FRAME_ID + 1),
             }),
         }
     }
@@ -149,44 +152,14 @@ impl Peers {
         })
     }
 
-    /// Serves the requests that arrive on an accepted connection until it ends.
-    pub async fn serve(from: Hello, stream: Box<dyn PeerStream>, service: Arc<dyn Service>) {
-        let (mut reader, writer) = tokio::io::split(stream);
-        let link = Arc::new(Link::new(ANSWER_BYTES_MAX));
-        let sender = tokio::spawn(link.clone().write_frames(writer));
-        let slots = Arc::new(tokio::sync::Semaphore::new(HANDLED_AT_ONCE_MAX));
-        let mut input = BytesMut::new();
-        while let Ok(Some((kind, id, body))) = read_frame(&mut reader, &mut input).await {
-            if kind != Kind::Request || !service.admits(&from) {
-                break;
-            }
-            let Ok(slot) = slots.clone().acquire_owned().await else {
-                break;
-            };
-            // Handed over here, so that requests keep their order; only the answers are waited for elsewhere.
-            let answer = service.handle(from.node, body);
-            let link = link.clone();
-            tokio::spawn(async move {
-                let (kind, body) = match answer.await {
-                    Ok(answer) => (Kind::Answer, answer),
-                    Err(_) if from.levels.max < Level::V2 => (Kind::Answer, Bytes::new()),
-                    Err(error) => (Kind::Error, error.to_string().into()),
-                };
-                link.answer(kind, id, body);
-                drop(slot);
-            });
-        }
-        link.close("connection closed");
-        sender.abort();
-    }
-
     /// Drops the connections to a peer that left or changed its address.
     pub fn forget(&self, peer: NodeId) {
         self.close(peer, &[Traffic::Control]);
         self.reconnect(peer);
     }
 
-    /// Drops all but the control connection, when that has gone silent or come back. TCP would take long to notice either.
+    /// Drops all but the control connection, when the failure detector changes its verdict, so that requests
+    /// do not wait for the keepalive timeout.
     pub fn reconnect(&self, peer: NodeId) {
         self.close(peer, &[Traffic::Rpc, Traffic::Entries, Traffic::Snapshots]);
     }
@@ -215,10 +188,44 @@ impl Peers {
         {
             return link.clone();
         }
-        let link = Arc::new(Link::new(self.shared.queue_bytes_max));
+        let link = Arc::new(Link::new(
+            self.shared.queue_bytes_max,
+            self.shared.keepalive_timeout,
+        ));
         links.insert((to, traffic), link.clone());
-        tokio::spawn(link.clone().run(self.shared.dialer.dial(to)));
+        let connection = link.clone().dial(self.shared.dialer.dial(to));
+        tokio::spawn(async move {
+            if let ended @ Ended::Silent(_) = connection.await {
+                tracing::warn!(peer = %to, ?traffic, "outbound peer connection closed: {ended}");
+            }
+        });
         link
+    }
+}
+
+/// Serves the requests that arrive on an accepted connection until it ends.
+pub async fn serve(
+    from: Hello,
+    stream: Box<dyn PeerStream>,
+    service: Arc<dyn Service>,
+    max_rtt: Duration,
+) {
+    let takes_errors = from.levels.max >= Level::V2;
+    let handle = |request| {
+        let answer = service
+            .admits(&from)
+            .then(|| service.handle(from.node, request))?;
+        Some(async move {
+            match answer.await {
+                Ok(answer) => (Kind::Answer, answer),
+                Err(error) if takes_errors => (Kind::Error, error.to_string().into()),
+                Err(_) => (Kind::Answer, Bytes::new()),
+            }
+        })
+    };
+    let link = Arc::new(Link::new(ANSWER_BYTES_MAX, keepalive::timeout(max_rtt)));
+    if let ended @ Ended::Silent(_) = link.accept(stream, handle).await {
+        tracing::warn!(peer = %from.node, "inbound peer connection closed: {ended}");
     }
 }
 
@@ -246,7 +253,9 @@ mod tests {
 
     use super::*;
 
-    fn hello(level: Level) -> Hello {
+    pub(super) const RTT: Duration = consensus::Timing::DEFAULT_RTT;
+
+    pub(super) fn hello(level: Level) -> Hello {
         Hello {
             node: NodeId(1),
             levels: LevelRange {
@@ -283,7 +292,7 @@ mod tests {
                     return Err(io::ErrorKind::ConnectionRefused.into());
                 }
                 let (near, far) = tokio::io::duplex(1000);
-                tokio::spawn(Peers::serve(caller, Box::new(far), Arc::new(Echo)));
+                tokio::spawn(serve(caller, Box::new(far), Arc::new(Echo), RTT));
                 Ok(Box::new(near) as Box<dyn PeerStream>)
             })
         }
@@ -300,7 +309,7 @@ mod tests {
 
     #[tokio::test]
     async fn answers_find_their_requests() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX);
+        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX, RTT);
         let (one, two) = tokio::join!(call(&peers, 2, b"\x07"), call(&peers, 2, b"\x08"));
         assert_eq!(one.unwrap(), "1 [1, 7]");
         assert_eq!(two.unwrap(), "1 [1, 8]");
@@ -326,7 +335,7 @@ mod tests {
             let listener = self.0.clone();
             Box::pin(async move {
                 let (near, far) = tokio::io::duplex(100_000);
-                tokio::spawn(Peers::serve(hello(Level::NEWEST), Box::new(far), listener));
+                tokio::spawn(serve(hello(Level::NEWEST), Box::new(far), listener, RTT));
                 Ok(Box::new(near) as Box<dyn PeerStream>)
             })
         }
@@ -336,7 +345,7 @@ mod tests {
     async fn requests_are_handled_in_their_order() {
         let heard = Arc::<Mutex<Vec<u16>>>::default();
         let listener = Arc::new(Listener(heard.clone()));
-        let peers = Peers::new(Arc::new(ToListener(listener)), usize::MAX);
+        let peers = Peers::new(Arc::new(ToListener(listener)), usize::MAX, RTT);
         let timeout = Duration::from_secs(20);
         let numbers: Vec<u16> = (0..2000).collect();
         let mut calls = Vec::new();
@@ -352,7 +361,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_peer_that_cannot_be_reached_fails_the_call_and_is_dialled_again() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX);
+        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX, RTT);
         for _ in 0..2 {
             let failed = call(&peers, 9, b"x").await;
             assert!(
@@ -366,7 +375,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_unknown_rpc_gets_an_error_and_spares_other_requests() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX);
+        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX, RTT);
         let (unknown, known) = tokio::join!(call(&peers, 2, UNKNOWN_RPC), call(&peers, 2, b"x"));
         let Err(TransportError::Rejected { reason, .. }) = unknown else {
             panic!("{unknown:?}")
@@ -377,13 +386,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_level_1_peer_gets_no_error_frame() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::BASE)), usize::MAX);
+        let peers = Peers::new(Arc::new(ToEcho(Level::BASE)), usize::MAX, RTT);
         assert_eq!(call(&peers, 2, UNKNOWN_RPC).await.unwrap(), "");
     }
 
     #[tokio::test]
     async fn an_incompatible_peer_is_not_served() {
-        let peers = Peers::new(Arc::new(ToEcho(Level(99))), usize::MAX);
+        let peers = Peers::new(Arc::new(ToEcho(Level(99))), usize::MAX, RTT);
         let refused = call(&peers, 2, b"x").await;
         assert!(matches!(refused, Err(TransportError::Lost { .. })));
     }
@@ -394,6 +403,7 @@ mod tests {
         let peers = Peers::new(
             Arc::new(ToListener(Arc::new(Listener(heard.clone())))),
             usize::MAX,
+            RTT,
         );
         let call = |lane, number: u16, size| {
             peers.call(

@@ -2,29 +2,67 @@
 //!
 //! Small frames leave together in one write, so that the heartbeats of many groups cost one system call. Large ones are
 //! queued by flow and sent round-robin, so that one group's backlog does not hold up the others.
+//!
+//! [`Link::dial`] and [`Link::accept`] are the only ways to drive a connection, and both run the [`keepalive`].
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use engine::peer::frame::{self, Kind};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::task::JoinSet;
+
+use super::Channel;
+use super::keepalive::{self, Observed, Side, Silence};
 
 /// Space reserved for one read, and the least that is read into, in bytes.
 const READ_BYTES: usize = 64 * 1024;
 const READ_ROOM_BYTES_MIN: usize = 16 * 1024;
 /// A longer body is not copied into the shared buffer.
 const SMALL_BYTES_MAX: usize = 32 * 1024;
+/// Requests of one connection that are handled at the same time.
+const HANDLED_AT_ONCE_MAX: usize = 4096;
+/// Keepalives share no flow with anything that could hold them up.
+const KEEPALIVE_FLOW: u64 = u64::MAX;
+/// A dial, with its handshakes, may take this many keepalive timeouts.
+const DIAL_TIMEOUTS: u32 = 2;
 
 pub(super) struct Link {
     outbox: Mutex<Outbox>,
     bytes_max: usize,
     wake: Notify,
     closed: Notify,
-    waiting: Mutex<HashMap<u64, oneshot::Sender<Result<Bytes, Failure>>>>,
+    waiting: Mutex<HashMap<u64, Waiting>>,
+    /// How long the peer may be silent.
+    timeout: Duration,
+    /// Bytes arrived since the last check.
+    has_received: AtomicBool,
+    /// Too many requests are being handled, so nothing is read and silence means nothing.
+    is_throttled: AtomicBool,
+    peer_sends_keepalives: AtomicBool,
+}
+
+/// A request without an answer.
+struct Waiting {
+    bytes: usize,
+    answer: oneshot::Sender<Result<Bytes, Failure>>,
+}
+
+/// Why a connection ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Ended {
+    #[error("connection closed")]
+    Closed,
+    #[error("nothing received for {} s", .0.as_secs())]
+    Silent(Duration),
+    #[error(transparent)]
+    Io(#[from] io::Error),
 }
 
 /// Why a request has no answer.
@@ -90,13 +128,17 @@ impl Drop for Awaited {
 }
 
 impl Link {
-    pub(super) fn new(bytes_max: usize) -> Self {
+    pub(super) fn new(bytes_max: usize, timeout: Duration) -> Self {
         Link {
             outbox: Mutex::default(),
             bytes_max,
             wake: Notify::new(),
             closed: Notify::new(),
             waiting: Mutex::default(),
+            timeout,
+            has_received: AtomicBool::new(false),
+            is_throttled: AtomicBool::new(false),
+            peer_sends_keepalives: AtomicBool::new(false),
         }
     }
 
@@ -113,7 +155,11 @@ impl Link {
         body: Bytes,
     ) -> impl Future<Output = Result<Bytes, Failure>> {
         let (sender, answer) = oneshot::channel();
-        self.waiting.lock().insert(id, sender);
+        let waiting = Waiting {
+            bytes: body.len(),
+            answer: sender,
+        };
+        self.waiting.lock().insert(id, waiting);
         let queued = self.push(
             flow,
             Frame {
@@ -134,7 +180,7 @@ impl Link {
     }
 
     /// An answer that cannot be queued is missed by the peer's timeout.
-    pub(super) fn answer(&self, kind: Kind, id: u64, body: Bytes) {
+    fn answer(&self, kind: Kind, id: u64, body: Bytes) {
         self.push(
             id,
             Frame {
@@ -178,37 +224,114 @@ impl Link {
         };
         self.closed.notify_one();
         for (_, waiting) in self.waiting.lock().drain() {
-            waiting.send(Err(Failure::Closed(reason.to_owned()))).ok();
+            waiting
+                .answer
+                .send(Err(Failure::Closed(reason.to_owned())))
+                .ok();
         }
     }
 
     /// Drives the calling side until the connection ends or the link is closed.
-    pub(super) async fn run<S: AsyncRead + AsyncWrite>(
+    pub(super) async fn dial<S: AsyncRead + AsyncWrite>(
         self: Arc<Self>,
         dial: impl Future<Output = io::Result<S>>,
-    ) {
+    ) -> Ended {
         let exchange = async {
-            let (reader, writer) = tokio::io::split(dial.await?);
-            tokio::select! {
-                ended = read_answers(reader, &self) => ended,
-                ended = self.clone().write_frames(writer) => ended,
-            }
+            let dialed = tokio::time::timeout(self.timeout * DIAL_TIMEOUTS, dial).await;
+            let (reader, writer) = tokio::io::split(dialed.map_err(io::Error::from)??);
+            let frames = async {
+                tokio::select! {
+                    ended = self.read_answers(reader) => ended,
+                    ended = self.clone().write_frames(writer) => ended,
+                }
+            };
+            self.with_keepalive(Side::Dialing, frames).await
         };
-        let ended = tokio::select! {
-            ended = exchange => ended,
-            () = self.closed.notified() => return,
-        };
-        self.close(
-            &ended
-                .err()
-                .map_or_else(|| "connection closed".to_owned(), |error| error.to_string()),
-        );
+        tokio::select! {
+            ended = exchange => self.end(ended),
+            () = self.closed.notified() => Ended::Closed,
+        }
     }
 
-    pub(super) async fn write_frames<W: AsyncWrite + Unpin>(
+    /// Drives the answering side until the connection ends. `handle` is called in the order of the requests, and
+    /// ends the connection by returning `None`.
+    pub(super) async fn accept<A: Future<Output = (Kind, Bytes)> + Send + 'static>(
         self: Arc<Self>,
-        mut writer: W,
-    ) -> io::Result<()> {
+        stream: impl AsyncRead + AsyncWrite + Send + 'static,
+        handle: impl FnMut(Bytes) -> Option<A>,
+    ) -> Ended {
+        let (reader, writer) = tokio::io::split(stream);
+        // In a task of its own, so that answers leave while requests keep arriving.
+        let mut writing = JoinSet::new();
+        writing.spawn(self.clone().write_frames(writer));
+        let frames = async {
+            tokio::select! {
+                ended = self.read_requests(reader, handle) => ended,
+                Some(ended) = writing.join_next() => ended?,
+            }
+        };
+        self.end(self.with_keepalive(Side::Accepting, frames).await)
+    }
+
+    fn end(&self, outcome: Result<(), Ended>) -> Ended {
+        let ended = outcome.err().unwrap_or(Ended::Closed);
+        self.close(&ended.to_string());
+        ended
+    }
+
+    /// Runs `frames` until it ends or the path is dead.
+    async fn with_keepalive(
+        &self,
+        side: Side,
+        frames: impl Future<Output = io::Result<()>>,
+    ) -> Result<(), Ended> {
+        let dead = async {
+            let mut silence = Silence::new(side, self.timeout);
+            loop {
+                self.send_keepalive(side);
+                tokio::time::sleep(keepalive::INTERVAL).await;
+                if let Some(lasted) = silence.check(self.observe(), || self.largest_request()) {
+                    return Ended::Silent(lasted);
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            ended = dead => Err(ended),
+            ended = frames => Ok(ended?),
+        }
+    }
+
+    fn send_keepalive(&self, side: Side) {
+        let (kind, channel, body) = match side {
+            Side::Dialing => (Kind::Request, Some(Channel::Ping as u8), &[][..]),
+            Side::Accepting => (Kind::Answer, None, keepalive::ACCEPTOR_BODY),
+        };
+        let frame = Frame {
+            kind,
+            id: keepalive::FRAME_ID,
+            channel,
+            body: Bytes::from_static(body),
+        };
+        // A full queue sends enough bytes without it.
+        self.push(KEEPALIVE_FLOW, frame).ok();
+    }
+
+    fn observe(&self) -> Observed {
+        Observed {
+            is_alive: self.has_received.swap(false, Ordering::Relaxed)
+                || self.is_throttled.load(Ordering::Relaxed),
+            peer_sends_keepalives: self.peer_sends_keepalives.load(Ordering::Relaxed),
+        }
+    }
+
+    fn largest_request(&self) -> usize {
+        let waiting = self.waiting.lock();
+        let sizes = waiting.values().map(|waiting| waiting.bytes);
+        sizes.max().unwrap_or(0)
+    }
+
+    async fn write_frames<W: AsyncWrite + Unpin>(self: Arc<Self>, mut writer: W) -> io::Result<()> {
         loop {
             let (small, large) = {
                 let mut outbox = self.outbox.lock();
@@ -229,42 +352,73 @@ impl Link {
             writer.flush().await?;
         }
     }
-}
 
-/// The next frame of a connection, or nothing if it has ended.
-pub(super) async fn read_frame<R: AsyncRead + Unpin>(
-    reader: &mut R,
-    input: &mut BytesMut,
-) -> io::Result<Option<(Kind, u64, Bytes)>> {
-    loop {
-        if let Some(frame) = frame::split(input)? {
-            return Ok(Some(frame));
-        }
-        if input.capacity() - input.len() < READ_ROOM_BYTES_MIN {
-            input.reserve(READ_BYTES);
-        }
-        if reader.read_buf(input).await? == 0 {
-            return Ok(None);
-        }
-    }
-}
-
-async fn read_answers<R: AsyncRead + Unpin>(mut reader: R, link: &Link) -> io::Result<()> {
-    let mut input = BytesMut::new();
-    while let Some((kind, id, body)) = read_frame(&mut reader, &mut input).await? {
-        let answer = match kind {
-            Kind::Answer => Ok(body),
-            Kind::Error => Err(Failure::Rejected(String::from_utf8_lossy(&body).into())),
-            Kind::Request => {
-                return Err(io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    "unexpected request",
-                ));
+    /// The next frame that is no keepalive, or nothing if the connection has ended.
+    async fn read_frame<R: AsyncRead + Unpin>(
+        &self,
+        reader: &mut R,
+        input: &mut BytesMut,
+    ) -> io::Result<Option<(Kind, u64, Bytes)>> {
+        loop {
+            while let Some((kind, id, body)) = frame::split(input)? {
+                if id != keepalive::FRAME_ID {
+                    return Ok(Some((kind, id, body)));
+                }
+                if kind == Kind::Request || body == keepalive::ACCEPTOR_BODY {
+                    self.peer_sends_keepalives.store(true, Ordering::Relaxed);
+                }
             }
-        };
-        if let Some(waiting) = link.waiting.lock().remove(&id) {
-            waiting.send(answer).ok();
+            if input.capacity() - input.len() < READ_ROOM_BYTES_MIN {
+                input.reserve(READ_BYTES);
+            }
+            if reader.read_buf(input).await? == 0 {
+                return Ok(None);
+            }
+            self.has_received.store(true, Ordering::Relaxed);
         }
     }
-    Ok(())
+
+    async fn read_answers<R: AsyncRead + Unpin>(&self, mut reader: R) -> io::Result<()> {
+        let mut input = BytesMut::new();
+        while let Some((kind, id, body)) = self.read_frame(&mut reader, &mut input).await? {
+            let answer = match kind {
+                Kind::Answer => Ok(body),
+                Kind::Error => Err(Failure::Rejected(String::from_utf8_lossy(&body).into())),
+                Kind::Request => {
+                    return Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        "unexpected request",
+                    ));
+                }
+            };
+            if let Some(waiting) = self.waiting.lock().remove(&id) {
+                waiting.answer.send(answer).ok();
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_requests<A: Future<Output = (Kind, Bytes)> + Send + 'static>(
+        self: &Arc<Self>,
+        mut reader: impl AsyncRead + Unpin,
+        mut handle: impl FnMut(Bytes) -> Option<A>,
+    ) -> io::Result<()> {
+        let slots = Arc::new(Semaphore::new(HANDLED_AT_ONCE_MAX));
+        let mut input = BytesMut::new();
+        while let Some((Kind::Request, id, body)) = self.read_frame(&mut reader, &mut input).await?
+        {
+            self.is_throttled.store(true, Ordering::Relaxed);
+            let slot = slots.clone().acquire_owned().await;
+            self.is_throttled.store(false, Ordering::Relaxed);
+            // Handed over here, so that requests keep their order; only the answers are waited for elsewhere.
+            let Some(answer) = handle(body) else { break };
+            let link = self.clone();
+            tokio::spawn(async move {
+                let (kind, body) = answer.await;
+                link.answer(kind, id, body);
+                drop(slot);
+            });
+        }
+        Ok(())
+    }
 }
