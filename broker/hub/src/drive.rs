@@ -304,7 +304,13 @@ impl<P: Protocol> Driver<P> {
             let step = if self.unread {
                 self.process_leftover()
             } else {
-                ready!(self.read(cx))
+                let read = self.read(cx);
+                if let Some(Transport::Packed(packed)) = &mut self.transport
+                    && packed.take_progress()
+                {
+                    self.note_activity();
+                }
+                ready!(read)
             };
             match step {
                 Ok(Step::Done) => {}

@@ -67,7 +67,10 @@ pub(crate) trait LinkSession {
                 bytes += message.message.len() as u64;
             }
             match op {
-                Op::Ping => connection.send_first(encode::pong),
+                Op::Ping => {
+                    connection.note_ping();
+                    connection.send_first(encode::pong);
+                }
                 Op::Pong => connection.note_pong(),
                 op => match self.operate(op) {
                     Ok(None) => {}

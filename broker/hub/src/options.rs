@@ -263,7 +263,8 @@ pub struct ClusterOptions {
     /// peer, and after there was one.
     pub connect_error_reports: u64,
     pub reconnect_error_reports: u64,
-    pub ping_interval: Duration,
+    /// With neither this nor `ping_max`, a dead path is detected within seconds.
+    pub ping_interval: Option<Duration>,
     /// Unanswered pings before a route is given up; `None` = as many as for clients.
     pub ping_max: Option<u32>,
     /// Bytes that may wait for a peer before the route is cut.
@@ -299,7 +300,7 @@ impl Default for ClusterOptions {
             attempts_max: 20,
             connect_error_reports: 3600,
             reconnect_error_reports: 1,
-            ping_interval: Duration::from_secs(30),
+            ping_interval: None,
             ping_max: None,
             max_pending: 256 * 1024 * 1024,
             write_deadline: None,

@@ -52,6 +52,8 @@ pub(crate) struct Packed {
     framing: Framing,
     /// Blocks that arrived, the last one perhaps in part.
     arrived: BytesMut,
+    /// Bytes arrived since [`Packed::take_progress`].
+    has_progress: bool,
     /// Content of the last block, and how much of it was read.
     content: Vec<u8>,
     read: usize,
@@ -68,6 +70,7 @@ impl Packed {
             level,
             framing: Framing::Blocks,
             arrived: BytesMut::from(early),
+            has_progress: false,
             content: Vec::new(),
             read: 0,
             leaving: Vec::new(),
@@ -82,6 +85,11 @@ impl Packed {
             leaving: s2::IDENTIFIER.to_vec(),
             ..Packed::new(stream, early, level)
         }
+    }
+
+    /// Whether bytes arrived since the last call. On a slow link a whole block takes long.
+    pub fn take_progress(&mut self) -> bool {
+        std::mem::take(&mut self.has_progress)
     }
 
     /// Writes what is left of the block that leaves.
@@ -139,6 +147,7 @@ impl AsyncRead for Packed {
             if ready!(read)? == 0 {
                 return Poll::Ready(Ok(()));
             }
+            this.has_progress = true;
         }
     }
 }
@@ -206,6 +215,17 @@ mod tests {
             read.len(),
             expected.len()
         );
+    }
+
+    #[tokio::test]
+    async fn part_of_a_block_counts_as_progress() {
+        let mut block = Vec::new();
+        block::pack(&[7; 1000], Level::Fast, &mut block);
+        let (mut near, far) = tokio::io::duplex(1000);
+        near.write_all(&block[..block.len() - 1]).await.unwrap();
+        let mut reader = Packed::new(Box::new(far), b"", CurrentLevel::new(Level::Fast));
+        assert!(futures::FutureExt::now_or_never(reader.read_u8()).is_none());
+        assert!(reader.take_progress() && !reader.take_progress());
     }
 
     #[tokio::test]

@@ -8,10 +8,12 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use routing::{
     batch,
     connection::{Connection, traits},
     delivery::OriginKind,
+    liveness::{Liveness, Sample, Timeouts},
 };
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use wire::{CloseReason, Error, encode};
@@ -33,6 +35,9 @@ const FIRST_PING_LINK_MS: u64 = 1000;
 /// Longest ping intervals of links: round trips decide compression and which cluster serves a queue group.
 const LEAF_PING_INTERVAL: Duration = Duration::from_secs(30);
 const GATEWAY_PING_INTERVAL: Duration = Duration::from_secs(15);
+const ROUTE_PING_INTERVAL: Duration = Duration::from_secs(30);
+/// The ping interval of routes and gateways that have no ping options of their own.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// A busy connection is not pinged, unless its round trip was measured longer ago than this.
 const RTT_STALE_US: u64 = 3_600_000_000;
 /// Longest pause between two clients that are sent away.
@@ -80,6 +85,8 @@ struct Demands {
     ping_max: u32,
     /// Busy connections are pinged too, because their round trip decides something.
     always_pinged: bool,
+    /// Routes and gateways are probed for a dead path, unless their own ping options say how long to wait.
+    is_probed: bool,
 }
 
 impl Demands {
@@ -90,6 +97,7 @@ impl Demands {
             ping_interval: limits.ping_interval,
             ping_max: limits.ping_max,
             always_pinged: false,
+            is_probed: false,
         }
     }
 
@@ -102,6 +110,7 @@ impl Demands {
                 .unwrap_or(limits.ping_interval.min(interval_max)),
             ping_max: own.ping_max.unwrap_or(limits.ping_max),
             always_pinged: true,
+            is_probed: own.ping_interval.is_none() && own.ping_max.is_none(),
         }
     }
 
@@ -109,10 +118,21 @@ impl Demands {
         Demands {
             write_deadline: cluster.write_deadline.unwrap_or(limits.write_deadline),
             write_timeout: cluster.write_timeout,
-            ping_interval: cluster.ping_interval,
+            ping_interval: cluster.ping_interval.unwrap_or(ROUTE_PING_INTERVAL),
             ping_max: cluster.ping_max.unwrap_or(limits.ping_max),
             always_pinged: matches!(cluster.compression, Compression::Auto(_)),
+            is_probed: cluster.ping_interval.is_none() && cluster.ping_max.is_none(),
         }
+    }
+
+    /// `None` if the ordinary pings decide, which includes their being more frequent than probes.
+    fn probing(&self) -> Option<Timeouts> {
+        let intervals = self.ping_max.saturating_add(1);
+        (self.is_probed && self.ping_interval > PROBE_INTERVAL).then(|| Timeouts {
+            ping_interval: PROBE_INTERVAL,
+            silence: PROBE_INTERVAL.saturating_mul(intervals),
+            silence_max: self.ping_interval.saturating_mul(intervals),
+        })
     }
 }
 
@@ -184,9 +204,40 @@ fn check(connection: &Arc<Connection>, demands: &Demands) {
         end(connection, reason);
         return;
     }
-    match connection.is_mqtt() {
-        true => check_keep_alive(connection, age_ms),
-        false => ping_when_due(connection, age_ms, demands),
+    match (&connection.liveness, demands.probing()) {
+        (Some(liveness), Some(timeouts)) if connection.has_trait(traits::INTRODUCED) => {
+            probe(connection, liveness, timeouts);
+        }
+        _ if connection.is_mqtt() => check_keep_alive(connection, age_ms),
+        _ => ping_when_due(connection, age_ms, demands),
+    }
+}
+
+/// Pings a route or gateway whether or not it is busy, and closes it if its path is dead.
+fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, timeouts: Timeouts) {
+    let load = |value: &AtomicU64| value.load(Ordering::Relaxed);
+    let now = connection.started_at.elapsed();
+    let sample = Sample {
+        now,
+        step: TICK,
+        last_received: Duration::from_millis(load(&connection.last_in_ms)),
+        rtt: Duration::from_micros(load(&connection.rtt_us)),
+        is_blocked: connection.is_blocked(),
+    };
+    if liveness.lock().is_dead(sample, timeouts) {
+        return end(connection, Error::StaleConnection);
+    }
+    let due = match connection.has_trait(traits::PINGED) {
+        true => Duration::from_micros(load(&connection.last_ping_us)) + timeouts.ping_interval,
+        false => Duration::from_millis(FIRST_PING_LINK_MS),
+    };
+    if now < due {
+        return;
+    }
+    let offset = connection.out.lock().offset();
+    if liveness.lock().send_ping(now, offset) {
+        connection.set_trait(traits::PINGED, true);
+        ping(connection);
     }
 }
 

@@ -12,7 +12,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use futures::task::AtomicWaker;
@@ -24,6 +24,7 @@ use crate::{
     account::Account,
     claimed::{Claimed, CookieLogin},
     delivery::OriginKind,
+    liveness::Liveness,
     outbound::{Outbound, Writer},
     permission::ReplyGrants,
     protocol_log,
@@ -123,6 +124,8 @@ pub struct Connection {
     pub pings_out: AtomicU32,
     /// Round trip in microseconds; 0 = not measured.
     pub rtt_us: AtomicU64,
+    /// Routes and gateways only.
+    pub liveness: Option<Box<Mutex<Liveness>>>,
     /// Subscriptions a link's server has told this one about.
     pub remote_interest: AtomicUsize,
     /// A route whose server has stopped answering, although the connection stands.
@@ -202,6 +205,8 @@ impl Connection {
             is_mqtt: AtomicBool::new(false),
             pings_out: AtomicU32::new(0),
             rtt_us: AtomicU64::new(0),
+            liveness: matches!(new.kind, OriginKind::Route | OriginKind::Gateway)
+                .then(Box::default),
             remote_interest: AtomicUsize::new(0),
             is_unresponsive: AtomicBool::new(false),
             facts: Mutex::new(Facts {
@@ -284,12 +289,29 @@ impl Connection {
         }
     }
 
+    /// The server at the other end sent a ping.
+    pub fn note_ping(&self) {
+        if let Some(liveness) = &self.liveness {
+            liveness.lock().note_ping();
+        }
+    }
+
     /// The peer answered a ping.
     pub fn note_pong(&self) {
-        if self.pings_out.swap(0, Ordering::Relaxed) > 0 {
-            let sent_us = self.last_ping_us.load(Ordering::Relaxed);
-            let rtt_us = self.age_us().saturating_sub(sent_us).max(1);
-            self.rtt_us.store(rtt_us, Ordering::Relaxed);
+        let now = self.started_at.elapsed();
+        let since_last_ping = (self.pings_out.swap(0, Ordering::Relaxed) > 0).then(|| {
+            now.saturating_sub(Duration::from_micros(
+                self.last_ping_us.load(Ordering::Relaxed),
+            ))
+        });
+        // Frequent pings overlap, so the pong may answer an earlier one.
+        let exact = self
+            .liveness
+            .as_ref()
+            .and_then(|it| it.lock().note_pong(now));
+        if let Some(rtt) = exact.or(since_last_ping) {
+            self.rtt_us
+                .store((rtt.as_micros() as u64).max(1), Ordering::Relaxed);
         }
     }
 

@@ -16,6 +16,7 @@ pub mod delivery;
 pub mod elsewhere;
 mod interest;
 pub mod link;
+pub mod liveness;
 pub mod lookups;
 pub mod mappings;
 pub mod mesh;

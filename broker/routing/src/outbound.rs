@@ -75,6 +75,8 @@ pub struct Outbound {
     written: usize,
     /// Bytes in all chunks and in the hands of a writer, not written yet.
     pending: usize,
+    /// Bytes that the socket has taken so far.
+    sent: u64,
     pub charge: Charge,
     /// It was cut for the pool's limit rather than its own.
     pub exhausted_pool: bool,
@@ -117,6 +119,7 @@ impl Outbound {
             tail: Vec::new(),
             written: 0,
             pending: 0,
+            sent: 0,
             writer: Writer::Nobody,
             blocked_since: None,
             chunk_since: None,
@@ -128,6 +131,11 @@ impl Outbound {
     /// Bytes not yet accepted by the socket.
     pub fn pending(&self) -> usize {
         self.pending
+    }
+
+    /// Bytes queued since the connection began, sent or not.
+    pub fn offset(&self) -> u64 {
+        self.sent + self.pending as u64
     }
 
     /// Lets `encode` append about `size` bytes to the queue.
@@ -180,6 +188,7 @@ impl Outbound {
     /// Accounts for what a writer did with its chunk: the rest, if any, goes back to the front.
     pub fn give_back(&mut self, chunk: Chunk, written: usize) {
         self.pending = self.pending.saturating_sub(written);
+        self.sent += written as u64;
         self.charge.set(self.pending);
         if chunk.start == chunk.bytes.len() {
             recycle(chunk.bytes);

@@ -63,7 +63,7 @@ pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOption
             .transpose()
             .context("cluster tls")?,
         admits: tls.and_then(|tls| admission(tls, &hosts, authorization.user.as_deref())),
-        ping_interval: cluster.ping_interval.unwrap_or(defaults.ping_interval),
+        ping_interval: cluster.ping_interval,
         auth_timeout: authorization.timeout.unwrap_or(defaults.auth_timeout),
         retry_max: Duration::from_secs(if cluster.connect_backoff { 30 } else { 1 }),
         attempts_max,

@@ -208,7 +208,10 @@ impl RouteSession {
                     subscriptions.remove(&interest);
                 }
             }
-            Op::Ping => self.connection.send(0, encode::pong),
+            Op::Ping => {
+                self.connection.note_ping();
+                self.connection.send(0, encode::pong);
+            }
             Op::Pong => self.connection.note_pong(),
             Op::Connect(json) => return Ok(Some(Next::Login(connect(json)?))),
             Op::Info(json) => self.info(json)?,

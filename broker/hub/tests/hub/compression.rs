@@ -15,7 +15,7 @@ fn compressed(compression: Compression) -> ClusterOptions {
     ClusterOptions {
         compression,
         // Often, to know the round trip, and patient, since answers wait behind messages.
-        ping_interval: Duration::from_millis(300),
+        ping_interval: Some(Duration::from_millis(300)),
         ping_max: Some(100),
         ..cluster()
     }

@@ -184,3 +184,28 @@ async fn a_refused_gateway_reports_why() {
     }
     assert!(a.hub.gateway_snapshots().is_empty());
 }
+
+#[tokio::test]
+async fn a_gateway_that_goes_silent_is_closed_as_stale() {
+    let a = region("A", "a", &[], |_| {}).await;
+    let way = crate::way::Way::to_address(([127, 0, 0, 1], a.hub.gateway_port()).into()).await;
+    let b = region("B", "b", &[], |gateway| {
+        gateway.remotes.push(GatewayRemote {
+            name: "a".to_owned(),
+            urls: vec![way.url()],
+            tls: None,
+        });
+    })
+    .await;
+    // With it, ordinary pings would take longer than the test's deadline.
+    for server in [&a, &b] {
+        let mut limits = (**server.hub.limits()).clone();
+        limits.ping_max = 4;
+        server.hub.set_limits(limits);
+    }
+    connected(&[&a, &b], 2).await;
+    way.silence_all();
+    let stale = |server: &Server| server.hub.totals().stale_connections.gateways;
+    eventually("the connection is stale", || stale(&a) + stale(&b) > 0).await;
+    connected(&[&a, &b], 2).await;
+}

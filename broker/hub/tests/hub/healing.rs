@@ -160,3 +160,30 @@ async fn messages_and_queue_groups_are_right_while_routes_break_and_heal() {
         assert!((150..350).contains(&share), "member {member} had {share}");
     }
 }
+
+/// Ordinary pings would take 90 s, which is past the tests' deadline.
+#[tokio::test]
+async fn pooled_routes_that_go_silent_are_replaced() {
+    let (a, b) = (Way::to_member("A").await, Way::to_member("B").await);
+    a.1.hub.set_routes(&[b.0.url()]);
+    let heard = b.1.hear("after", None);
+    let connections = |server: &Server| -> HashSet<u64> {
+        let routes = server.hub.route_snapshots();
+        routes.iter().map(|route| route.rid).collect()
+    };
+    let is_whole = || [&a.1, &b.1].map(|it| connections(it).len()) == [CONNECTIONS; 2];
+    eventually("the pool is up", is_whole).await;
+    a.1.learns("after").await;
+    let old = [&a.1, &b.1].map(connections);
+
+    a.0.silence_all();
+    b.0.silence_all();
+    eventually("every connection is replaced", || {
+        let now = [&a.1, &b.1].map(connections);
+        is_whole() && now[0].is_disjoint(&old[0]) && now[1].is_disjoint(&old[1])
+    })
+    .await;
+    a.1.learns("after").await;
+    a.1.say("after");
+    heard.until("after").await;
+}

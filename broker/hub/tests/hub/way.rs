@@ -4,7 +4,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -28,6 +28,9 @@ struct Shared {
     target: watch::Sender<Option<SocketAddr>>,
     /// How long each byte takes, one way.
     delay_us: AtomicU64,
+    /// Connections so far, and the last of them that swallow all they are sent.
+    accepted: AtomicUsize,
+    silenced: AtomicUsize,
     /// Counts cuts, with the group of the connections that are cut, or `None` for all.
     cuts: watch::Sender<(u64, Option<usize>)>,
 }
@@ -53,20 +56,33 @@ impl Way {
         Way::to_server(id, cluster()).await
     }
 
+    pub async fn to_address(target: SocketAddr) -> Way {
+        let way = Way::open().await;
+        way.shared.target.send_replace(Some(target));
+        way
+    }
+
+    /// The present connections stay open and take data, but forward nothing. New ones work.
+    pub fn silence_all(&self) {
+        let accepted = self.shared.accepted.load(Ordering::Relaxed);
+        self.shared.silenced.store(accepted, Ordering::Relaxed);
+    }
+
     async fn open() -> Way {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let shared = Arc::new(Shared {
             target: watch::Sender::new(None),
             delay_us: AtomicU64::new(0),
+            accepted: AtomicUsize::new(0),
+            silenced: AtomicUsize::new(0),
             cuts: watch::Sender::new((0, None)),
         });
         tokio::spawn({
             let shared = shared.clone();
             async move {
-                let mut number = 0;
                 while let Ok((stream, _)) = listener.accept().await {
-                    number += 1;
+                    let number = shared.accepted.fetch_add(1, Ordering::Relaxed) + 1;
                     tokio::spawn(carry(stream, shared.clone(), number));
                 }
             }
@@ -117,15 +133,23 @@ async fn carry(near: TcpStream, shared: Arc<Shared>, number: usize) {
     far.set_nodelay(true).unwrap();
     let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
     tokio::select! {
-        () = copy(near_in, far_out, &shared) => {}
-        () = copy(far_in, near_out, &shared) => {}
+        () = copy(near_in, far_out, &shared, number) => {}
+        () = copy(far_in, near_out, &shared, number) => {}
         _ = cuts.wait_for(|(count, group)| *count > since && group.is_none_or(|group| group == number % GROUPS)) => {}
     }
 }
 
-async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, shared: &Shared) {
+async fn copy(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    shared: &Shared,
+    number: usize,
+) {
     let mut buffer = vec![0; 64 * 1024];
     while let Ok(read @ 1..) = from.read(&mut buffer).await {
+        if number <= shared.silenced.load(Ordering::Relaxed) {
+            continue;
+        }
         let delay = Duration::from_micros(shared.delay_us.load(Ordering::Relaxed));
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;

@@ -1,0 +1,191 @@
+//! Decides when the path of a route or gateway connection is dead. Pure.
+//!
+//! Both ends ping at a short interval whatever else they send, so a working path is never silent for long. A peer that
+//! pings rarely, such as nats-server or an older release, is heard only through its pongs. Those wait behind the data
+//! that was sent before the ping, so it is given time for that data.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Pings without a pong; no more are sent.
+const UNANSWERED_MAX: usize = 64;
+/// The slowest link that is allowed for: 32 kbit/s.
+const BYTES_PER_SECOND_MIN: u64 = 4000;
+/// A peer is known to ping often once it has sent more than a handshake does.
+const FREQUENT_PINGS_MIN: u32 = 4;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Timeouts {
+    pub ping_interval: Duration,
+    /// The silence after which a fast, idle connection is dead.
+    pub silence: Duration,
+    /// The same however slow it is.
+    pub silence_max: Duration,
+}
+
+/// A connection at one check. Times are measured from its start.
+#[derive(Debug, Clone, Copy)]
+pub struct Sample {
+    pub now: Duration,
+    /// The nominal time between checks. Counting it keeps a pause of this process from looking like the peer's.
+    pub step: Duration,
+    pub last_received: Duration,
+    pub rtt: Duration,
+    /// The socket takes no more.
+    pub is_blocked: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Liveness {
+    /// When each was sent, and how many bytes the connection had queued before it.
+    unanswered: VecDeque<(Duration, u64)>,
+    /// Bytes that a pong has shown to have arrived.
+    confirmed_bytes: u64,
+    pings_received: u32,
+    last_received: Duration,
+    silence: Duration,
+    /// The round trip, with queueing, when the peer was last heard.
+    delay: Duration,
+}
+
+impl Liveness {
+    /// Records a ping that follows `offset` bytes. False if it must not be sent.
+    pub fn send_ping(&mut self, now: Duration, offset: u64) -> bool {
+        let has_room = self.unanswered.len() < UNANSWERED_MAX;
+        if has_room {
+            self.unanswered.push_back((now, offset));
+        }
+        has_room
+    }
+
+    pub fn note_ping(&mut self) {
+        self.pings_received = self.pings_received.saturating_add(1);
+    }
+
+    /// Returns the round trip of the ping that this answers.
+    pub fn note_pong(&mut self, now: Duration) -> Option<Duration> {
+        let (sent, offset) = self.unanswered.pop_front()?;
+        self.confirmed_bytes = offset;
+        Some(now.saturating_sub(sent))
+    }
+
+    pub fn is_dead(&mut self, sample: Sample, timeouts: Timeouts) -> bool {
+        let oldest = self.unanswered.front().copied();
+        if sample.last_received != self.last_received {
+            let waited = oldest.map(|(sent, _)| sample.now.saturating_sub(sent));
+            self.delay = sample.rtt.max(waited.unwrap_or_default());
+            self.last_received = sample.last_received;
+            self.silence = Duration::ZERO;
+            return false;
+        }
+        self.silence += sample.step;
+        let mut limit = timeouts.silence + self.delay;
+        if !self.peer_pings_often(timeouts.ping_interval) {
+            // The write deadline decides about a full socket.
+            if sample.is_blocked {
+                self.silence = Duration::ZERO;
+                return false;
+            }
+            let ahead = oldest.map_or(0, |(_, offset)| offset.saturating_sub(self.confirmed_bytes));
+            limit += Duration::from_secs(ahead / BYTES_PER_SECOND_MIN);
+        }
+        self.silence >= limit.min(timeouts.silence_max)
+    }
+
+    /// Whether it has sent at least half as many pings as this end does.
+    fn peer_pings_often(&self, interval: Duration) -> bool {
+        self.pings_received >= FREQUENT_PINGS_MIN
+            && (2 * interval).saturating_mul(self.pings_received) >= self.last_received
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const TIMEOUTS: Timeouts = Timeouts {
+        ping_interval: Duration::from_secs(2),
+        silence: Duration::from_secs(6),
+        silence_max: Duration::from_secs(90),
+    };
+    const BURST_AT: u64 = 60;
+
+    struct Path {
+        peer_pings_every: u64,
+        bytes_per_second: u64,
+        /// Queued at `BURST_AT`.
+        burst_bytes: u64,
+        dies_at: u64,
+    }
+
+    /// The second at which the connection is closed, if within ten minutes.
+    fn closed_at(path: Path) -> Option<u64> {
+        let mut liveness = Liveness::default();
+        let (mut queued, mut arrived, mut last_received) = (0, 0, Duration::ZERO);
+        let mut pings = VecDeque::new();
+        (1..600).find(|second| {
+            let now = Duration::from_secs(*second);
+            queued += u64::from(*second == BURST_AT) * path.burst_bytes;
+            if second % 2 == 0 && liveness.send_ping(now, queued) {
+                pings.push_back(queued);
+            }
+            if *second < path.dies_at {
+                arrived = queued.min(arrived + path.bytes_per_second);
+                while pings.pop_front_if(|offset| *offset <= arrived).is_some() {
+                    liveness.note_pong(now);
+                    last_received = now;
+                }
+                if second % path.peer_pings_every == 0 {
+                    liveness.note_ping();
+                    last_received = now;
+                }
+            }
+            let sample = Sample {
+                now,
+                step: SECOND,
+                last_received,
+                rtt: Duration::ZERO,
+                is_blocked: false,
+            };
+            liveness.is_dead(sample, TIMEOUTS)
+        })
+    }
+
+    #[test]
+    fn a_dead_path_is_noticed_within_the_timeout() {
+        for (peer_pings_every, burst_bytes) in [(2, 0), (2, 100_000_000), (30, 0), (30, 3000)] {
+            let path = Path {
+                peer_pings_every,
+                bytes_per_second: u64::MAX / 2,
+                burst_bytes,
+                dies_at: BURST_AT,
+            };
+            assert_eq!(closed_at(path), Some(BURST_AT + 4), "{burst_bytes}");
+        }
+    }
+
+    #[test]
+    fn a_busy_path_to_a_peer_that_pings_rarely_is_given_the_longest_timeout() {
+        let path = Path {
+            peer_pings_every: 30,
+            bytes_per_second: u64::MAX / 2,
+            burst_bytes: 100_000_000,
+            dies_at: BURST_AT,
+        };
+        assert_eq!(closed_at(path), Some(BURST_AT + 88));
+    }
+
+    #[test]
+    fn a_backlog_at_50_kbit_is_no_dead_path() {
+        for peer_pings_every in [2, 15, 30] {
+            let path = Path {
+                peer_pings_every,
+                bytes_per_second: 6250,
+                burst_bytes: 2_000_000,
+                dies_at: u64::MAX,
+            };
+            assert_eq!(closed_at(path), None, "{peer_pings_every}");
+        }
+    }
+}
