@@ -16,6 +16,9 @@
 //! The one thing that could break it is a store that is lost during the founding, together with a
 //! split of the network; so an initiator waits a while for all expected servers.
 //!
+//! Servers without JetStream are left out of the expected number ([`Event::Expected`]). Servers may
+//! disagree about it, but none counts fewer than really run JetStream, so majorities still overlap.
+//!
 //! **Joining.** A fresh server that meets a cluster asks to join it. A server that lost its store
 //! comes back under its old name with a new id and takes the place of the old one; but two running
 //! servers of one name, or stores of two clusters, are refused with a reason. A server that was
@@ -64,6 +67,9 @@ pub enum Event {
     Received(NodeId, Message),
     /// Time passed; wanted about four times a second.
     Tick,
+    /// How many servers to expect without those that are known to have no JetStream; `None` for as
+    /// many as configured. At least two are expected then.
+    Expected(Option<usize>),
     /// Members only: the servers of the cluster, from the meta group; on each change.
     Roster(Roster),
     /// Members only: somebody has this server removed from the cluster.
@@ -111,6 +117,8 @@ pub struct Formation {
     identity: Identity,
     /// Connected servers, and what they said of themselves.
     peers: BTreeMap<NodeId, Option<Hello>>,
+    /// See [`Event::Expected`].
+    reduced_expected: Option<usize>,
     attempt: Option<Attempt>,
     /// Since when a majority is connected.
     majority_since_ms: Option<u64>,
@@ -140,6 +148,7 @@ impl Formation {
             settings,
             identity,
             peers: BTreeMap::new(),
+            reduced_expected: None,
             attempt: None,
             majority_since_ms: None,
             roster: None,
@@ -205,6 +214,7 @@ impl Formation {
             }
             Event::Received(peer, message) => self.received(peer, message),
             Event::Tick => self.tick(),
+            Event::Expected(servers) => self.reduced_expected = servers,
             Event::Roster(roster) => self.new_roster(roster),
             Event::Removed(node) => self.removed(node),
             Event::JoinsAnew => self.ask_to_join(),
@@ -334,7 +344,7 @@ impl Formation {
     fn send_hello(&mut self, to: NodeId) {
         let hello = Hello {
             name: self.settings.name.clone(),
-            expected: self.settings.expected,
+            expected: self.own_expected(),
             cluster: self.identity.cluster.clone(),
             grant: self.identity.grant.clone(),
         };

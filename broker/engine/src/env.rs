@@ -110,6 +110,11 @@ pub trait PeerCalls: Send + Sync {
 
     /// The other servers that are connected now.
     fn online(&self) -> Vec<NodeId>;
+
+    /// The size of a new cluster without the servers that have no JetStream, if any are known.
+    fn expected_servers(&self) -> Option<usize> {
+        None
+    }
 }
 
 /// The outside world.

@@ -51,7 +51,9 @@ pub use options::{
     Admission, Advertised, ClusterOptions, Compression, HandshakeFirst, JetStreamInfo, Limits,
     LinkTimeouts, Lookup, Options, RouteTls, RouteUrl, ServerFacts, TlsOptions, WriteTimeout,
 };
-pub use route::{AsyncStream, PeerHello, PeerStreams, RouteEvent, RouteWatcher, host_and_port};
+pub use route::{
+    AsyncStream, ConfiguredRoute, PeerHello, PeerStreams, RouteEvent, RouteWatcher, host_and_port,
+};
 pub use routing::account::{Account, AccountLimits, InterestWatcher, UNLIMITED};
 pub use routing::backlog::Backlog;
 pub use routing::delivery::{

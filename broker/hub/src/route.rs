@@ -40,6 +40,7 @@ use routing::{connection::Connection, delivery::WatchId, mesh::Mesh};
 use tokio::sync::watch;
 use wire::{CloseReason, SubjectPermission};
 
+pub use self::dialling::ConfiguredRoute;
 pub use self::info::join as host_and_port;
 pub use self::peer::{AsyncStream, PeerHello, PeerStreams};
 pub(crate) use self::{

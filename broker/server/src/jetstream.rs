@@ -30,6 +30,7 @@ use crate::peers::Peers;
 use crate::sizing::Sizing;
 use crate::{memory, routes};
 
+pub mod bootstrap;
 mod default_store;
 mod federation;
 mod foreign;

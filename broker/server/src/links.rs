@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use crate::failure_detector::FailureDetector;
-use crate::jetstream::{Fenced, Superseded};
+use crate::jetstream::{Fenced, Superseded, bootstrap};
 use crate::peers::{self, Channel, Dialer, PeerStream, Peers, Reply, Service};
 
 /// How often somebody is looked for where a server was that lost its connections.
@@ -392,6 +392,10 @@ impl PeerCalls for Calls {
         let mut nodes: Vec<NodeId> = self.links.places.read().0.keys().copied().collect();
         nodes.retain(|node| self.is_online(*node));
         nodes
+    }
+
+    fn expected_servers(&self) -> Option<usize> {
+        bootstrap::expected_servers(&self.links.hub)
     }
 }
 

@@ -210,7 +210,7 @@ impl Reloader {
     fn switch_jetstream(&self, options: &mut Options) -> bool {
         let jetstream = &self.parts.jetstream;
         if !options.jetstream.enabled {
-            wait_for(jetstream.turn_off());
+            wait_for(jetstream.disable());
             return false;
         }
         let needs_restart = wait_for(jetstream.needs_restart(options));

@@ -51,6 +51,8 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let jetstream = Arc::new(Switch::new(&hub, trust.jetstream.clone()));
     if options.jetstream.enabled {
         jetstream.turn_on(&options).await.context("JetStream")?;
+    } else {
+        jetstream.disable().await;
     }
     jetstream.announce_domain(&options);
     let claims = Claims::follow(&options, &hub, jetstream.running(), &trust.resolver);

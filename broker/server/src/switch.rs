@@ -13,7 +13,7 @@ use settings::options::Cipher;
 use tokio::sync::Mutex;
 
 use crate::accounts;
-use crate::jetstream::{DefaultStore, JetStream, Superseded, federate};
+use crate::jetstream::{DefaultStore, JetStream, Superseded, bootstrap, federate};
 
 /// How long tasks and readers of a JetStream that was turned off may keep its files open.
 const REMAINS_MAX: Duration = Duration::from_secs(10);
@@ -87,6 +87,7 @@ impl Switch {
             return Ok(());
         }
         self.has_failed.store(true, Ordering::Relaxed);
+        bootstrap::declare_without_jetstream(&self.hub, false);
         if !state.remains.are_gone() {
             bail!("store files are still in use from before JetStream was disabled");
         }
@@ -126,6 +127,12 @@ impl Switch {
         if self.running.get().is_none() && *self.hub.jetstream() != info {
             self.hub.set_jetstream(info);
         }
+    }
+
+    /// Turns JetStream off because the configuration has none, so that a cluster bootstraps without this server.
+    pub async fn disable(&self) {
+        self.turn_off().await;
+        bootstrap::declare_without_jetstream(&self.hub, true);
     }
 
     /// Stops JetStream, so that it can be turned on again with everything it has. Does nothing if it is off.

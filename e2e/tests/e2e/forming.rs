@@ -127,6 +127,19 @@ async fn a_stream_whose_only_store_is_replaced_is_removed_and_blocks_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn brokers_without_jetstream_do_not_count_for_the_bootstrap() {
+    let files = tempfile::tempdir().expect("temporary directories can be made");
+    let mut setups = Cluster::setups(4, files.path());
+    for setup in &mut setups[2..] {
+        setup.extra = "jetstream: disabled\n".to_owned();
+    }
+    let brokers = futures::future::join_all(setups.into_iter().map(Broker::start)).await;
+    brokers[0].logs("jetstream cluster joined").await;
+    assert!(!brokers[3].log().contains("Starting JetStream"));
+    create_stream(&brokers[0].jetstream().await, &stream_config("S", 2)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_broker_with_another_clusters_data_is_refused() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let other = files.path().join("other");

@@ -8,6 +8,9 @@ use crate::NodeId;
 /// How long founders may take to grant before the initiator gives up and picks anew.
 const ATTEMPT_MAX_MS: u64 = 5_000;
 
+/// When JetStream is enabled on all servers at once, each may briefly take itself for the only one.
+const REDUCED_EXPECTED_MIN: usize = 2;
+
 /// An attempt of this server that is neither decided nor given up.
 #[derive(Debug)]
 pub(super) struct Attempt {
@@ -28,7 +31,14 @@ impl Formation {
     /// extended must not be founded over by those that do not know yet.
     pub(super) fn expected(&self) -> usize {
         let others = self.peers.values().flatten().map(|hello| hello.expected);
-        others.fold(self.settings.expected.max(1), usize::max)
+        others.fold(self.own_expected().max(1), usize::max)
+    }
+
+    pub(super) fn own_expected(&self) -> usize {
+        let configured = self.settings.expected;
+        self.reduced_expected.map_or(configured, |reduced| {
+            reduced.max(REDUCED_EXPECTED_MIN).min(configured)
+        })
     }
 
     /// Fresh servers that could found a cluster, by name: this one and those connected. Of two with
@@ -62,7 +72,9 @@ impl Formation {
         let since_ms = *self.majority_since_ms.get_or_insert(self.now_ms);
         let settled = self.now_ms.saturating_sub(since_ms) >= self.settings.settle_ms;
         let lowest = candidates.keys().next() == Some(&self.settings.name);
-        if !lowest || !(settled || candidates.len() >= expected) {
+        // A server that was left out may be enabling JetStream at this moment.
+        let is_complete = candidates.len() >= expected && self.reduced_expected.is_none();
+        if !lowest || !(settled || is_complete) {
             return;
         }
         // Who granted to somebody else would deny; they join later.

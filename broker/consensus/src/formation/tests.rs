@@ -283,6 +283,40 @@ fn one_expected_server_founds_alone() {
     assert_eq!(world.started(), 1);
 }
 
+/// Servers with JetStream that know that the rest of `listed` servers has none.
+fn mixed(count: u64, listed: usize) -> World {
+    let mut world = World::new(0, 1000);
+    for id in 1..=count {
+        world.add(id, &format!("n{id}"), listed);
+        world.event(id, Event::Expected(Some(count as usize)), usize::MAX);
+    }
+    world
+}
+
+#[test]
+fn servers_without_jetstream_do_not_hold_up_the_bootstrap() {
+    let mut world = mixed(3, 7);
+    world.connect_all();
+    world.settle(10);
+    assert_eq!(world.started(), 3);
+}
+
+#[test]
+fn neither_half_of_a_mixed_cluster_bootstraps_nor_a_single_server() {
+    let mut world = mixed(4, 8);
+    world.connect(1, 2);
+    world.connect(3, 4);
+    world.settle(40);
+    assert_eq!(world.started(), 0);
+    world.connect_all();
+    world.settle(10);
+    assert_eq!(world.started(), 4);
+
+    let mut world = mixed(1, 3);
+    world.settle(40);
+    assert_eq!(world.started(), 0);
+}
+
 #[test]
 fn a_minority_founds_nothing() {
     let mut world = World::new(5, 0);

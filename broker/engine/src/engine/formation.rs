@@ -241,6 +241,9 @@ impl Driver {
     }
 
     fn tick(&mut self) {
+        if self.formation.membership().is_none() {
+            self.handle(Event::Expected(self.engine.env().peers.expected_servers()));
+        }
         self.say_status();
         self.engine.cluster.announce_fenced_stores();
         let is_member = self.formation.membership().is_some();

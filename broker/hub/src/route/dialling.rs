@@ -36,7 +36,28 @@ const LOOK_AGAIN: Duration = Duration::from_secs(10);
 /// Addresses of one name that are dialled at the same time.
 const ADDRESSES_MAX: usize = 256;
 
+/// What is known about one configured route.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfiguredRoute {
+    /// How many servers its name resolves to. Each may have an IPv4 and an IPv6 address.
+    pub servers: usize,
+    /// The servers that were found there, possibly this one. They may have disconnected since.
+    pub server_ids: BTreeSet<String>,
+}
+
 impl Routes {
+    fn update_found(
+        &self,
+        target: &Target,
+        update: impl FnOnce(&mut BTreeMap<SocketAddr, Option<String>>),
+    ) {
+        let mut table = self.table.lock();
+        let dialling = table.dialled.get_mut(&target.address);
+        if let Some(dialling) = dialling.filter(|dialling| dialling.id == target.id) {
+            update(&mut dialling.found);
+        }
+    }
+
     /// Ends the routes that were configured and are not among those wanted now.
     fn give_up_but(&self, wanted: &BTreeMap<String, Option<(String, String)>>) {
         self.table.lock().dialled.retain(|address, dialling| {
@@ -73,6 +94,19 @@ impl Hub {
         }
     }
 
+    pub fn configured_routes(&self) -> Vec<ConfiguredRoute> {
+        let table = self.routes.table.lock();
+        let configured = table.dialled.values().filter(|it| it.is_configured);
+        let describe = |Dialling { found, .. }: &Dialling| {
+            let ipv6 = found.keys().filter(|address| address.is_ipv6()).count();
+            ConfiguredRoute {
+                servers: ipv6.max(found.len() - ipv6),
+                server_ids: found.values().flatten().cloned().collect(),
+            }
+        };
+        configured.map(describe).collect()
+    }
+
     /// Starts to dial an address nobody dials yet.
     pub(super) fn dial_in_background(
         self: &Arc<Self>,
@@ -94,6 +128,7 @@ impl Hub {
             id,
             user,
             is_configured,
+            found: BTreeMap::new(),
             _goes_on: goes_on,
         };
         table.dialled.insert(address.clone(), dialling);
@@ -282,6 +317,10 @@ async fn visit(
     stopped: &watch::Receiver<()>,
 ) -> io::Result<()> {
     let addresses = timeout(cluster.auth_timeout, (cluster.lookup)(&target.address)).await??;
+    hub.routes.update_found(target, |found| {
+        let known = |address: &SocketAddr| (*address, found.get(address).cloned().flatten());
+        *found = addresses.iter().map(known).collect();
+    });
     let addresses: BTreeSet<SocketAddr> = addresses
         .into_iter()
         .filter(|address| !kept.has(address))
@@ -296,6 +335,13 @@ async fn visit(
     let mut outcome = Ok(());
     let mut strangers = BTreeSet::new();
     while let Some((address, found)) = looks.next().await {
+        let server_id = found.as_ref().ok().map(|found| match found {
+            Found::Myself => hub.options().server.server_id.clone(),
+            Found::Known(server_id) => server_id.clone(),
+            Found::Stranger(opened) => opened.info.server_id.clone(),
+        });
+        hub.routes
+            .update_found(target, |all| drop(all.insert(address, server_id)));
         match found {
             Ok(Found::Myself) => {}
             Ok(Found::Known(server_id)) => {

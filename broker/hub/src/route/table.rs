@@ -1,6 +1,6 @@
 //! The servers there are routes to, and which of their connections count.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use routing::link::Link;
 use tokio::sync::watch;
@@ -27,6 +27,8 @@ pub(super) struct Dialling {
     pub id: u64,
     pub user: Option<(String, String)>,
     pub is_configured: bool,
+    /// The addresses that it resolved to last, and the server ID last found at each.
+    pub found: BTreeMap<SocketAddr, Option<String>>,
     /// Dropped to end the task, once the route it has is down.
     pub _goes_on: watch::Sender<()>,
 }
