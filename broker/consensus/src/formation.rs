@@ -182,7 +182,9 @@ impl Formation {
             .flatten()
             .any(|hello| hello.cluster.is_some())
         {
-            return "waiting to be admitted to the cluster".to_owned();
+            return "waiting to be admitted to the cluster; if that has lost its quorum for good, it needs a \
+                    forced recovery"
+.to_owned();
         }
         if self.is_join_only {
             return "waiting for the survivor to finish the forced recovery".to_owned();

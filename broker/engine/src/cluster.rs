@@ -7,6 +7,7 @@ pub(crate) mod candidates;
 pub(crate) mod dead_letters;
 mod desired;
 pub(crate) mod drift;
+mod foreign;
 pub(crate) mod info;
 mod leaderless;
 pub(crate) mod membership;

@@ -15,6 +15,7 @@ use crate::batches::Batches;
 use crate::budget::Memory;
 use crate::bus::Bus;
 use crate::clock::SteadyClock;
+use crate::foreign::ForeignStore;
 use crate::level::{ActiveLevel, Level};
 use crate::random::Random;
 
@@ -114,6 +115,11 @@ pub trait PeerCalls: Send + Sync {
     /// The size of a new cluster without the servers that have no JetStream, if any are known.
     fn expected_servers(&self) -> Option<usize> {
         None
+    }
+
+    /// The servers with a store of another cluster that are connected, or were a moment ago.
+    fn foreign_stores(&self) -> Vec<ForeignStore> {
+        Vec::new()
     }
 }
 

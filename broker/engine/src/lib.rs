@@ -25,6 +25,7 @@ mod encrypt;
 mod engine;
 pub mod env;
 mod federation;
+pub mod foreign;
 mod format;
 mod health;
 mod identity;

@@ -212,6 +212,9 @@ fn look_at_meta(engine: &Engine, found: &mut Found) {
     if !engine.is_ready() {
         return found.add_plain(UNAVAILABLE, kind, "JetStream is still recovering streams");
     }
+    if let Some(reason) = engine.suspension() {
+        return found.add_plain(UNAVAILABLE, kind, reason);
+    }
     let Some(meta) = jsz::meta_cluster(engine) else {
         return;
     };

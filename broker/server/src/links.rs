@@ -1,6 +1,8 @@
 //! Which server of the cluster is where: node ids, as consensus knows servers, to the addresses
 //! their routes are known by.
 
+mod foreign;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
@@ -11,13 +13,15 @@ use consensus::formation::ClusterId;
 use consensus::{BoxFuture, NodeId};
 use engine::Engine;
 use engine::env::PeerCalls;
+use engine::foreign::{ForeignStore, StoreState};
 use engine::level::{ActiveLevel, LevelRange};
 use engine::peer::{Hello, Lineage, UnsupportedRpc};
 use hub::{Hub, PeerHello, RouteEvent, WatchId};
 use parking_lot::RwLock;
 use serde_json::Value;
 use tokio::net::TcpStream;
-use tokio::task::JoinHandle;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use crate::failure_detector::FailureDetector;
 use crate::jetstream::{Fenced, Superseded, bootstrap};
@@ -36,6 +40,7 @@ pub struct Links {
     level: ActiveLevel,
     /// What the engine said of the store last.
     lineage: Arc<RwLock<Lineage>>,
+    store: watch::Sender<StoreState>,
     /// The clusters that the configuration fences.
     fenced: Arc<BTreeSet<ClusterId>>,
     superseded: Superseded,
@@ -46,37 +51,56 @@ pub struct Links {
 
 /// Where servers are reached.
 #[derive(Default)]
-struct Places(BTreeMap<NodeId, Place>);
+struct Places {
+    connected: BTreeMap<NodeId, Place>,
+    departed: foreign::Departed,
+}
 
 struct Place {
     /// Of the process: one that starts anew, perhaps on another machine, has another.
     server_id: String,
+    server_name: String,
     address: String,
     levels: LevelRange,
     lineage: Option<Lineage>,
+    store: StoreState,
+}
+
+impl Place {
+    /// `None` until its store belongs to a cluster.
+    fn store(&self) -> Option<ForeignStore> {
+        Some(ForeignStore {
+            cluster: self.lineage.as_ref()?.cluster?,
+            server: self.server_name.clone(),
+            state: self.store,
+        })
+    }
 }
 
 impl Places {
     /// Whether the server was elsewhere before.
     fn come(&mut self, node: NodeId, place: Place) -> bool {
-        let known = self.0.get(&node).is_some_and(|known| {
+        let known = self.connected.get(&node).is_some_and(|known| {
             known.server_id != place.server_id || known.address != place.address
         });
-        self.0.insert(node, place);
+        self.departed.remove(&place.server_name);
+        self.connected.insert(node, place);
         known
     }
 
     fn address(&self, node: NodeId) -> Option<String> {
-        Some(self.0.get(&node)?.address.clone())
+        Some(self.connected.get(&node)?.address.clone())
     }
 
     /// Which server is gone with a process or its route. None is when it was an earlier process: routes of a
     /// machine that lost its power end by a timeout, long after it is back.
     fn go(&mut self, server_id: &str) -> Option<NodeId> {
-        let mut known = self.0.iter();
+        let mut known = self.connected.iter();
         let (node, _) = known.find(|(_, place)| place.server_id == server_id)?;
         let node = *node;
-        self.0.remove(&node);
+        if let Some(store) = self.connected.remove(&node)?.store() {
+            self.departed.insert(store);
+        }
         Some(node)
     }
 }
@@ -95,6 +119,7 @@ impl Links {
             here,
             level,
             lineage: Arc::default(),
+            store: watch::Sender::default(),
             fenced: Arc::new(fenced),
             superseded,
             places: Arc::default(),
@@ -110,8 +135,23 @@ impl Links {
             node,
             levels,
             lineage,
+            store: *self.store.borrow(),
         }
         .encode()
+    }
+
+    fn foreign_stores(&self) -> Vec<ForeignStore> {
+        let Some(own) = self.lineage.read().cluster else {
+            return Vec::new();
+        };
+        let places = self.places.read();
+        let is_foreign = |place: &&Place| {
+            let lineage = place.lineage.as_ref();
+            lineage.is_some_and(|lineage| lineage.cluster != Some(own))
+        };
+        let connected = places.connected.values().filter(is_foreign);
+        let stores = connected.filter_map(Place::store);
+        stores.chain(places.departed.foreign_to(own)).collect()
     }
 
     /// Whether a peer is on the same side of every forced recovery. One of the first release cannot tell.
@@ -169,14 +209,15 @@ impl Links {
         is_compatible
     }
 
-    /// Announces each new feature level and lineage, and drops the peers that do not fit them.
+    /// Announces each new feature level, lineage and store state, and drops the peers that do not fit them.
     async fn announce(self, engine: Engine, peers: Peers) {
         let (mut levels, mut lineages) = (self.level.changes(), engine.lineage());
+        let mut stores = self.store.subscribe();
         loop {
             *self.lineage.write() = lineages.borrow_and_update().clone();
             self.hub.set_route_info_extra(self.hello());
             let mut refused = Vec::new();
-            self.places.write().0.retain(|node, place| {
+            self.places.write().connected.retain(|node, place| {
                 let is_compatible = self.check(*node, place);
                 refused.extend((!is_compatible).then_some(*node));
                 is_compatible
@@ -187,6 +228,7 @@ impl Links {
             let changed = tokio::select! {
                 changed = levels.changed() => changed,
                 changed = lineages.changed() => changed,
+                changed = stores.changed() => changed,
             };
             if changed.is_err() {
                 return;
@@ -207,6 +249,7 @@ impl Links {
                 node,
                 levels,
                 lineage,
+                store,
             }) if event.up => {
                 let (server_id, address) = (event.server_id.clone(), event.address.clone());
                 let place = Place {
@@ -214,19 +257,21 @@ impl Links {
                     address,
                     levels,
                     lineage,
+                    server_name: event.server_name.clone(),
+                    store,
                 };
                 // Checked under the lock, so that a concurrent raise of the level cannot miss the peer.
                 let mut places = self.places.write();
                 if !self.check(node, &place) {
-                    places.0.remove(&node);
+                    places.connected.remove(&node);
                     drop(places);
                     return self.disconnect(node, engine, peers);
                 }
-                let is_known = places.0.contains_key(&node);
+                let is_known = places.connected.contains_key(&node);
                 let has_moved = places.come(node, place);
                 drop(places);
                 if is_known && !has_moved {
-                    // It only announced a new level or lineage.
+                    // It only announced something new about itself.
                     return;
                 }
                 if has_moved {
@@ -259,7 +304,7 @@ impl Links {
         }
         // It may be back already.
         let places = self.places.read();
-        if !places.0.contains_key(&node) {
+        if !places.connected.contains_key(&node) {
             engine.peer_ended(node);
         }
     }
@@ -282,7 +327,7 @@ impl Links {
 
     /// Whether a server is connected and answers.
     fn is_online(&self, node: NodeId) -> bool {
-        let is_connected = self.places.read().0.contains_key(&node);
+        let is_connected = self.places.read().connected.contains_key(&node);
         node == self.here || is_connected && !self.detector.is_suspected(node)
     }
 }
@@ -292,7 +337,7 @@ pub struct Presence {
     links: Links,
     peers: Peers,
     watch: WatchId,
-    announcer: JoinHandle<()>,
+    tasks: JoinSet<()>,
 }
 
 impl Presence {
@@ -308,7 +353,9 @@ impl Presence {
             }
         }));
         hub.set_route_info_extra(links.hello());
-        let announcer = tokio::spawn(links.clone().announce(engine.clone(), peers.clone()));
+        let mut tasks = JoinSet::new();
+        tasks.spawn(links.clone().announce(engine.clone(), peers.clone()));
+        tasks.spawn(foreign::run(links.clone(), engine.clone()));
         let (following, callers) = (links.clone(), peers.clone());
         let watch = hub.on_route_change(Arc::new(move |event: &RouteEvent| {
             following.follow(event, &engine, &callers);
@@ -317,14 +364,13 @@ impl Presence {
             links,
             peers,
             watch,
-            announcer,
+            tasks,
         }
     }
 
     /// Has the others know that JetStream has ended here, and ends everything that served it.
-    pub async fn end(self) {
-        self.announcer.abort();
-        self.announcer.await.ok();
+    pub async fn end(mut self) {
+        self.tasks.shutdown().await;
         let hub = &self.links.hub;
         hub.set_route_info_extra(Value::Null);
         hub.end_peer_streams();
@@ -389,13 +435,17 @@ impl PeerCalls for Calls {
     }
 
     fn online(&self) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = self.links.places.read().0.keys().copied().collect();
+        let mut nodes: Vec<NodeId> = self.links.places.read().connected.keys().copied().collect();
         nodes.retain(|node| self.is_online(*node));
         nodes
     }
 
     fn expected_servers(&self) -> Option<usize> {
         bootstrap::expected_servers(&self.links.hub)
+    }
+
+    fn foreign_stores(&self) -> Vec<ForeignStore> {
+        self.links.foreign_stores()
     }
 }
 
@@ -446,6 +496,8 @@ mod tests {
             address: address.to_owned(),
             levels: LevelRange::default(),
             lineage: None,
+            server_name: String::new(),
+            store: StoreState::default(),
         };
         let mut places = Places::default();
         let node = NodeId(2);
@@ -454,8 +506,8 @@ mod tests {
         // Back after its machine lost its power, before anybody noticed.
         assert!(places.come(node, place("SECOND", "10.0.0.2:6222")));
         assert_eq!(places.go("FIRST"), None);
-        assert!(places.0.contains_key(&node));
+        assert!(places.connected.contains_key(&node));
         assert_eq!(places.go("SECOND"), Some(node));
-        assert!(!places.0.contains_key(&node));
+        assert!(!places.connected.contains_key(&node));
     }
 }

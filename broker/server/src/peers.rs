@@ -263,6 +263,7 @@ mod tests {
                 max: level,
             },
             lineage: None,
+            store: Default::default(),
         }
     }
 

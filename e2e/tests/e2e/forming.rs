@@ -164,7 +164,7 @@ async fn a_broker_with_another_clusters_data_is_refused() {
     setups[2].store_dir = strangers[0].store_dir.clone();
     let third = Broker::start(setups[2].clone()).await;
     third.logs("cluster ID mismatch").await;
-    // The cluster lives on without it.
+    // A cluster with streams lives on without it.
     config.name = "OURS".into();
     config.subjects = vec!["ours".into()];
     until("the others still serve", async || {

@@ -147,6 +147,29 @@ impl World {
         std::mem::replace(&mut setup.store_dir, store_dir)
     }
 
+    /// Stops all brokers, and starts all but the survivor with empty stores.
+    async fn bootstrap_without_survivor(&mut self) {
+        for broker in 0..3 {
+            self.cluster.kill(broker).await;
+        }
+        for broker in self.others {
+            self.swap_store(broker, None);
+            self.cluster.restart(broker).await;
+        }
+        for broker in self.others {
+            self.healthz(broker, "\"ok\"").await;
+        }
+    }
+
+    async fn healthz(&self, broker: usize, wanted: &str) -> String {
+        until(wanted, async || {
+            let page = self.cluster.broker(broker).page("/healthz").await;
+            let page = page.unwrap_or_default();
+            page.contains(wanted).then(|| page.clone()).ok_or(page)
+        })
+        .await
+    }
+
     /// Every broker is a member of the new cluster with every message, and clients go on where they were.
     async fn is_recovered(&mut self) {
         for broker in 0..3 {
@@ -282,6 +305,71 @@ async fn former_members_that_return_fence_themselves() {
             fenced_stores(&world.cluster.broker(broker).setup.store_dir).len(),
             1
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
+async fn an_empty_cluster_waits_for_the_recovery_of_a_survivor_and_then_joins_it() {
+    let mut world = World::new().await;
+    let (survivor, others, block) = (world.survivor, world.others, world.rebuild_block());
+    world.bootstrap_without_survivor().await;
+    world.cluster.restart(survivor).await;
+    world.cluster.broker(survivor).logs("Keep this store").await;
+    for broker in others {
+        let page = world.healthz(broker, "approve a forced recovery").await;
+        assert!(page.contains(&world.cluster_id), "{page}");
+        let broker = world.cluster.broker(broker);
+        assert_eq!(fenced_stores(&broker.setup.store_dir).len(), 0);
+    }
+    let client = world.cluster.broker(others[0]).client().await;
+    let request = client.request("$JS.API.STREAM.CREATE.NEW", r#"{"name":"NEW"}"#.into());
+    let response: Value = serde_json::from_slice(&request.await.unwrap().payload).unwrap();
+    assert_eq!(response["error"]["err_code"], 10008, "{response}");
+
+    world.configure(survivor, &block);
+    world.is_recovered().await;
+    for broker in 0..3 {
+        let log = world.cluster.broker(broker).log();
+        assert!(!log.contains("empty the store"), "{log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
+async fn a_new_cluster_with_a_stream_yields_only_when_it_is_fenced() {
+    let mut world = World::new().await;
+    let (survivor, others, block) = (world.survivor, world.others, world.rebuild_block());
+    world.bootstrap_without_survivor().await;
+    let context = world.cluster.broker(others[0]).jetstream().await;
+    create_stream(&context, &stream_config("NEW", 2)).await;
+    let has_new = |report: &Value| report["held"][0]["name"] == "NEW";
+    for broker in others {
+        quorumz(world.cluster.broker(broker), "it has the stream", has_new).await;
+    }
+
+    world.configure(survivor, &block);
+    world.cluster.restart(survivor).await;
+    let leads = |report: &Value| report["leads"] == true;
+    quorumz(world.cluster.broker(survivor), "the survivor leads", leads).await;
+    for broker in others {
+        let broker = world.cluster.broker(broker);
+        broker.logs("neither yields").await;
+        let explains = |report: &Value| report["conflicts"][0].is_string();
+        let report = quorumz(broker, "the conflict is reported", explains).await;
+        assert!(has_new(&report), "{report}");
+        assert_eq!(fenced_stores(&broker.setup.store_dir).len(), 0);
+    }
+
+    let report = quorumz(world.cluster.broker(others[0]), "it answers", has_new).await;
+    let fence = format!("recovery {{ fenced: [{}] }}", report["cluster_id"]);
+    for broker in others {
+        world.configure(broker, &fence);
+    }
+    world.is_recovered().await;
+    for broker in others {
+        let store_dir = &world.cluster.broker(broker).setup.store_dir;
+        assert_eq!(fenced_stores(store_dir).len(), 1);
     }
 }
 

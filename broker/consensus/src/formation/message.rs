@@ -113,9 +113,8 @@ pub enum Refusal {
     },
     /// The stores are of different clusters.
     #[error(
-        "cluster ID mismatch: the store of server {name:?} belongs to cluster {theirs}, this \
-         server's to cluster {ours}; empty the store directory of the server that should change \
-         clusters"
+        "cluster ID mismatch: the store of server {name:?} belongs to cluster {theirs}, not to \
+         cluster {ours}; keep both stores, and see /quorumz about a forced recovery"
     )]
     OtherCluster {
         /// The other server.

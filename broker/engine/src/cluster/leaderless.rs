@@ -47,7 +47,7 @@ impl Cluster {
     /// Whether to tell clients that JetStream is not available.
     pub(crate) fn is_unavailable(&self) -> bool {
         match self.env.is_clustered() {
-            true => self.leaderless.lasts(),
+            true => self.leaderless.lasts() || self.suspension().is_some(),
             false => !self.is_ready(),
         }
     }

@@ -9,6 +9,7 @@ use super::Engine;
 use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::offline::OfflineReplica;
 use crate::env::Env;
+use crate::foreign::StoreState;
 use crate::health::quorum::{self, QuorumReport};
 use crate::health::stop_safety::{self, StopSafety};
 use crate::health::{self, ReplicaProblem};
@@ -32,6 +33,20 @@ impl Engine {
 
     pub fn is_ready(&self) -> bool {
         self.cluster.is_ready()
+    }
+
+    pub fn store_state(&self) -> StoreState {
+        self.cluster.store_state()
+    }
+
+    /// Explains each store of another cluster that this server has met.
+    pub fn cluster_conflicts(&self) -> Vec<String> {
+        self.cluster.cluster_conflicts()
+    }
+
+    /// Why JetStream is suspended here, if it is.
+    pub fn suspension(&self) -> Option<String> {
+        self.cluster.suspension()
     }
 
     pub fn lineage(&self) -> watch::Receiver<Lineage> {

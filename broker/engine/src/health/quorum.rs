@@ -26,6 +26,9 @@ pub struct QuorumReport {
     /// The peer IDs of former members that streams have continued without.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fenced_stores: Vec<String>,
+    /// Explains each server with a store of another cluster.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conflicts: Vec<String>,
     /// This server leads the meta group and hears a majority.
     pub leads: bool,
     /// The index of the last entry in its meta log.
@@ -102,6 +105,7 @@ pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport
             .iter()
             .map(NodeId::to_string)
             .collect(),
+        conflicts: cluster.cluster_conflicts(),
         leads: group.as_ref().and_then(|group| group.hears_majority()) == Some(true),
         meta_index: group.as_ref().map_or(0, |group| {
             group.progress().last_index.max(group.applied_index())

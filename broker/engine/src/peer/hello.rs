@@ -7,6 +7,7 @@ use consensus::formation::{ClusterId, Identity};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::foreign::StoreState;
 use crate::level::LevelRange;
 
 /// The node id as 16 hex digits, because not every JSON reader keeps 64-bit numbers.
@@ -18,12 +19,16 @@ const LEVELS_KEY: &str = "weir_levels";
 const LINEAGE_KEY: &str = "weir_lineage";
 /// Absent unless there are any.
 const FENCED_STORES_KEY: &str = "weir_fenced_stores";
+/// Each is absent unless true.
+const EMPTY_KEY: &str = "weir_empty";
+const RECOVERED_KEY: &str = "weir_recovered";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
     pub node: NodeId,
     pub levels: LevelRange,
     pub lineage: Option<Lineage>,
+    pub store: StoreState,
 }
 
 /// The cluster that a store belongs to, and those that forced recoveries replaced with it.
@@ -80,6 +85,12 @@ impl Hello {
         if let Some(lineage) = &self.lineage {
             lineage.encode(&mut hello);
         }
+        if self.store.is_empty {
+            hello[EMPTY_KEY] = true.into();
+        }
+        if self.store.is_recovered {
+            hello[RECOVERED_KEY] = true.into();
+        }
         hello
     }
 
@@ -91,6 +102,10 @@ impl Hello {
             node: NodeId(node),
             levels: levels.transpose().ok()?.unwrap_or_default(),
             lineage: Lineage::decode(hello),
+            store: StoreState {
+                is_empty: hello[EMPTY_KEY] == true,
+                is_recovered: hello[RECOVERED_KEY] == true,
+            },
         })
     }
 }

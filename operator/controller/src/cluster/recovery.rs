@@ -172,7 +172,8 @@ impl State {
         self
     }
 
-    /// Another cluster takes the place of the known one only once no volume of that is left.
+    /// Another cluster takes the place of the known one only once no volume of that is left, or if the known one has no
+    /// streams and a survivor has.
     fn follow_cluster_id(&mut self, servers: &[Server], reports: &Reports) {
         let Some(leader) = reports.values().find(|report| report.leads) else {
             return;
@@ -189,6 +190,16 @@ impl State {
         }
         if self.cluster_id.as_ref() == Some(&leader.cluster_id) {
             self.fence(&leader.fenced);
+            // The status never knew the survivor's cluster if the resource was recreated while it was down.
+            let is_recoverable = |report: &&Report| {
+                leader.stream_count() == 0
+                    && report.held_count > 0
+                    && !self.fenced.contains(&report.cluster_id)
+                    && offer(&report.cluster_id, reports).is_some()
+            };
+            if let Some(survivor) = reports.values().find(is_recoverable) {
+                self.cluster_id = Some(survivor.cluster_id.clone());
+            }
         }
     }
 
@@ -243,6 +254,10 @@ impl State {
 }
 
 impl Report {
+    fn stream_count(&self) -> u32 {
+        self.held_count.saturating_add(self.missing_count)
+    }
+
     fn has_store(&self) -> bool {
         !self.peer.is_empty()
     }
@@ -287,9 +302,11 @@ fn offer(id: &str, reports: &Reports) -> Option<RecoveryStatus> {
         let messages: u128 = messages.map(u128::from).sum();
         (report.held_count, report.meta_index, messages)
     })?;
-    let displaced = reports
-        .iter()
-        .filter(|(other, report)| *other != name && report.held_count > 0);
+    // Another cluster's streams may be on brokers that are down.
+    let displaced = reports.iter().filter(|(other, report)| {
+        let is_rival = report.cluster_id != id && report.stream_count() > 0;
+        *other != name && (report.held_count > 0 || is_rival)
+    });
     let displaced: Vec<String> = displaced.map(|(other, _)| other.clone()).collect();
     let mut approval = hash(&(id, &survivor.peer, survivor.missing_count, &displaced));
     approval.truncate(APPROVAL_DIGITS);

@@ -201,6 +201,42 @@ fn an_empty_cluster_beside_the_survivor_is_fenced_or_adopted() {
 }
 
 #[test]
+fn a_survivor_that_the_status_never_knew_is_offered_unless_the_new_cluster_has_streams() {
+    for held_count in [0, 1] {
+        let mut world = World::new(3);
+        world.state = State::default();
+        for broker in [1, 2] {
+            *world.report(broker) = Report {
+                held_count,
+                leads: broker == 1,
+                ..member_of(RIVAL, broker, 3)
+            };
+        }
+        if held_count > 0 {
+            assert_eq!(world.pass(), None);
+            continue;
+        }
+        world.approve();
+        assert_eq!(world.offer().survivor, "main-0");
+        world.pass();
+        assert_eq!(world.state.fenced, [RIVAL]);
+    }
+}
+
+#[test]
+fn the_approval_names_a_new_cluster_whose_replicas_are_on_a_broker_that_is_down() {
+    let mut world = World::new(3);
+    world.wipe(&[2]);
+    *world.report(1) = Report {
+        held_count: 0,
+        missing_count: 1,
+        ..member_of(RIVAL, 1, 3)
+    };
+    world.pass();
+    assert_eq!(world.offer().displaced_brokers, ["main-1"]);
+}
+
+#[test]
 fn the_survivor_with_most_streams_is_chosen() {
     let mut world = World::new(5);
     world.wipe(&[0, 1, 2]);
