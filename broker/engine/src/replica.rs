@@ -377,7 +377,12 @@ impl Replica {
     pub(crate) fn stop_reason(&self) -> Option<String> {
         let of_log = || {
             let group = self.group().filter(|group| group.is_stopped())?;
-            group.is_stopped().then(|| "Raft log failed".to_owned())
+            Some(
+                group
+                    .failure()
+                    .unwrap_or("its group was shut down")
+                    .to_owned(),
+            )
         };
         self.failure().or_else(of_log)
     }

@@ -1,8 +1,10 @@
 //! Has a replica lead or follow, as its group decides.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use consensus::Role;
+use futures::FutureExt;
 use jetstream::consumer::End;
 
 use super::{convergence, dead_letters, mqtt_store, transfer};
@@ -14,8 +16,21 @@ use crate::leader::LocalStream;
 use crate::meta::MetaState;
 use crate::router::StreamRoutes;
 
-/// Runs until the replica ends.
+/// Runs until the replica ends. A panic stops its group, which would otherwise keep a leader that serves nobody.
 pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
+    let group = replica.group().cloned();
+    let task = Box::pin(lead_or_follow(api, replica.clone()));
+    match group {
+        Some(group) => group.supervise(task).await,
+        None => {
+            if AssertUnwindSafe(task).catch_unwind().await.is_err() {
+                replica.take_out_of_service("panic in the stream's task".to_owned());
+            }
+        }
+    }
+}
+
+async fn lead_or_follow(api: Arc<Api>, replica: Arc<LocalStream>) {
     let mut roles = replica.role_changes();
     let mut routes = StreamRoutes::new(api.router.clone(), replica.clone());
     let mut is_cut_over_due = false;

@@ -311,6 +311,10 @@ impl Replica {
         self.applied.notify_waiters();
     }
 
+    pub(crate) fn take_out_of_service(&self, reason: String) {
+        self.fail(&mut crate::blocking::write(&self.state), reason);
+    }
+
     pub(super) fn fail(&self, state: &mut State, reason: String) {
         let (account, stream) = self.key();
         tracing::error!(account, stream, reason, "stream replica stopped");
