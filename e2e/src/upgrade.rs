@@ -1,8 +1,15 @@
 //! What the `upgrade-e2e` program and the `compatibility` tests share. `e2e/upgrade/README.md` describes both.
 
+pub mod bridges;
 pub mod content;
+pub mod dead_letters;
 pub mod fixture;
 pub mod inventory;
+pub mod ledger;
+pub mod message_ids;
+pub mod mqtt;
+mod release;
+pub mod super_cluster;
 pub mod surface;
 
 use std::path::{Path, PathBuf};
@@ -11,6 +18,7 @@ use async_nats::Client;
 use serde_json::{Value, json};
 
 use crate::{Cluster, until};
+pub use release::Release;
 
 /// Calls the JetStream API once; an error response is an `Err`.
 pub async fn try_api(client: &Client, call: &str, body: &Value) -> Result<Value, String> {

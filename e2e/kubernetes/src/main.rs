@@ -46,7 +46,7 @@ pub struct Options {
     /// Another one, with the same programs, for brokers to be rolled to.
     #[arg(long, value_name = "IMAGE")]
     next_image: String,
-    /// The image of the last release. Without it the upgrade is skipped.
+    /// The image of a release. Without it the upgrade is skipped.
     #[arg(long, value_name = "IMAGE", requires = "released_source")]
     released_image: Option<String>,
     /// A directory with that release's `charts` and `examples`.

@@ -154,7 +154,7 @@ const BRIDGES: &[Scenario] = &[
 
 const ALL: &[Scenario] = &[
     // First, because it needs a Kubernetes without Weir.
-    shown("upgrade from the last release", |world| {
+    shown("upgrade from a release", |world| {
         Box::pin(release::upgraded(world))
     }),
     needed("install", |world| Box::pin(install::install(world))),

@@ -31,7 +31,7 @@ pub struct World {
     pub repository: PathBuf,
     pub image: String,
     pub next_image: String,
-    /// The image of the last release, and the directory with its chart and examples.
+    /// The image of a release, and the directory with its chart and examples.
     pub released: Option<(String, String)>,
     nodes: Option<PathBuf>,
     evidence: PathBuf,

@@ -11,11 +11,14 @@ use super::{api, try_api};
 use crate::{DEADLINE, until};
 
 /// For windows and timeouts that must not run out while a fixture is in use.
-const FIFTY_YEARS_NS: i64 = 50 * 365 * 86_400 * 1_000_000_000;
+pub(super) const FIFTY_YEARS_NS: i64 = 50 * 365 * 86_400 * 1_000_000_000;
 const EVENTS: u64 = 12;
-/// Accepted by the first release, because the token starts like a function.
+/// Accepted at feature level 1, because the token starts like a function.
 const UNSAFE_SUBJECT: &str = "odd.{{a b\tc\r\nPING\r\n";
 const ESCAPED_SUBJECT: &str = "odd.{{a%20b%09c%0D%0APING%0D%0A";
+/// Its replacement in releases that refuse it.
+const SAFE_SUBJECT: &str = "odd.safe";
+const INVALID_TRANSFORM: &str = r#""err_code":10156"#;
 
 fn object() -> Vec<u8> {
     (0..3000u32).map(|index| (index % 251) as u8).collect()
@@ -49,7 +52,7 @@ pub async fn publish(
 }
 
 /// The next message of a pull consumer, named `STREAM.CONSUMER`.
-async fn pull(client: &Client, consumer: &str) -> Message {
+pub(super) async fn pull(client: &Client, consumer: &str) -> Message {
     until(consumer, async || {
         let inbox = client.new_inbox();
         let mut replies = client.subscribe(inbox.clone()).await.expect("subscribed");
@@ -65,7 +68,7 @@ async fn pull(client: &Client, consumer: &str) -> Message {
     .await
 }
 
-async fn acknowledge(client: &Client, message: Message, how: &'static str) {
+pub(super) async fn acknowledge(client: &Client, message: Message, how: &'static str) {
     let subject = message.reply.expect("an ack subject");
     until("the ack is confirmed", async || {
         client.request(subject.clone(), how.into()).await
@@ -73,7 +76,13 @@ async fn acknowledge(client: &Client, message: Message, how: &'static str) {
     .await;
 }
 
-async fn create_consumer(client: &Client, stream: &str, name: &str, mut config: Value) {
+pub(super) async fn create_stream(client: &Client, mut config: Value, replicas: usize) {
+    config["num_replicas"] = replicas.into();
+    let call = format!("STREAM.CREATE.{}", config["name"].as_str().expect("a name"));
+    api(client, &call, config).await;
+}
+
+pub(super) async fn create_consumer(client: &Client, stream: &str, name: &str, mut config: Value) {
     config["durable_name"] = name.into();
     config["ack_policy"] = "explicit".into();
     config["ack_wait"] = FIFTY_YEARS_NS.into();
@@ -85,7 +94,7 @@ async fn create_consumer(client: &Client, stream: &str, name: &str, mut config: 
     .await;
 }
 
-async fn holds(client: &Client, stream: &str, messages: u64) {
+pub(super) async fn holds(client: &Client, stream: &str, messages: u64) {
     until(&format!("{stream} holds {messages} messages"), async || {
         let info = try_api(client, &format!("STREAM.INFO.{stream}"), &Value::Null).await?;
         (info["state"]["messages"] == messages)
@@ -118,13 +127,11 @@ pub async fn write(client: &Client, replicas: usize) {
         json!({"name": "ORIGIN", "subjects": ["origin"]}),
         json!({"name": "MIRROR", "mirror": {"name": "ORIGIN"}}),
         json!({"name": "SOURCED", "sources": [{"name": "ORIGIN"}]}),
-        json!({"name": "ODD", "subjects": ["odd"], "subject_transform": {"src": "odd", "dest": UNSAFE_SUBJECT}}),
     ];
-    for mut config in streams {
-        config["num_replicas"] = replicas.into();
-        let call = format!("STREAM.CREATE.{}", config["name"].as_str().expect("a name"));
-        api(client, &call, config).await;
+    for config in streams {
+        create_stream(client, config, replicas).await;
     }
+    create_odd_stream(client, replicas).await;
     write_events(client).await;
     for payload in [&b"first"[..], b"\0\xff\r\n", b""] {
         for subject in ["jobs", "origin", "odd"] {
@@ -138,6 +145,14 @@ pub async fn write(client: &Client, replicas: usize) {
     write_buckets(client, replicas).await;
     for (stream, messages) in [("JOBS", 2), ("MIRROR", 3), ("SOURCED", 3)] {
         holds(client, stream, messages).await;
+    }
+}
+
+async fn create_odd_stream(client: &Client, replicas: usize) {
+    let config = |dest| json!({"name": "ODD", "subjects": ["odd"], "subject_transform": {"src": "odd", "dest": dest}, "num_replicas": replicas});
+    if let Err(error) = try_api(client, "STREAM.CREATE.ODD", &config(UNSAFE_SUBJECT)).await {
+        assert!(error.contains(INVALID_TRANSFORM), "{error}");
+        api(client, "STREAM.CREATE.ODD", config(SAFE_SUBJECT)).await;
     }
 }
 
@@ -221,11 +236,16 @@ pub async fn resume(client: &Client) {
     }
 
     assert_eq!(publish(client, "odd", &[], "more").await["seq"], 4);
+    let odd = api(client, "STREAM.INFO.ODD", Value::Null).await;
+    let subject = match odd["config"]["subject_transform"]["dest"] == SAFE_SUBJECT {
+        true => SAFE_SUBJECT,
+        false => ESCAPED_SUBJECT,
+    };
     for payload in [&b"first"[..], b"\0\xff\r\n", b"", b"more"] {
         let message = pull(client, "ODD.reader").await;
         assert_eq!(
             (message.subject.as_str(), &message.payload[..]),
-            (ESCAPED_SUBJECT, payload)
+            (subject, payload)
         );
         acknowledge(client, message, "+ACK").await;
     }

@@ -3,10 +3,29 @@
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use async_nats::{Client, ConnectOptions};
+use async_nats::{Client, ConnectErrorKind, ConnectOptions};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Cluster, Setup, free_up_port, until};
+
+/// Each fixture, with the feature level of the first release that can write it.
+pub const ALL: [(&str, u64); 15] = [
+    ("standalone", 1),
+    ("clustered", 1),
+    ("encrypted", 1),
+    ("compressed", 1),
+    ("archived", 1),
+    ("killed", 1),
+    ("backup", 1),
+    ("up", 1),
+    ("message-ids", 2),
+    ("dead-letters", 2),
+    ("mqtt", 2),
+    ("super-cluster", 2),
+    ("repository", 2),
+    ("ledger", 2),
+    ("bridges", 2),
+];
 
 /// The [inventory](super::inventory) that the old release reported.
 pub const INVENTORY: &str = "inventory.json";
@@ -14,13 +33,37 @@ pub const INVENTORY: &str = "inventory.json";
 pub const ACKNOWLEDGED: &str = "acknowledged";
 /// In `backup`: the backup of the stream `EVENTS`.
 pub const BACKUP: &str = "stream.s2";
-/// In `up`: the resources.
+/// In the fixtures of `weir up`: the resources.
 pub const MANIFEST: &str = "resources.yaml";
+/// In `repository`: the backups of `weir backup`, and the file with their passphrase.
+pub const REPOSITORY: &str = "repository";
+pub const PASSPHRASE: &str = "passphrase";
+/// In `repository`: the inventory at the first backup, on which the second builds.
+pub const FIRST_INVENTORY: &str = "first-inventory.json";
+
+/// One broker, an account and its user `clerk`.
+pub const SHOP: &str = "\
+apiVersion: weir.dev/v1alpha1
+kind: Cluster
+metadata: {name: main}
+spec: {replicas: 1}
+---
+apiVersion: weir.dev/v1alpha1
+kind: Account
+metadata: {name: shop}
+spec: {jetstreamLimits: {fileStore: 1Gi}}
+---
+apiVersion: weir.dev/v1alpha1
+kind: User
+metadata: {name: clerk}
+spec: {accountRef: {name: shop}}
+";
 
 /// The brokers of a fixture that is unpacked in `dir`.
 pub fn setups(fixture: &str, dir: &Path) -> Vec<Setup> {
     let options = match fixture {
-        "clustered" => return Cluster::setups(3, dir),
+        "clustered" | "dead-letters" | "mqtt" => return Cluster::setups(3, dir),
+        "super-cluster" => return super::super_cluster::setups(dir),
         "encrypted" => "key: 'the key of a test fixture'".to_owned(),
         "archived" => format!(
             "archive {{ url: 'file://{}/archive', after: 1s }}",
@@ -69,10 +112,21 @@ impl Up {
         up
     }
 
+    pub fn url(&self) -> String {
+        format!("nats://127.0.0.1:{}", self.port)
+    }
+
+    pub async fn refuses(&self, credentials: &str) {
+        let options = ConnectOptions::with_credentials(credentials).expect("credentials");
+        let error = options.connect(self.url()).await.err();
+        let kind = error.map(|error| error.kind());
+        assert_eq!(kind, Some(ConnectErrorKind::AuthorizationViolation));
+    }
+
     pub async fn client(&self, credentials: &str) -> Client {
         until("the credentials are accepted", async || {
             let options = ConnectOptions::with_credentials(credentials).expect("credentials");
-            options.connect(format!("127.0.0.1:{}", self.port)).await
+            options.connect(self.url()).await
         })
         .await
     }
@@ -83,6 +137,16 @@ impl Drop for Up {
         kill_process(Pid::from_child(&self.child), Signal::INT).ok();
         self.child.wait().ok();
     }
+}
+
+/// Runs a command of `weir` in a fixture's directory, expects success, and returns its output.
+pub async fn run_weir(weir: &Path, dir: &Path, arguments: &str) -> String {
+    let mut command = tokio::process::Command::new(weir);
+    command.args(arguments.split(' ')).current_dir(dir);
+    let output = command.output().await.expect("weir can be started");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "weir {arguments}: {errors}");
+    String::from_utf8(output.stdout).expect("text")
 }
 
 /// The content of the credentials file that `weir up` wrote for a user.

@@ -22,7 +22,7 @@ const CONSUMER_FIELDS: [&str; 9] = [
 /// Fields that describe the running server or its ephemeral consumers rather than stored data.
 const VOLATILE: [&str; 4] = ["consumer_count", "last_active", "_nats.ver", "_nats.level"];
 
-/// All streams by name.
+/// All streams by name, except for the MQTT journal, which brokers write to by themselves.
 pub async fn take(client: &Client) -> Value {
     let names = api(client, "STREAM.NAMES", json!({})).await;
     let mut streams = json!({});
@@ -31,6 +31,7 @@ pub async fn take(client: &Client) -> Value {
         .into_iter()
         .flatten()
         .filter_map(Value::as_str)
+        .filter(|name| *name != super::mqtt::STREAM)
     {
         streams[name] = of_stream(client, name).await;
     }
@@ -95,6 +96,13 @@ async fn message(client: &Client, stream: &str, seq: u64) -> Value {
         .into_iter()
         .map(|field| (field, message[field].take()))
         .collect()
+}
+
+/// Panics unless each stream of an inventory is preserved.
+pub async fn assert_streams(client: &Client, expected: &Value) {
+    for (stream, expected) in expected.as_object().expect("streams") {
+        assert_preserved(stream, expected, &of_stream(client, stream).await);
+    }
 }
 
 /// Panics unless `found` has all of `expected`. Objects may have gained fields.

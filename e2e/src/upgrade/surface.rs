@@ -1,5 +1,7 @@
 //! The names that users' manifests, scripts and dashboards depend on, one per line.
 
+mod literals;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +10,7 @@ use serde_json::Value;
 
 type Names = BTreeSet<String>;
 
-/// The CRD fields, Helm values and metrics of a source tree, and the commands and flags of the programs built from it.
+/// The public names of a source tree, and the commands and flags of the programs built from it, except for `weir-bridge`.
 pub fn list(source: &Path, server: &Path, weir: &Path, operator: &Path) -> Names {
     let mut names = Names::new();
     for file in super::files(&source.join("crds"), ".yaml") {
@@ -22,6 +24,13 @@ pub fn list(source: &Path, server: &Path, weir: &Path, operator: &Path) -> Names
         &mut names,
     );
     names.extend(metrics(source));
+    names.extend(literals::list(source));
+    // A test keeps this file equal to what brokers accept.
+    let sections = yaml(&source.join("e2e/tests/e2e/reference/config.yaml"));
+    let sections = sections.as_array().expect("sections");
+    for section in sections.iter().filter(|section| section["block"] != true) {
+        options("option ", section, sections, &mut names);
+    }
     for (name, program) in [
         ("weir-server", server),
         ("weir", weir),
@@ -30,6 +39,27 @@ pub fn list(source: &Path, server: &Path, weir: &Path, operator: &Path) -> Names
         flags(program, &[name], &mut names);
     }
     names
+}
+
+/// The flags of `weir-bridge`, which the main workspace does not build.
+pub fn bridge_flags(program: &Path) -> Names {
+    let mut names = Names::new();
+    flags(program, &["weir-bridge"], &mut names);
+    names
+}
+
+/// The supported options of a section under all their names, and those of the blocks that they lead to.
+fn options(path: &str, section: &Value, sections: &[Value], names: &mut Names) {
+    let all = section["options"].as_object().expect("options");
+    for (aliases, cells) in all.iter().filter(|(_, cells)| cells[3] != "unsupported") {
+        let aliases: Vec<_> = aliases.split(", ").collect();
+        names.extend(aliases.iter().map(|alias| format!("{path}{alias}")));
+        let title = cells[0].as_str().expect("a type").split(['{', '}']).nth(1);
+        let block = sections.iter().find(|it| it["title"].as_str() == title);
+        if let Some(block) = block {
+            options(&format!("{path}{}.", aliases[0]), block, sections, names);
+        }
+    }
 }
 
 fn text(file: &Path) -> String {

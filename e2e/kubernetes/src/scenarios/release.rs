@@ -1,7 +1,7 @@
-//! `helm upgrade` from the last release, `helm rollback` from half-way, and the upgrade to the end, under load.
+//! `helm upgrade` from a release, `helm rollback` from half-way, and the upgrade to the end, under load.
 //!
-//! One Cluster follows the chart's image. Another is pinned to the released image, so it moves to mutual TLS and back
-//! by reloads alone. Nothing stays installed.
+//! One Cluster follows the chart's image. Another is pinned to the released image, so its pods must stay. If the release has
+//! plaintext routes, it moves to mutual TLS and back by reloads alone. Nothing stays installed.
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::Pod;
@@ -23,7 +23,7 @@ const CLIENT: &str = "clerk";
 pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
     let Some((old, source)) = &world.released else {
         return Ok(Outcome::Skipped(
-            "needs the last release: name `upgrade`, or set WEIR_RELEASED_IMAGE".to_owned(),
+            "needs a release: name `upgrade`, or set WEIR_RELEASED_IMAGE".to_owned(),
         ));
     };
     let crds = world.path("crds");
@@ -39,6 +39,7 @@ pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
     )?;
     pinned.change(json!({"image": old})).await?;
     let pinned_pods = identities(&pinned.brokers().await?);
+    let had_plaintext_routes = open_brokers(&following.brokers().await?).await? > 0;
 
     // Restarting by hand holds the update at exactly one new broker.
     following
@@ -48,7 +49,11 @@ pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
     following.says("Upgrading", "WaitingForPerson").await;
     kubectl(&["delete", "pod", &format!("{BROKERS}-2"), "-n", FOLLOWING]).await?;
     following.runs(&world.image, 1).await?;
-    following.says(CONDITION, "MigrationPending").await;
+    let routes = match had_plaintext_routes {
+        true => "MigrationPending",
+        false => "MutualTLS",
+    };
+    following.says(CONDITION, routes).await;
     pinned.is_enforced().await?;
 
     helm(&["rollback", RELEASE, "--namespace", SYSTEM, "--wait"]).await?;
@@ -62,8 +67,12 @@ pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
         .change(json!({"update": {"strategy": "Rolling"}}))
         .await?;
     following.runs(old, REPLICAS).await?;
-    following.is_plaintext().await;
-    pinned.is_plaintext().await;
+    for site in [&following, &pinned] {
+        match had_plaintext_routes {
+            true => site.is_plaintext().await,
+            false => site.is_enforced().await?,
+        }
+    }
 
     helm_install(world, &[]).await?;
     following.runs(&world.image, REPLICAS).await?;

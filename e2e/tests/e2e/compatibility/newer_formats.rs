@@ -8,16 +8,19 @@ use std::io::Read as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use e2e::upgrade::{content, files, fixture};
+use e2e::upgrade::{Release, content, files, fixture};
 use e2e::{Broker, Cluster, until};
 use serde_json::{Value, json};
 use storage::fs::{DiskFs, read_either_copy, write_file_twice};
 
-use super::unpack;
-
 const NEWER_JSON: &[u8] = br#"{"version":9,"layout":"unknown"}"#;
 /// Covers what fixtures have in their files, but not all the zeros of a log segment.
 const COMPARED_BYTES_MAX: u64 = 10 << 20;
+
+/// The tests know the offsets in the files of the oldest release.
+fn unpack(fixture: &str) -> tempfile::TempDir {
+    super::unpack(Release::all().next().unwrap(), fixture)
+}
 
 fn checksums(dir: &Path) -> BTreeMap<PathBuf, (u64, u32)> {
     let checksum = |path: PathBuf| {

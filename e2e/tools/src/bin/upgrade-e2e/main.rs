@@ -1,6 +1,7 @@
-//! Work that needs the programs of the last release; see `e2e/upgrade/README.md`.
+//! Work that needs the programs of a release; see `e2e/upgrade/README.md`.
 
 mod record;
+mod regions;
 mod released;
 mod roll;
 mod traffic;
@@ -8,18 +9,34 @@ mod traffic;
 use std::path::Path;
 use std::process::ExitCode;
 
+use e2e::upgrade::Release;
+
+const USAGE: &str = "usage: upgrade-e2e roll RELEASE PROGRAMS | upgrade-e2e record RELEASE PROGRAMS SOURCE OUT [PART...]";
+
 #[tokio::main]
 async fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    match &arguments[..] {
-        [command, programs] if command == "roll" => {
-            roll::run(&Path::new(programs).join("weir-server")).await
+    let release = arguments.get(1).and_then(|name| Release::named(name));
+    match (&arguments[..], release) {
+        ([command, _, programs], Some(release)) if command == "roll" => {
+            let server = Path::new(programs).join("weir-server");
+            roll::run(release, &server).await;
+            if release.has("super-cluster") {
+                regions::run(&server).await;
+            }
         }
-        [command, programs, source, out] if command == "record" => {
-            record::run(programs.as_ref(), source.as_ref(), out.as_ref()).await
+        ([command, _, programs, source, out, parts @ ..], Some(release)) if command == "record" => {
+            record::run(
+                release,
+                programs.as_ref(),
+                source.as_ref(),
+                out.as_ref(),
+                parts,
+            )
+            .await
         }
         _ => {
-            eprintln!("usage: upgrade-e2e roll PROGRAMS | upgrade-e2e record PROGRAMS SOURCE OUT");
+            eprintln!("{USAGE}");
             return ExitCode::from(2);
         }
     }

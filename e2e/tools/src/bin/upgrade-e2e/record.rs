@@ -5,8 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use async_nats::Client;
-use e2e::upgrade::fixture::{self, Up};
-use e2e::upgrade::{api, content, files, inventory, surface};
+use e2e::upgrade::fixture::{self, PASSPHRASE, REPOSITORY, Up, run_weir};
+use e2e::upgrade::{
+    Release, api, bridges, content, dead_letters, files, inventory, ledger, level_is_raised,
+    message_ids, mqtt, super_cluster, surface,
+};
 use e2e::{Cluster, Ledger, until};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
@@ -17,39 +20,80 @@ const BULK_PAYLOAD_BYTES: usize = 900_000;
 const ACKS_BEFORE_KILL: u64 = 500;
 const PUBLISHES_IN_FLIGHT: u64 = 200;
 
-pub async fn run(programs: &Path, source: &Path, out: &Path) {
+/// Records the named parts, which are fixtures or `surface`, or else all.
+pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, parts: &[String]) {
     fs::create_dir_all(out).expect("the directory can be made");
     let [server, weir, operator] =
         ["weir-server", "weir", "weir-operator"].map(|name| programs.join(name));
-    let names = surface::list(source, &server, &weir, &operator);
-    let lines: String = names.into_iter().map(|name| name + "\n").collect();
-    fs::write(out.join("surface.txt"), lines).expect("written");
-    for name in [
-        "standalone",
-        "clustered",
-        "encrypted",
-        "compressed",
-        "archived",
-        "killed",
-        "backup",
-        "up",
-    ] {
+    let is_wanted = |name: &str| parts.is_empty() || parts.iter().any(|part| part == name);
+    if is_wanted("surface") {
+        let mut names = surface::list(source, &server, &weir, &operator);
+        names.extend(surface::bridge_flags(&bridges::program()));
+        let lines: String = names.into_iter().map(|name| name + "\n").collect();
+        fs::write(out.join("surface.txt"), lines).expect("written");
+    }
+    for name in release.fixtures().filter(|name| is_wanted(name)) {
         println!("recording {name}");
-        let dir = tempfile::tempdir().expect("temporary directories can be made");
-        let inventory = match name {
-            "up" => up(&weir, source, dir.path()).await,
-            _ => store(name, &server, dir.path()).await,
-        };
-        fs::write(
-            dir.path().join(fixture::INVENTORY),
-            format!("{inventory:#}"),
-        )
-        .expect("written");
-        pack(dir.path(), &out.join(format!("{name}.tar.gz")));
+        let temporary = tempfile::tempdir().expect("temporary directories can be made");
+        let dir = temporary.path();
+        match name {
+            "up" => up(&weir, source, dir).await,
+            "repository" => repository(&weir, dir).await,
+            "ledger" => ledger::write(&weir, dir).await,
+            "message-ids" | "dead-letters" | "mqtt" | "super-cluster" | "bridges" => {
+                feature(name, &server, dir).await
+            }
+            _ => store(release, name, &server, dir).await,
+        }
+        // They hold this machine's paths, and every start of `weir up` writes them again.
+        for name in ["broker.conf", "broker.log", "up.log"] {
+            for file in files(dir, name) {
+                fs::remove_file(file).expect("removed");
+            }
+        }
+        pack(dir, &out.join(format!("{name}.tar.gz")));
     }
 }
 
-async fn store(name: &str, server: &Path, dir: &Path) -> Value {
+async fn save_inventory(client: &Client, file: &Path) {
+    let inventory = inventory::take(client).await;
+    fs::write(file, format!("{inventory:#}")).expect("written");
+}
+
+async fn stop(mut cluster: Cluster) {
+    for broker in cluster.brokers.drain(..).flatten() {
+        broker.stop().await;
+    }
+}
+
+/// The state of one feature.
+async fn feature(name: &str, server: &Path, dir: &Path) {
+    let mut setups = fixture::setups(name, dir);
+    let replicas = setups.len();
+    let mqtt_ports = (name == "mqtt").then(|| mqtt::listen(&mut setups));
+    let mut cluster = crate::released::start_at_once(server, setups).await;
+    level_is_raised(&cluster).await;
+    let client = cluster.broker(0).client().await;
+    match name {
+        "message-ids" => message_ids::write(&client, replicas).await,
+        "dead-letters" => dead_letters::write(&client, replicas).await,
+        "mqtt" => mqtt::write(mqtt_ports.expect("listeners")[0], &client).await,
+        "super-cluster" => super_cluster::write(&client).await,
+        "bridges" => bridges::write(cluster.broker(0), dir).await,
+        _ => unreachable!("{name} is not the fixture of a feature"),
+    }
+    save_inventory(&client, &dir.join(fixture::INVENTORY)).await;
+    if replicas > 1 {
+        vary_replicas(&mut cluster).await;
+    }
+    stop(cluster).await;
+    if name == "message-ids" {
+        assert_eq!(files(dir, ".page").len(), 2, "page files");
+    }
+}
+
+/// The [content] in one kind of store.
+async fn store(release: Release, name: &str, server: &Path, dir: &Path) {
     let mut setups = fixture::setups(name, dir);
     // The archive is enabled last: taking the inventory would fetch archived segments back.
     let archiving = (name == "archived").then(|| std::mem::take(&mut setups[0].extra));
@@ -59,7 +103,7 @@ async fn store(name: &str, server: &Path, dir: &Path) -> Value {
         dir.join("archive"),
     );
     fs::create_dir(&archive).expect("the directory can be made");
-    let mut cluster = crate::released::start(server, setups).await;
+    let mut cluster = crate::released::start(release, server, setups).await;
     let client = cluster.client().await;
     content::write(&client, replicas).await;
     match name {
@@ -76,7 +120,7 @@ async fn store(name: &str, server: &Path, dir: &Path) -> Value {
         "compressed" => fill_segment(&client, "s2").await,
         _ => {}
     }
-    let inventory = inventory::take(&client).await;
+    save_inventory(&client, &dir.join(fixture::INVENTORY)).await;
     if let Some(options) = archiving {
         cluster.stop(0).await;
         cluster.setup_mut(0).extra = options;
@@ -89,13 +133,10 @@ async fn store(name: &str, server: &Path, dir: &Path) -> Value {
         "clustered" => vary_replicas(&mut cluster).await,
         _ => {}
     }
-    for broker in cluster.brokers.drain(..).flatten() {
-        broker.stop().await;
-    }
+    stop(cluster).await;
     if name == "backup" {
         fs::remove_dir_all(store_dir).expect("removed");
     }
-    inventory
 }
 
 async fn fill_segment(client: &Client, compression: &str) {
@@ -180,7 +221,7 @@ async fn backup(client: &Client) -> Vec<u8> {
     backup
 }
 
-async fn up(weir: &Path, source: &Path, dir: &Path) -> Value {
+async fn up(weir: &Path, source: &Path, dir: &Path) {
     fs::copy(
         source.join("examples/orders.yaml"),
         dir.join(fixture::MANIFEST),
@@ -189,16 +230,30 @@ async fn up(weir: &Path, source: &Path, dir: &Path) -> Value {
     let up = Up::start(weir, dir).await;
     let client = up.client(&fixture::credentials(dir, "clerk")).await;
     content::write(&client, 3).await;
-    let inventory = inventory::take(&client).await;
+    save_inventory(&client, &dir.join(fixture::INVENTORY)).await;
+}
+
+/// A full and an incremental backup with the keys, and the credentials that an application holds. The brokers' data is gone.
+async fn repository(weir: &Path, dir: &Path) {
+    fs::write(dir.join(fixture::MANIFEST), fixture::SHOP).expect("written");
+    fs::write(dir.join(PASSPHRASE), "the passphrase of a test fixture").expect("written");
+    let up = Up::start(weir, dir).await;
+    let clerk = fixture::credentials(dir, "clerk");
+    let client = up.client(&clerk).await;
+    let create = format!(
+        "backup create {REPOSITORY} --server {} --keys data/keys --passphrase-file {PASSPHRASE}",
+        up.url()
+    );
+    content::write(&client, 1).await;
+    save_inventory(&client, &dir.join(fixture::FIRST_INVENTORY)).await;
+    run_weir(weir, dir, &create).await;
+    content::publish(&client, "jobs", &[], "between the backups").await;
+    api(&client, "STREAM.MSG.DELETE.ODD", json!({"seq": 2})).await;
+    save_inventory(&client, &dir.join(fixture::INVENTORY)).await;
+    run_weir(weir, dir, &create).await;
     drop(up);
-    // They hold this machine's paths, and every start writes them again.
-    for file in ["broker.conf", "broker.log", "up.log"]
-        .iter()
-        .flat_map(|name| files(dir, name))
-    {
-        fs::remove_file(file).expect("removed");
-    }
-    inventory
+    fs::remove_dir_all(dir.join("data")).expect("removed");
+    fs::write(dir.join("clerk.creds"), clerk).expect("written");
 }
 
 /// Log segments are preallocated and mostly zeros, so they are packed as sparse files.

@@ -1,14 +1,21 @@
-//! Starts brokers of the last release.
+//! Starts brokers of a release.
 
 use std::path::Path;
 
-use e2e::upgrade::api;
+use e2e::upgrade::{Release, api, level_is_raised};
 use e2e::{Broker, Cluster, Setup};
 use serde_json::{Value, json};
 
+pub async fn start_at_once(program: &Path, mut setups: Vec<Setup>) -> Cluster {
+    for setup in &mut setups {
+        setup.program = Some(program.to_owned());
+    }
+    Cluster::start_with(setups).await
+}
+
 /// A cluster is grown from a standalone broker. That compacts the meta log, as in a long-running cluster: every broker has
 /// a meta checkpoint, and a new one needs a meta snapshot.
-pub async fn start(program: &Path, mut setups: Vec<Setup>) -> Cluster {
+pub async fn start(release: Release, program: &Path, mut setups: Vec<Setup>) -> Cluster {
     for setup in &mut setups {
         setup.program = Some(program.to_owned());
     }
@@ -33,5 +40,9 @@ pub async fn start(program: &Path, mut setups: Vec<Setup>) -> Cluster {
         cluster.grow(setup).await;
     }
     api(&cluster.client().await, "STREAM.DELETE.SEED", Value::Null).await;
+    // Level 1 has no metric for its level.
+    if release.level > 1 {
+        level_is_raised(&cluster).await;
+    }
     cluster
 }

@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
-use e2e::upgrade::{api, content, files, inventory, level_is_raised, move_leader};
+use e2e::upgrade::{
+    Release, api, content, dead_letters, files, inventory, level_is_raised, message_ids,
+    move_leader, mqtt,
+};
 use e2e::{Broker, Cluster, read_stream, until};
 use serde_json::{Value, json};
 
 use crate::traffic::{STREAMS, Traffic, probe_routes};
 
-/// The feature level of the last release.
-const RELEASED_LEVEL: u64 = 1;
 const BROKERS: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -28,6 +29,7 @@ enum Store {
 }
 
 struct Roll<'a> {
+    release: Release,
     released: &'a Path,
     cluster: Cluster,
     traffic: Traffic,
@@ -35,17 +37,29 @@ struct Roll<'a> {
     inventory: Value,
 }
 
-pub async fn run(released: &Path) {
+pub async fn run(release: Release, released: &Path) {
     use {Store::*, Version::*};
     // Built now rather than while a broker is down.
     e2e::weir_server();
     let dir = tempfile::tempdir().expect("temporary directories can be made");
-    let cluster = crate::released::start(released, Cluster::setups(BROKERS, dir.path())).await;
+    let mut setups = Cluster::setups(BROKERS, dir.path());
+    let mqtt_ports = release.has("mqtt").then(|| mqtt::listen(&mut setups));
+    let cluster = crate::released::start(release, released, setups).await;
     let client = cluster.client().await;
     content::write(&client, BROKERS).await;
+    if release.has("dead-letters") {
+        dead_letters::write(&client, BROKERS).await;
+    }
+    if release.has("message-ids") {
+        message_ids::write(&client, BROKERS).await;
+    }
+    if let Some(ports) = &mqtt_ports {
+        mqtt::write(ports[0], &client).await;
+    }
     let inventory = inventory::take(&client).await;
     let traffic = Traffic::start(&cluster).await;
     let mut roll = Roll {
+        release,
         released,
         cluster,
         traffic,
@@ -68,8 +82,12 @@ pub async fn run(released: &Path) {
     }
     roll.replace(2, New, Kept).await;
     level_is_raised(&roll.cluster).await;
-    println!("the feature level is raised; the old release is refused");
-    roll.old_release_is_refused(&dir.path().join("empty")).await;
+    if roll.cluster.broker(0).metric("weir_feature_level").await == Some(release.level) {
+        println!("this checkout has the release's feature level");
+    } else {
+        println!("the feature level is raised; the old release is refused");
+        roll.old_release_is_refused(&dir.path().join("empty")).await;
+    }
 
     let ledger = roll.traffic.finish().await;
     let (client, context) = (roll.cluster.client().await, roll.cluster.jetstream().await);
@@ -78,6 +96,15 @@ pub async fn run(released: &Path) {
         ledger.check(&read_stream(&context, STREAMS[0]).await);
     }
     content::resume(&client).await;
+    if release.has("dead-letters") {
+        dead_letters::resume(&client, BROKERS).await;
+    }
+    if release.has("message-ids") {
+        message_ids::resume(&client).await;
+    }
+    if let Some(ports) = &mqtt_ports {
+        mqtt::resume(ports[0]).await;
+    }
     println!("every replica has every acknowledged message exactly once");
 }
 
@@ -180,7 +207,7 @@ impl Roll<'_> {
         for broker in brokers.filter(|broker| broker.setup.program.is_none()) {
             assert_eq!(
                 broker.metric("weir_feature_level").await,
-                Some(RELEASED_LEVEL)
+                Some(self.release.level)
             );
         }
     }
@@ -193,7 +220,11 @@ impl Roll<'_> {
         setup.program = Some(self.released.to_owned());
         let mut old = Broker::spawn(setup.clone());
         assert!(!old.ended().await.success());
-        old.logs("needs a newer release").await;
+        let refusal = match self.release.level {
+            1 => "needs a newer release",
+            _ => "unsupported meta checkpoint format version",
+        };
+        old.logs(refusal).await;
 
         setup.store_dir = empty_dir.to_owned();
         // Clients must not fail over to it.

@@ -1,0 +1,38 @@
+//! The releases in `e2e/upgrade/releases`.
+
+const LIST: &str = include_str!("../../upgrade/releases");
+
+#[derive(Clone, Copy, Debug)]
+pub struct Release {
+    pub name: &'static str,
+    /// The highest feature level that it supports.
+    pub level: u64,
+}
+
+impl Release {
+    /// Oldest first.
+    pub fn all() -> impl Iterator<Item = Release> {
+        let lines = LIST.lines().filter(|line| !line.starts_with('#'));
+        lines.map(|line| match line.split(' ').collect::<Vec<_>>()[..] {
+            [name, level, _commit] => Release {
+                name,
+                level: level.parse().expect("a feature level"),
+            },
+            _ => panic!("expected NAME LEVEL COMMIT: {line:?}"),
+        })
+    }
+
+    pub fn named(name: &str) -> Option<Release> {
+        Release::all().find(|release| release.name == name)
+    }
+
+    /// The fixtures of the features that it has.
+    pub fn fixtures(self) -> impl Iterator<Item = &'static str> {
+        let supported = super::fixture::ALL.into_iter();
+        supported.filter_map(move |(name, since)| (since <= self.level).then_some(name))
+    }
+
+    pub fn has(self, fixture: &str) -> bool {
+        self.fixtures().any(|name| name == fixture)
+    }
+}

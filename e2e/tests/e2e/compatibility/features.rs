@@ -1,0 +1,100 @@
+//! Each feature carries on from the state that a release stored for it.
+
+use e2e::upgrade::fixture::{self, INVENTORY};
+use e2e::upgrade::inventory::assert_streams;
+use e2e::upgrade::super_cluster::AWAY_SERVER;
+use e2e::upgrade::{self, bridges, ledger, level_is_raised, move_leader};
+use e2e::{Broker, Cluster, Setup};
+use tempfile::TempDir;
+
+use super::{of_each_release, read_inventory};
+
+/// In a clustered fixture, the broker that was killed and has to replay its log. The others have checkpoints.
+const KILLED: &str = "n2";
+
+async fn open(setups: Vec<Setup>, dir: &TempDir) -> Cluster {
+    let cluster = Cluster::start_with(setups).await;
+    assert_streams(&cluster.client().await, &read_inventory(dir, INVENTORY)).await;
+    level_is_raised(&cluster).await;
+    cluster
+}
+
+#[tokio::test]
+async fn message_ids() {
+    for (_, dir) in of_each_release("message-ids") {
+        let cluster = open(fixture::setups("message-ids", dir.path()), &dir).await;
+        upgrade::message_ids::resume(&cluster.client().await).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn dead_letters() {
+    for leader in ["n0", KILLED] {
+        for (_, dir) in of_each_release("dead-letters") {
+            let cluster = open(fixture::setups("dead-letters", dir.path()), &dir).await;
+            let client = cluster.client().await;
+            for stream in read_inventory(&dir, INVENTORY).as_object().unwrap().keys() {
+                move_leader(&client, stream, leader).await;
+            }
+            upgrade::dead_letters::resume(&client, cluster.brokers.len()).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn mqtt() {
+    for leader in ["n0", KILLED] {
+        for (_, dir) in of_each_release("mqtt") {
+            let mut setups = fixture::setups("mqtt", dir.path());
+            let ports = upgrade::mqtt::listen(&mut setups);
+            let cluster = open(setups, &dir).await;
+            move_leader(&cluster.client().await, upgrade::mqtt::STREAM, leader).await;
+            upgrade::mqtt::resume(ports[1]).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn super_cluster() {
+    for (_, dir) in of_each_release("super-cluster") {
+        let mut setups = fixture::setups("super-cluster", dir.path());
+        let away = setups.remove(AWAY_SERVER);
+        let cluster = Cluster::start_with(setups).await;
+        let home = cluster.client().await;
+        upgrade::super_cluster::names_stay_taken(&home).await;
+        level_is_raised(&cluster).await;
+
+        let server = Broker::start(away).await;
+        let away = server.client().await;
+        for client in [&home, &away] {
+            assert_streams(client, &read_inventory(&dir, INVENTORY)).await;
+        }
+        upgrade::super_cluster::resume(&home, &away).await;
+    }
+}
+
+#[tokio::test]
+async fn credential_ledger() {
+    for (_, dir) in of_each_release("ledger") {
+        ledger::resume(e2e::weir(), dir.path()).await;
+    }
+}
+
+#[tokio::test]
+async fn streams_and_consumers_of_bridges() {
+    for (_, dir) in of_each_release("bridges") {
+        open(fixture::setups("bridges", dir.path()), &dir).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs weir-bridge and Valkey: .ci/full bridges"]
+async fn weir_bridge_resumes_at_its_positions() {
+    for (_, dir) in of_each_release("bridges") {
+        let cluster = open(fixture::setups("bridges", dir.path()), &dir).await;
+        bridges::resume(cluster.broker(0), dir.path()).await;
+    }
+}
