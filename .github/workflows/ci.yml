@@ -19,7 +19,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # Upgrade tests build the last release from the history.
+          # Upgrade tests build the releases from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-go@v6
