@@ -20,7 +20,7 @@ pub async fn values(world: &mut World) -> anyhow::Result<Outcome> {
     let chart = format!("{root}/charts/weir");
     fs::create_dir(format!("{root}/charts"))?;
     run("cp", &["-r", &world.path("charts/weir"), &chart]).await?;
-    let version = format!("0.1.0+{}", "5f3a9c1e".repeat(8));
+    let version = format!("{}+{}", env!("CARGO_PKG_VERSION"), "5f3a9c1e".repeat(8));
     let mut description: Value =
         serde_yaml::from_str(&fs::read_to_string(format!("{chart}/Chart.yaml"))?)?;
     description["version"] = version.as_str().into();
