@@ -17,6 +17,7 @@ pub mod dead_letter;
 pub mod decimal;
 pub mod error;
 pub mod fast;
+pub mod invariant;
 pub mod json;
 pub mod level;
 pub mod read;

@@ -23,6 +23,7 @@ mod encoding;
 mod expiry;
 mod fast;
 mod headers;
+mod invariants;
 mod limits;
 mod manage;
 mod publish;
@@ -42,6 +43,7 @@ use subject::Transform;
 
 use crate::command::{Action, Command};
 use crate::config::StreamConfig;
+use crate::invariant::Violation;
 
 pub use consumer_set::{Consumer, ConsumerSet};
 pub use copy::Position;
@@ -60,6 +62,15 @@ use schedules::Schedules;
 /// Estimated memory of a consumer with its live delivery, and of a message's own time to live.
 const CONSUMER_BYTES: u64 = 3072;
 const TTL_BYTES: u64 = 64;
+
+/// Why a command could not be applied.
+#[derive(Debug, thiserror::Error)]
+pub enum ApplyError {
+    #[error("message store failed: {0}")]
+    Store(#[from] messages::Error),
+    #[error(transparent)]
+    Invariant(#[from] Violation),
+}
 
 /// A stream: configuration, messages, consumers, and the rules that change them.
 pub struct StreamMachine {
@@ -86,6 +97,8 @@ pub struct StreamMachine {
     restoration: Restoration,
     /// An empty stream says that it begins at sequence 1, since it was told to or was purged.
     begins_at_one: bool,
+    /// The last sequence after the last command; 0 if none was applied to this store.
+    checked_last_seq: u64,
     transform: Option<Transform>,
     republish: Option<Transform>,
 }
@@ -116,6 +129,7 @@ impl StreamMachine {
             schedules: Schedules::default(),
             batches: Batches::default(),
             restoration: Restoration::Complete,
+            checked_last_seq: 0,
             transform: None,
             republish: None,
         };
@@ -126,14 +140,15 @@ impl StreamMachine {
     /// Applies one committed command and appends its consequences to `effects`.
     ///
     /// # Errors
-    /// The message store failed on this server. The command may be half applied, so the machine
-    /// must not be used any more: reopen it at its last checkpoint, or from another replica.
+    /// The message store failed on this server, or an invariant does not hold. The command may be half applied, so
+    /// the machine must not be used any more: reopen it at its last checkpoint, or from another replica.
     pub fn apply(
         &mut self,
         index: u64,
         command: &Command,
         effects: &mut Vec<Effect>,
-    ) -> Result<(), messages::Error> {
+    ) -> Result<(), ApplyError> {
+        let before = self.check_before(index)?;
         self.applied_index = index;
         self.follow_time(command)?;
         let mut changes = Changes::default();
@@ -172,7 +187,7 @@ impl StreamMachine {
             }
         }
         changes.report(effects);
-        Ok(())
+        Ok(self.check_after(&before)?)
     }
 
     /// Moves the timeline on, before anything is judged by it.
@@ -226,6 +241,7 @@ impl StreamMachine {
     /// Exchanges the store, to put a received state over the messages that belong to it.
     pub fn swap_store(&mut self, other: &mut Box<dyn MessageStore>) {
         std::mem::swap(&mut self.store, other);
+        self.checked_last_seq = 0;
     }
 
     /// The replicated state of the consumers, by name.

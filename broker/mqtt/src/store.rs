@@ -84,6 +84,8 @@ pub struct Round {
     pub wills: Vec<Message<Bytes>>,
     /// Reply subjects, and the number of sessions that got the message; `None` if it was refused.
     pub confirmations: Vec<(Bytes, Option<usize>)>,
+    /// An invariant that this round broke. Then nothing of it may be stored or sent, and the store must be rebuilt.
+    pub violation: Option<&'static str>,
 }
 
 #[derive(Debug)]
@@ -259,7 +261,9 @@ impl Store {
             return;
         };
         self.record.put_alteration(key, &alteration);
-        if let Some(entry) = session.alter(alteration) {
+        let removed = session.alter(alteration);
+        self.round.violation = self.round.violation.or(session.violation());
+        if let Some(entry) = removed {
             self.discard(&entry);
         }
     }

@@ -76,6 +76,9 @@ async fn serve(
             !replica.share().fits(1) || env.memory.state.is_exhausted() || replica.is_full();
         store.set_limits(env.offer().ceilings.mqtt, is_starved);
         let mut round = store.run(&mut inputs, now_ms());
+        if let Some(rule) = round.violation {
+            return Err(Failure::Invariant(rule));
+        }
         let has_record = !round.record.is_empty();
         journal.append(&mut round).await?;
         port.send(round, &mut store);

@@ -9,7 +9,7 @@ use jetstream::codec::Damaged;
 use jetstream::command::Action;
 use jetstream::config::Retention;
 use jetstream::consumer::config::DeliverPolicy;
-use jetstream::stream::Answer;
+use jetstream::stream::{Answer, ApplyError};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
 use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
 use tokio::sync::oneshot;
@@ -239,16 +239,20 @@ impl Replica {
                 if let Err(error) = crate::blocking::run(is_long, || {
                     state.machine.apply(index, &command, &mut effects)
                 }) {
-                    if let (messages::Error::Archived { .. }, Some(archive)) =
+                    if let (ApplyError::Store(messages::Error::Archived { .. }), Some(archive)) =
                         (&error, &self.env.archive)
                     {
                         // It is opened again with all its messages here.
                         archive.keep_home(self.assignment.read().group);
                     }
-                    if let messages::Error::Damaged { seq } = &error {
+                    if let ApplyError::Store(messages::Error::Damaged { seq }) = &error {
                         *self.missing.lock() = Some(*seq);
                     }
-                    self.fail(&mut state, format!("message store failed: {error}"));
+                    let reason = match error {
+                        ApplyError::Store(_) => error.to_string(),
+                        ApplyError::Invariant(_) => format!("command at index {index}: {error}"),
+                    };
+                    self.fail(&mut state, reason);
                     break;
                 }
                 let mut waiter = command
@@ -573,6 +577,41 @@ mod tests {
         replica.apply(1, tick.encode());
         replica.role(Role::Leader { term: 1 });
         assert!(replica.now_ns() >= tick.time_ns);
+    }
+
+    #[tokio::test]
+    async fn a_broken_invariant_stops_the_replica_before_anything_is_acknowledged() {
+        let (engine, _start) = testing::lone_server();
+        let open = || {
+            let assignment = testing::assignment(StreamConfig::default());
+            Replica::open(engine.env().clone(), assignment).expect("it opens")
+        };
+        let publish = Command {
+            time_ns: engine.env().now_ns(),
+            proposal: None,
+            action: Action::PublishBatch(vec![Publish {
+                subject: Bytes::from_static(b"a"),
+                ..Publish::default()
+            }]),
+        };
+        let last_seq = |replica: &Replica| replica.read(|machine| machine.store().last_seq());
+        let replica = open();
+        replica.apply(1, publish.encode());
+        Machine::checkpoint(&*replica, Bytes::new()).expect("durable");
+        replica.state.write().machine.store_mut().reset();
+        replica.apply(2, publish.encode());
+        let reason = replica.failure().expect("it has stopped");
+        assert!(
+            reason.contains("index 2: invariant violated: the last sequence"),
+            "{reason}"
+        );
+        assert_eq!(last_seq(&replica), 0, "sequence 1 is not used again");
+        assert!(Machine::checkpoint(&*replica, Bytes::new()).is_err());
+        drop(replica);
+
+        let replica = open();
+        replica.apply(2, publish.encode());
+        assert_eq!((replica.failure(), last_seq(&replica)), (None, 2));
     }
 
     #[tokio::test]

@@ -2,11 +2,15 @@
 
 mod dead_letters;
 mod encoding;
+mod invariants;
 
 use std::collections::BTreeMap;
 
 use super::config::AckPolicy;
 use super::progress::{Fact, MAX_SEQ, Progress};
+use crate::invariant::Violation;
+
+use invariants::Positions;
 
 pub use dead_letters::{DeadLetter, DeadLetters};
 
@@ -203,10 +207,18 @@ impl State {
 
     /// Applies committed facts. Appends to `done` each message that this consumer is finished
     /// with, so that streams with interest or work queue retention can remove it.
-    pub fn apply(&mut self, progress: &Progress, policy: AckPolicy, done: &mut Vec<u64>) {
+    pub fn apply(
+        &mut self,
+        progress: &Progress,
+        policy: AckPolicy,
+        done: &mut Vec<u64>,
+    ) -> Result<(), Violation> {
+        let (before, mut is_reset) = (Positions::of(self), false);
         for fact in progress.facts() {
+            is_reset |= matches!(fact, Fact::Reset { .. });
             self.apply_fact(fact, policy, done);
         }
+        before.check(Positions::of(self), is_reset)
     }
 
     pub(super) fn apply_fact(&mut self, fact: &Fact, policy: AckPolicy, done: &mut Vec<u64>) {

@@ -8,6 +8,7 @@ use subject::FilterIndex;
 
 use crate::config::StreamConfig;
 use crate::consumer::{ConsumerConfig, Progress, State};
+use crate::invariant::Violation;
 use crate::registry::Registry;
 
 /// A consumer as every replica knows it.
@@ -55,6 +56,8 @@ pub struct ConsumerSet {
     slowest: u32,
     /// Unacknowledged messages of all consumers.
     pending: usize,
+    /// The first invariant that a consumer broke.
+    pub(super) violation: Option<Violation>,
 }
 
 fn replica_class(config: &ConsumerConfig) -> (i64, bool) {
@@ -156,9 +159,13 @@ impl ConsumerSet {
             return;
         };
         self.pending -= consumer.state.pending().len();
-        consumer
+        let applied = consumer
             .state
             .apply(progress, consumer.config.ack_policy, done);
+        if let Err(violation) = applied {
+            self.violation
+                .get_or_insert_with(|| violation.of_consumer(name));
+        }
         self.pending += consumer.state.pending().len();
     }
 

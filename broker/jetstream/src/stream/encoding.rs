@@ -191,6 +191,7 @@ impl StreamMachine {
                 ..=VERSION_WITHOUT_BEGINNING => false,
                 _ => input.u8("beginning")? != 0,
             },
+            checked_last_seq: 0,
             transform: None,
             republish: None,
         };

@@ -315,6 +315,21 @@ impl Session {
         None
     }
 
+    /// An invariant that does not hold, if there is one. Takes constant time.
+    pub fn violation(&self) -> Option<&'static str> {
+        let entries = self.queue.len() + self.flights.len();
+        let (retained, retained_bytes) = self.retained;
+        if self.flight_bytes.max(retained_bytes) > self.queued_bytes || retained > entries {
+            Some("a session's flights and retained entries are part of its queue")
+        } else if (entries == 0 && self.queued_bytes > 0)
+            || (self.flights.is_empty() && self.flight_bytes > 0)
+        {
+            Some("a session counts only the bytes of its messages")
+        } else {
+            None
+        }
+    }
+
     /// The position of a subscription, or where it belongs.
     pub fn find(&self, filter: &Filter) -> Result<usize, usize> {
         (self.subscriptions).binary_search_by(|(known, _)| (**known).cmp(filter))
@@ -385,5 +400,20 @@ impl Status {
 impl Stored {
     pub fn is_expired(&self, now_ms: u64) -> bool {
         self.expires_ms.is_some_and(|at| at <= now_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn miscounted_bytes_are_a_violation() {
+        let mut session = Session::default();
+        assert_eq!(session.violation(), None);
+        session.queued_bytes = 1;
+        assert!(session.violation().is_some());
+        (session.queued_bytes, session.retained) = (0, (1, 0));
+        assert!(session.violation().is_some());
     }
 }

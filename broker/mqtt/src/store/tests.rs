@@ -94,6 +94,7 @@ impl World {
 
     fn run_store(&mut self) {
         let round = self.store.run(&mut self.inputs, self.now_ms);
+        assert_eq!(round.violation, None);
         if round.begins_checkpoint {
             self.checkpoint_at = self.journal.len();
         }

@@ -239,7 +239,7 @@ proptest! {
         let mut at_once = State::starting_at(1);
         let decoded = Progress::decode(progress.encode()).unwrap();
         prop_assert_eq!(&decoded, &progress);
-        at_once.apply(&decoded, AckPolicy::Explicit, &mut Vec::new());
+        at_once.apply(&decoded, AckPolicy::Explicit, &mut Vec::new()).unwrap();
         prop_assert_eq!(&at_once, &one_by_one);
         prop_assert_eq!(State::decode(at_once.encode()), Ok(at_once));
     }
@@ -252,8 +252,8 @@ proptest! {
         }
         if let Ok(progress) = Progress::decode(bytes) {
             let mut state = State::default();
-            state.apply(&progress, AckPolicy::Explicit, &mut Vec::new());
-            state.apply(&progress, AckPolicy::None, &mut Vec::new());
+            state.apply(&progress, AckPolicy::Explicit, &mut Vec::new()).unwrap();
+            state.apply(&progress, AckPolicy::None, &mut Vec::new()).unwrap();
         }
     }
 
@@ -268,7 +268,7 @@ proptest! {
         let at = at.index(bytes.len());
         bytes[at] = byte;
         if let Ok(progress) = Progress::decode(Bytes::from(bytes)) {
-            State::starting_at(1).apply(&progress, AckPolicy::Explicit, &mut Vec::new());
+            State::starting_at(1).apply(&progress, AckPolicy::Explicit, &mut Vec::new()).unwrap();
         }
     }
 }

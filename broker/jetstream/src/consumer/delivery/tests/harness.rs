@@ -149,7 +149,8 @@ impl Bench {
     pub(super) fn commit(&mut self) {
         while let Some(progress) = self.delivery.take_progress() {
             self.replicated
-                .apply(&progress, self.config.ack_policy, &mut self.done);
+                .apply(&progress, self.config.ack_policy, &mut self.done)
+                .unwrap();
         }
         assert_eq!(&self.replicated, self.delivery.state());
     }

@@ -222,7 +222,10 @@ fn a_start_beyond_all_sequences_can_be_stored() {
     let progress = bench.delivery.take_progress().expect("it was reset");
     let progress = Progress::decode(progress.encode()).expect("the log can be read");
     let policy = bench.config.ack_policy;
-    bench.replicated.apply(&progress, policy, &mut Vec::new());
+    bench
+        .replicated
+        .apply(&progress, policy, &mut Vec::new())
+        .unwrap();
     assert!(reads_back(&bench.replicated));
     assert_eq!(&bench.replicated, bench.delivery.state());
 }
