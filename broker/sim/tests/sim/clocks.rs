@@ -412,7 +412,7 @@ fn a_stream_that_is_a_year_ahead_returns_to_the_correct_time() {
         site.level = Level::NEWEST;
         site.restart_at(0).await;
         let since = Timestamp(site.correct.wall_ns()).to_string();
-        let new = site.publish_on_time().await;
+        site.publish_on_time().await;
         let config =
             json!({ "name": "C", "deliver_policy": "by_start_time", "opt_start_time": since });
         let info = site
@@ -426,7 +426,9 @@ fn a_stream_that_is_a_year_ahead_returns_to_the_correct_time() {
         let due = site.schedule("later", seconds(20)).await;
         site.expect_expiry(brief, seconds(5), Duration::ZERO).await;
         site.expect_firing("later", due, Duration::ZERO).await;
-        site.expect_expiry(old, MAX_AGE, seconds(4)).await;
+        let new = site.publish().await;
+        // The run at level 2 proposed no command, so the stream has no record of its duration.
+        site.expect_expiry(old, MAX_AGE, seconds(7)).await;
         site.expect_expiry(new, MAX_AGE, Duration::ZERO).await;
         assert!(!site.is_doubted(site.leader()));
     });
