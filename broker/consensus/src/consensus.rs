@@ -267,6 +267,15 @@ impl Consensus {
         Ok(self.shared.remove(group)?)
     }
 
+    /// The same for a group that goes on elsewhere. Its vote and the end of its log are kept until [`Consensus::remove`],
+    /// which makes it safe to add this server to the group again.
+    pub fn retire(&self, group: GroupId) -> Result<(), OpenError> {
+        let _closed = self.shared.begin(group)?;
+        let written = raft::tombstone::write(&self.shared.options.wal, group);
+        let reason = written.map_err(|error| error.to_string());
+        Ok(reason.map_err(|reason| StorageError::Log { group, reason })?)
+    }
+
     /// Hands over every leadership, then stops all groups.
     pub async fn shutdown(&self) {
         let groups = self.groups();

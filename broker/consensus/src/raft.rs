@@ -22,6 +22,7 @@ mod sole_voter;
 mod state;
 mod to_local;
 mod to_replicated;
+pub(crate) mod tombstone;
 mod types;
 
 #[cfg(test)]

@@ -636,8 +636,8 @@ impl Replica {
         }
     }
 
-    /// Stops and deletes everything this server has of the stream.
-    pub async fn remove(&self) {
+    /// Stops and deletes this replica. `stream_remains` if the stream goes on elsewhere in the cluster.
+    pub async fn remove(&self, stream_remains: bool) {
         self.ended.send_replace(true);
         drop(self.repacking.lock().await);
         let (share, bytes) = (self.share(), self.read(|machine| machine.store().bytes()));
@@ -646,12 +646,25 @@ impl Replica {
             share.count(bytes, 0);
         }
         if let Some(group) = self.group() {
-            group.remove().await.ok();
+            group.halt().await;
+            Self::discard_log(&self.env, group.id(), stream_remains).ok();
         }
         let assignment = self.assignment.read().clone();
         if let Err(error) = Self::discard(&self.env, &assignment).await {
             let (account, stream) = self.key();
             tracing::warn!(account, stream, %error, "cannot delete all stream files");
+        }
+    }
+
+    /// Deletes the log of a replica that is not open. A stream that remains may move back, so a tombstone is kept for it.
+    pub(crate) fn discard_log(
+        env: &Env,
+        group: GroupId,
+        stream_remains: bool,
+    ) -> Result<(), consensus::OpenError> {
+        match stream_remains && env.level.get() >= crate::level::Level::V3 {
+            true => env.consensus.retire(group),
+            false => env.consensus.remove(group),
         }
     }
 

@@ -29,6 +29,8 @@ pub(super) mod key {
     pub(in crate::raft) const PURGED: u8 = 3;
     /// Where the machine stood when this replica began anew: the index after its last applied one.
     pub(in crate::raft) const JOINED: u8 = 4;
+    /// Where the log ended when this server last left the group.
+    pub(in crate::raft) const FORMER_END: u8 = 5;
 }
 
 /// How much of the log is held in memory at a time while committed entries are read to be applied.

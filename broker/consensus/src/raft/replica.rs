@@ -58,6 +58,8 @@ pub(crate) struct Replica {
     /// Before that nobody is elected with this replica's vote: it may have answered a leader before it was
     /// started again.
     votes_from: Instant,
+    /// Where the log of this server's former replica ended; see [`super::tombstone`].
+    former_end: Option<LogId>,
     /// Held while another leader is elected early, by this replica's vote or with itself as the candidate.
     electing: Mutex<()>,
     /// Held while members are changed.
@@ -172,6 +174,9 @@ impl Replica {
                     Ok(response) => append_answer(&response),
                     Err(_) => stopped(),
                 }
+            }
+            Request::Vote(rpc) | Request::PreVote(rpc) if rpc.last_log_id < self.former_end => {
+                refuse(Refused::Busy)
             }
             Request::Vote(rpc) => match self.vote_for(rpc).await {
                 Ok(response) => vote_answer(&response),

@@ -296,11 +296,12 @@ impl Reconciler {
     /// Stops and deletes a replica, whether it is open or out of service.
     async fn remove(&mut self, key: &StreamKey, group: u64) {
         let registry = &self.cluster.registry;
+        let stream_remains = self.stream_remains(key, group);
         registry.offline.forget(key, group);
         let Some(local) = registry.of_group(group) else {
             // Otherwise it is deleted when its recovery ends.
             if !self.recovering.contains(&group) {
-                orphans::delete(&self.cluster.env, GroupId(group)).await;
+                orphans::delete(&self.cluster.env, GroupId(group), stream_remains).await;
             }
             return;
         };
@@ -320,11 +321,16 @@ impl Reconciler {
         }
         let leadership = local.leadership();
         registry.remove(key);
-        local.remove().await;
+        local.remove(stream_remains).await;
         // After the response, a publish must find no responders rather than time out.
         if let Some(leadership) = leadership {
             leadership.over().await;
         }
+    }
+
+    fn stream_remains(&self, key: &StreamKey, group: u64) -> bool {
+        let stream = self.cluster.meta.assignment(key);
+        stream.is_some_and(|stream| stream.group == group)
     }
 
     /// Reopens an offline replica in another task, because that may wait for peers.
@@ -379,9 +385,12 @@ impl Reconciler {
         let (key, registry) = (stream.key(), &self.cluster.registry);
         self.recovering.remove(&stream.group);
         let is_removed = (registry.offline.get(&key)).is_none_or(|it| it.0 != stream.group);
+        let stream_remains = self.stream_remains(&key, stream.group);
         match outcome {
-            Ok(replica) if is_removed => replica.remove().await,
-            Err(_) if is_removed => orphans::delete(&self.cluster.env, stream.group_id()).await,
+            Ok(replica) if is_removed => replica.remove(stream_remains).await,
+            Err(_) if is_removed => {
+                orphans::delete(&self.cluster.env, stream.group_id(), stream_remains).await
+            }
             Ok(replica) => {
                 let local = LocalStream::new(replica);
                 registry.insert(&local);

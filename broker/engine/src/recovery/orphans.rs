@@ -12,7 +12,20 @@ use crate::replica::{Replica, groups_with_files};
 /// The meta state must be current.
 pub(crate) async fn delete_all(cluster: &Cluster) {
     let (env, registry) = (&cluster.env, &cluster.registry);
-    let logs = env.wal.groups().into_iter().map(|group| group.0);
+    let remaining: BTreeSet<u64> =
+        (cluster.meta).read(|meta| meta.streams().iter().map(|stream| stream.group).collect());
+    // The others are tombstones, which are kept as long as their streams.
+    let is_log = |group: &GroupId| {
+        !remaining.contains(&group.0)
+            || env.consensus.is_replica(*group)
+            || env.consensus.is_local(*group)
+    };
+    let logs = env
+        .wal
+        .groups()
+        .into_iter()
+        .filter(is_log)
+        .map(|group| group.0);
     let mut stored: BTreeSet<u64> = logs.chain(groups_with_files(env)).collect();
     for offline in registry.offline.list() {
         stored.remove(&offline.group);
@@ -23,18 +36,15 @@ pub(crate) async fn delete_all(cluster: &Cluster) {
             && cluster.meta.read(|meta| meta.has_left(group, env.node()))
         {
             tracing::warn!(group, "deleting orphaned data of a removed stream");
-            delete(env, GroupId(group)).await;
+            delete(env, GroupId(group), remaining.contains(&group)).await;
         }
     }
 }
 
 /// Deletes the files and the log of a replica that is not open.
-pub(crate) async fn delete(env: &Arc<Env>, group: GroupId) {
+pub(crate) async fn delete(env: &Arc<Env>, group: GroupId, stream_remains: bool) {
     let files = Replica::discard_group(env, group).await;
-    let log = env
-        .consensus
-        .remove(group)
-        .map_err(|error| error.to_string());
+    let log = Replica::discard_log(env, group, stream_remains).map_err(|error| error.to_string());
     if let Err(error) = files.map_err(|error| error.to_string()).and(log) {
         tracing::warn!(%group, error, "cannot delete all stream data");
     }

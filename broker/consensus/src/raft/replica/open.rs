@@ -7,6 +7,7 @@ use super::super::log_store::LogStore;
 use super::super::network::Network;
 use super::super::rejoin;
 use super::super::sole_voter;
+use super::super::tombstone;
 use super::super::types::Runtime;
 use super::*;
 use crate::kind::Kind;
@@ -35,6 +36,10 @@ impl Replica {
         Kind::Replicated.claim(group, &log)?;
         let mut store = open_log(options, &log, invariants, &applied)?;
         if let Start::Alone(voter_sets) = &start {
+            tombstone::forget(&log).map_err(|error| StorageError::Log {
+                group,
+                reason: error.to_string(),
+            })?;
             let continued =
                 sole_voter::force_membership(voter_sets, options.node, &mut store, &mut state);
             continued.await.map_err(|error| StorageError::Log {
@@ -68,6 +73,7 @@ impl Replica {
             continuity,
             in_flight: InFlight::new(limits.in_flight_count_max, limits.in_flight_bytes_max),
             requests: InFlight::new(config::REQUESTS_MAX, config::REQUEST_BYTES_MAX),
+            former_end: tombstone::former_end(&log),
             log,
             reachable: reachable.clone(),
             follower_lease,
@@ -88,6 +94,11 @@ impl Replica {
 
     async fn take_part(self: &Arc<Self>, start: Start) {
         self.stop.spawn(self.clone().watch_roles());
+        if !self.may_campaign() {
+            self.raft.runtime_config().elect(false);
+            self.stop.spawn(self.clone().campaign_once_caught_up());
+            return;
+        }
         let voters = self.members().voters;
         if voters == BTreeSet::from([self.options.node]) {
             // Nobody else could be elected, so there is nothing to wait for.

@@ -107,6 +107,22 @@ impl Replica {
         }
     }
 
+    /// Whether the log is at least as up to date as that of this server's former replica.
+    pub(super) fn may_campaign(&self) -> bool {
+        self.former_end.is_none()
+            || self.raft.data_metrics().borrow_watched().last_log >= self.former_end
+    }
+
+    pub(super) async fn campaign_once_caught_up(self: Arc<Self>) {
+        let mut metrics = self.raft.data_metrics();
+        let caught_up = metrics.wait_until(|metrics| metrics.last_log >= self.former_end);
+        tokio::select! {
+            biased;
+            () = self.stop.stopped() => {}
+            caught_up = caught_up => self.raft.runtime_config().elect(caught_up.is_ok()),
+        }
+    }
+
     /// To somebody who asks for votes, because it has not heard of this leader.
     pub(super) async fn show_leadership(&self) {
         if matches!(self.role(), Role::Leader { .. }) {
@@ -123,7 +139,7 @@ impl Replica {
             return;
         };
         let followed = self.followed();
-        if followed.leader != Some(lost) {
+        if followed.leader != Some(lost) || !self.may_campaign() {
             return;
         }
         let ready = async {

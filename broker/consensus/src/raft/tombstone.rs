@@ -1,0 +1,53 @@
+//! What a server keeps of a replica that has left its group: its vote, and where its log ended.
+//!
+//! The server may be added again under the same node ID. It then starts with an empty log, and replays old memberships in which
+//! it was a voter. If it had forgotten everything, it could form a majority of such a membership with a former member that is as
+//! far behind, and the group would have two leaders. So until its log is as up to date as it once was, it does not campaign, and
+//! votes only for candidates that the former log would have allowed.
+
+use storage::wal::{self, Log, Wal};
+
+use super::log_store::key;
+use super::record::{decode_log_id, decode_log_id_option, encode_log_id_option};
+use super::types::LogId;
+use crate::GroupId;
+
+/// Replaces the log of a closed group with its tombstone.
+pub(crate) fn write(wal: &Wal, group: GroupId) -> Result<(), wal::Error> {
+    let log = wal.log(group);
+    let vote = log.state(key::VOTE);
+    // A damaged log yields what can still be read.
+    let ends = [key::FORMER_END, key::PURGED, key::COMMITTED].map(|key| position(&log, key));
+    let end = ends.into_iter().fold(last_entry(&log), Ord::max);
+    wal.remove(group)?;
+    if let Some(vote) = vote {
+        log.set_state_lazy(key::VOTE, vote)?;
+        log.set_state(key::FORMER_END, encode_log_id_option(end.as_ref()), |_| {})?;
+    }
+    Ok(())
+}
+
+/// Where the log of this server's former replica ended, if there was one.
+pub(super) fn former_end(log: &Log) -> Option<LogId> {
+    position(log, key::FORMER_END)
+}
+
+/// For a replica that continues alone: entries that it lacks are given up.
+pub(super) fn forget(log: &Log) -> Result<(), wal::Error> {
+    match former_end(log) {
+        Some(_) => log.set_state_lazy(key::FORMER_END, encode_log_id_option(None)),
+        None => Ok(()),
+    }
+}
+
+fn position(log: &Log, key: u8) -> Option<LogId> {
+    decode_log_id_option(log.state(key)?).ok()?
+}
+
+fn last_entry(log: &Log) -> Option<LogId> {
+    let next = log.next_index();
+    let last = next
+        .checked_sub(1)
+        .filter(|last| *last >= log.first_index())?;
+    decode_log_id(log.read(last..next, u64::MAX).ok()?.first()?).ok()
+}
