@@ -9,6 +9,7 @@ mod copying;
 mod damage;
 mod dead_letters;
 mod handover;
+mod interruptions;
 mod jepsen;
 mod mqtt;
 mod readers;
