@@ -11,6 +11,7 @@ use super::{Job, Outcome};
 use crate::cluster::Cluster;
 use crate::cluster::placement::tags_match;
 use crate::leader::LocalStream;
+use crate::router::publishes;
 
 pub async fn step_down(
     cluster: &Arc<Cluster>,
@@ -37,7 +38,12 @@ pub async fn step_down(
         Ok(target) => target,
         Err(error) => return error.into(),
     };
-    hand_over(group, target, request.verb).await
+    let outcome = hand_over(group, target, request.verb).await;
+    if matches!(outcome, Outcome::Response(_)) {
+        // An elected leader first commits an entry. Until then the client's next request would find nobody.
+        publishes::until_successor_serves(replica).await;
+    }
+    outcome
 }
 
 pub async fn meta_step_down(cluster: &Arc<Cluster>, job: &Job) -> Outcome {

@@ -60,6 +60,27 @@ pub async fn forward(replica: &LocalStream, in_doubt: &mut Option<consensus::Nod
     }
 }
 
+/// Waits until the leader that has succeeded this replica takes publishes, or until it is not looked for any more.
+pub async fn until_successor_serves(replica: &LocalStream) {
+    let (deadline, group) = (Instant::now() + PATIENCE, replica.assignment.read().group);
+    while !replica.has_ended() {
+        // Only a leader that serves accepts a batch, even an empty one.
+        let probe = rpc::ForwardPublishes {
+            group,
+            batch: None,
+            messages: Vec::new(),
+        };
+        let serves = match replica.group().and_then(|group| group.leader()) {
+            Some(leader) if leader == replica.env.node() => replica.leadership().is_some(),
+            Some(leader) => offer(&replica.env, leader, probe).await == Some(true),
+            None => false,
+        };
+        if serves || !retry(deadline).await {
+            return;
+        }
+    }
+}
+
 /// Takes forwarded publishes as if they came from their publishers, unless the batch came before; false
 /// unless this replica leads.
 pub fn accept(replica: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) -> bool {

@@ -4,8 +4,9 @@ use consensus::NodeId;
 use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::cluster::Cluster;
+use sim::network;
 use sim::run::Plan;
-use sim::scenario::{client, perform, play_plan, publish, until_ready, until_serving};
+use sim::scenario::{client, perform, play_plan, publish, until_ready};
 
 const SEEDS: u64 = 5;
 
@@ -59,9 +60,14 @@ fn a_step_down_makes_the_preferred_follower_the_leader() {
             let preferred = followers(cluster)[round % 2];
             let body = json!({ "placement": { "preferred": sim::topology::name(preferred) } });
             perform(&mut client, "STREAM.LEADER.STEPDOWN.S", &body).await;
+            let engine = cluster.brokers[&preferred].engine().expect("it runs");
+            let replica = engine.replica(ACCOUNT, "S").expect("it has a replica");
+            assert!(
+                replica.leadership().is_some(),
+                "it serves before the response"
+            );
+            tokio::time::sleep(network::PROPAGATION).await;
             publish(&mut client).await;
-            until_serving(cluster, "S").await;
-            assert_eq!(cluster.leader_of("S"), Some(preferred));
         }
     });
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::client::{Client, Inbox};
 use sim::cluster::Cluster;
-use sim::scenario::{PATIENCE, ask, client, play, publish};
+use sim::scenario::{PATIENCE, ask, client, play, publish, until_serving};
 use tokio::time::Instant;
 
 /// A pull request that waits for longer than any test.
@@ -133,11 +133,15 @@ fn who_asks_while_nobody_leads_is_served_by_the_next_leader() {
         for _ in 0..3 {
             pull(&mut client, other, &inbox);
             tokio::time::sleep(A_MOMENT).await;
-            ask(&mut client, "STREAM.LEADER.STEPDOWN.S", &json!({})).await;
+            // The response would come only once the successor serves.
+            client
+                .api("STREAM.LEADER.STEPDOWN.S", &json!({}), Duration::ZERO)
+                .await;
             let told = next(&mut inbox, SOON).await.expect("somebody says so");
             assert!(told.contains("409 Leadership Change"), "{told}");
             // At once, as clients do.
             pull(&mut client, other, &inbox);
+            until_serving(cluster, "S").await;
             publish(&mut client).await;
             assert_eq!(next(&mut inbox, SOON).await.as_deref(), Some("x"));
             assert_eq!(next(&mut inbox, A_MOMENT).await, None, "it was told once");
