@@ -274,7 +274,7 @@ impl Group {
     }
 
     /// Hands the leadership to `to`, or to the most advanced voter. Returns the new leader.
-    /// From the call on commands are refused; a transfer that fails ends in an election.
+    /// After a short wait for those in flight, commands are refused; a transfer that fails ends in an election.
     pub fn transfer_leader(&self, to: Option<NodeId>) -> Changing<'_, NodeId> {
         match &self.driver {
             Driver::Local(_) => Box::pin(ready(Err(ChangeError::NoTarget))),

@@ -8,6 +8,10 @@ use super::*;
 /// How long the next leader may take to be elected.
 const TRANSFER_MAX: Duration = Duration::from_millis(2400);
 
+/// How long a transfer waits for a moment without commands in flight, and how often it looks.
+const DRAIN_MAX: Duration = Duration::from_millis(20);
+const DRAIN_POLL: Duration = Duration::from_millis(1);
+
 /// How long a joining replica may make no progress before a change of members is given up.
 const JOIN_STALL_MAX: Duration = Duration::from_secs(60);
 
@@ -40,6 +44,12 @@ impl Replica {
         if !self.reachable.is(target) {
             return Err(ChangeError::NoTarget);
         }
+        // The proposer of a command that is not applied before the transfer never learns its outcome.
+        let deadline = Instant::now() + DRAIN_MAX;
+        while self.in_flight.count() > 0 && Instant::now() < deadline {
+            tokio::time::sleep(DRAIN_POLL).await;
+        }
+        self.ensure_leader()?;
         self.handed_over.fetch_max(self.term(), Ordering::AcqRel);
         self.raft
             .trigger()
@@ -280,6 +290,10 @@ impl Replica {
         &self,
         change: impl Future<Output = Result<T, RaftError<Types, ClientWriteError<Types>>>>,
     ) -> Result<(), ChangeError> {
+        // A leader that has removed itself leads for a moment longer, but openraft lets it change no members.
+        if !self.members().voters.contains(&self.options.node) {
+            return Err(ChangeError::NotLeader { leader: None });
+        }
         match timeout(COMMIT_MAX, change).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(change_error(error)),
