@@ -7,6 +7,7 @@ mod chart;
 mod compatibility;
 mod console;
 mod consumers;
+mod convergence;
 mod convert;
 mod copying;
 mod damage;
