@@ -222,6 +222,11 @@ async fn a_new_cluster_restores_an_old_backup_as_its_first_request() {
     let setups = e2e::Cluster::setups(3, dir.path()).into_iter();
     let brokers: Vec<Broker> = setups.map(Broker::spawn).collect();
     let client = brokers[0].client().await;
+    e2e::until("the broker is healthy", async || {
+        let health = brokers[0].setup.json("/healthz").await;
+        (health["status"] == "ok").then_some(()).ok_or(health)
+    })
+    .await;
     restore_old_backup(&client, "2.14.0", "OLD").await;
     assert_eq!(info(&client, "OLD").await["state"]["messages"], 77);
 }
