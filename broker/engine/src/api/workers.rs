@@ -1,6 +1,6 @@
 //! Runs the handlers of requests.
 //!
-//! Requests leave the queue one at a time, so that a flood leaves the server time for messages. Each stream with requests
+//! Requests leave the queue a few at a time, so that a flood leaves the server time for messages. Each stream with requests
 //! has a task of its own, and each account one for the rest: a stream that is busy or has no quorum delays nobody else.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -19,6 +19,9 @@ use crate::router::lookup;
 
 /// Requests of one lane that are handled at the same time. They begin in their order.
 const BEGUN_MAX: usize = 64;
+/// Requests that leave the queue before the other tasks have their turn. A server hears every request of its cluster, and
+/// with one for each turn its queue would grow whenever the CPU is busy.
+const DISPATCHED_PER_TURN: usize = 32;
 
 type Lanes = Arc<Mutex<BTreeMap<StreamKey, Lane>>>;
 
@@ -35,6 +38,7 @@ pub fn start(api: &Arc<Api>) {
 
 async fn dispatch(api: Arc<Api>) {
     let (router, lanes) = (&api.router, Lanes::default());
+    let mut dispatched = 0;
     loop {
         let overflow = enqueue(&api, &lanes, router.queue.next().await);
         let dropped = router.queue.take_dropped() + u64::from(overflow.is_some());
@@ -47,7 +51,8 @@ async fn dispatch(api: Arc<Api>) {
                 .chain(&overflow)
                 .for_each(|job| router.shed(job));
         }
-        if router.queue.waiting() > 0 {
+        dispatched = (dispatched + 1) % DISPATCHED_PER_TURN;
+        if dispatched == 0 && router.queue.waiting() > 0 {
             yield_now().await;
         }
     }
