@@ -180,13 +180,18 @@ impl RaftLogReader<Types> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let range = self.clamp(&range);
+        let held = self.clamp(&range);
+        let is_cut_short = held.is_empty() || range.contains(&held.end);
         let store = self.clone();
-        stream::try_unfold(range, move |rest| {
+        stream::try_unfold(held, move |rest| {
             let store = store.clone();
             async move {
                 let entries = store.read(rest.clone(), APPLY_READ_BYTES_MAX)?;
                 if entries.is_empty() {
+                    // openraft's shutdown does not wait for the task that applies, so a deleted group may have lost its log.
+                    if (is_cut_short || !rest.is_empty()) && store.invariants.stop().is_raised() {
+                        return Err(io::Error::other("the Raft group was removed"));
+                    }
                     return Ok::<_, io::Error>(None);
                 }
                 let rest = rest.start + entries.len() as u64..rest.end;
