@@ -107,7 +107,11 @@ fn here(cluster: &Arc<Cluster>) -> ServerEvent {
 
 /// Who leads a replicated stream; `None` if it has only one server.
 fn leader(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<Leader> {
-    let info = crate::cluster::info::cluster_info(cluster, replica)?;
+    let mut info = crate::cluster::info::cluster_info(cluster, replica)?;
+    // Stream info shows no leader once a quorum is offline, which may be just after the election.
+    let leader = replica.leader();
+    let name = leader.map(|node| cluster.server_name(node));
+    (info.replicas).retain(|peer| Some(&peer.name) != name.as_ref());
     if info.replicas.is_empty() {
         return None;
     }
@@ -115,8 +119,8 @@ fn leader(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<Leader> {
     Some(Leader {
         account,
         stream,
-        leader: info.leader,
-        replicas: with_leader(cluster, info.replicas, replica.leader()),
+        leader: name.unwrap_or_default(),
+        replicas: with_leader(cluster, info.replicas, leader),
         domain: cluster.env.options.domain.clone(),
         ..Leader::default()
     })
