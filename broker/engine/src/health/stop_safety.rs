@@ -89,22 +89,25 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
     }
     // A lagging meta state would leave streams out, and a stream that is created meanwhile has no report yet.
     let is_meta_current = read_index::catch_up(cluster).await;
-    let mut expected_before = cluster.meta.read(|meta| expected(meta, node));
+    // One reading for both, or a takeover in between would be in neither.
+    let (mut expected_before, inherited) = cluster.meta.read(|meta| {
+        let former = meta.namesakes(node);
+        let inherited = former.map(|old| meta.streams().load(old).replicas.streams + 1);
+        (expected(meta, node), inherited.sum::<usize>())
+    });
     let reports = gather_reports(cluster, node).await;
     let now_ns = cluster.env.now_ns();
-    let inherited = cluster.meta.read(|meta| {
+    cluster.meta.read(|meta| {
         expected_before.retain(|group| {
             let stream = meta.stream(&group.account, &group.stream);
             let is_reported = || reports.values().any(|it| it.has(group.group));
             group.group == META_GROUP.0
                 || stream.is_some_and(|it| {
-                    it.group == group.group && (!super::is_starting(it, now_ns) || is_reported())
+                    // A server that joins a new stream later has something to catch up with.
+                    let is_founding = super::is_starting(it, now_ns) && it.founders.contains(&node);
+                    it.group == group.group && (!is_founding || is_reported())
                 })
         });
-        let former = meta.namesakes(node);
-        former
-            .map(|old| meta.streams().load(old).replicas.streams + 1)
-            .sum::<usize>()
     });
     let mut safety = combine(&expected_before, node, &reports);
     safety.behind += inherited;
@@ -160,9 +163,11 @@ pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupRepor
                 }
                 continue;
             }
-            Some(ReplicaProblem::StaleConfig | ReplicaProblem::Lagging(_))
-                if node == cluster.env.node() =>
-            {
+            Some(
+                ReplicaProblem::StaleConfig
+                | ReplicaProblem::Lagging(_)
+                | ReplicaProblem::CatchingUp,
+            ) if node == cluster.env.node() => {
                 reports.behind.push(id);
             }
             _ => {}
