@@ -33,6 +33,8 @@ const FREE_BYTES: [u64; 3] = [0, 8 << 10, 256 << 10];
 const BALLAST_BYTES: usize = 256 << 10;
 /// Twice the size of the WAL at which checkpoints are forced.
 const BALLAST_MESSAGES: u64 = DISK_BYTES / 8 / BALLAST_BYTES as u64;
+/// The answer to a removal whose earlier attempt took effect.
+const NOT_A_MEMBER: u64 = 10044;
 /// How long a fault tries requests that need a quorum, which the other faults may deny it.
 const QUORUM_WAIT_MAX: Duration = Duration::from_secs(12);
 
@@ -279,7 +281,10 @@ impl Injector<'_> {
             RemoveServer => {
                 // By id, so that a late request cannot remove the broker's new store.
                 let body = json!({"peer_id": peer_id});
-                let remove = async || Ok(self.api.system().call("SERVER.REMOVE", &body).await?);
+                let remove = async || match self.api.system().call("SERVER.REMOVE", &body).await {
+                    Err(failure) if failure.code != Some(NOT_A_MEMBER) => Err(failure.into()),
+                    _ => Ok(()),
+                };
                 if let Err(failure) = eventually(QUORUM_WAIT_MAX, remove).await {
                     self.journal
                         .log(format_args!("  the removal failed {failure}"));
