@@ -60,7 +60,8 @@ pub fn remove_consumer_peer(
     if !replica.read(|machine| machine.consumers().contains_key(request.consumer)) {
         return ApiError::CONSUMER_NOT_FOUND.into();
     }
-    match holder(cluster, &replica.assignment.read(), &peer) {
+    let stream = replica.assignment.read().clone();
+    match holder(cluster, &stream, &peer) {
         None => ApiError::CLUSTER_PEER_NOT_MEMBER.into(),
         Some(_) => ApiError::PEER_REMAP.into(),
     }
