@@ -138,13 +138,16 @@ async fn try_admit(cluster: &Arc<Cluster>, node: NodeId, name: &str) -> Result<(
     }
     // As a learner it finds the leader, and reports its facts. Without that record, nobody would know whose place it took.
     group.add_learner(node).await?;
-    let namesakes: Option<Vec<NodeId>> = meta.read(|meta| {
-        let is_recorded = meta.servers().contains_key(&node);
-        is_recorded.then(|| meta.namesakes(node).collect())
-    });
-    let Some(namesakes) = namesakes else {
+    // A level 1 server turns JetStream off if it sees another voter with its name, so it cannot wait for that.
+    let is_recorded = meta.read(|meta| meta.servers().contains_key(&node));
+    if !is_recorded && cluster.env.level.get() > Level::BASE {
         return Ok(());
-    };
+    }
+    let namesakes: Vec<NodeId> = meta.read(|meta| {
+        let servers = meta.servers().iter();
+        let named = servers.filter(|(other, facts)| **other != node && facts.name == name);
+        named.map(|(other, _)| *other).collect()
+    });
     // The store that has the name is back after all.
     if (namesakes.iter()).any(|other| voters.contains(other) && cluster.is_online(*other)) {
         return Ok(());
