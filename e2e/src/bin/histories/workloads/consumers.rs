@@ -123,9 +123,9 @@ impl Consumers {
             book.deliveries.entry(sequence).or_default().push(delivery);
         }
         let answer = match self.policy {
-            _ if sequence % IGNORED_EVERY == 0 && message.deliveries == 1 => return,
+            _ if sequence.is_multiple_of(IGNORED_EVERY) && message.deliveries == 1 => return,
             Policy::Acknowledge => "+ACK",
-            Policy::Reject if sequence % 2 == 0 => "+TERM",
+            Policy::Reject if sequence.is_multiple_of(2) => "+TERM",
             Policy::Reject => "-NAK",
         };
         match connection.request(&message.reply, &[], answer.into()).await {
