@@ -81,7 +81,8 @@ pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProbl
     let logged = local.read(|machine| machine.assignment_version());
     let is_behind = local.is_leader() || logged < local.assignment.read().version;
     let is_overdue = local.assigned_at().elapsed() >= GRACE;
-    (drift == Some(Drift::Config) && is_behind && is_overdue).then_some(ReplicaProblem::StaleConfig)
+    let differs = drift == Some(Drift::Config) && !drift::has_assigned_config(&local);
+    (differs && is_behind && is_overdue).then_some(ReplicaProblem::StaleConfig)
 }
 
 /// The problems of all replicas that are assigned to this server, except streams that are just being created.

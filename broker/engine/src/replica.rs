@@ -319,6 +319,11 @@ impl Replica {
         read(&blocking::read(&self.state).machine)
     }
 
+    /// `None` if the state is being changed.
+    pub(crate) fn try_read<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
+        Some(read(&self.state.try_read()?.machine))
+    }
+
     /// Whether work that visits much of the stream would hold up other tasks.
     pub fn is_large(&self) -> bool {
         self.read(is_large)
@@ -373,7 +378,7 @@ impl Replica {
         blocking::read(&self.state).failed.clone()
     }
 
-    /// Why the state machine or its log has stopped, if either has.
+    /// Why the state machine or its log has stopped, if either has. It does not wait for a busy state machine.
     pub(crate) fn stop_reason(&self) -> Option<String> {
         let of_log = || {
             let group = self.group().filter(|group| group.is_stopped())?;
@@ -384,7 +389,8 @@ impl Replica {
                     .to_owned(),
             )
         };
-        self.failure().or_else(of_log)
+        let of_machine = self.state.try_read().and_then(|state| state.failed.clone());
+        of_machine.or_else(of_log)
     }
 
     fn mailbox(&self) -> Option<Arc<Mailbox>> {

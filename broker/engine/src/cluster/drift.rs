@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use consensus::{Group, NodeId};
+use jetstream::StreamMachine;
 
 use super::Cluster;
 use super::offline::Reason;
@@ -24,7 +25,7 @@ pub(crate) enum Drift {
     Failed(String),
     /// The replica has not been given the current assignment.
     Outdated,
-    /// The stream's log has another configuration or assignment version.
+    /// The stream's log has another configuration or assignment version, or is too busy to tell.
     Config,
     /// The Raft members are not the assigned ones, or the meta state has not recorded that they are.
     Members,
@@ -41,7 +42,7 @@ pub(crate) fn streams(cluster: &Cluster) -> BTreeSet<StreamKey> {
     keys
 }
 
-/// `None` if the stream is as the meta state says.
+/// `None` if the stream is as the meta state says. It never waits for a replica's state, which a long apply may hold.
 pub(crate) fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
     let local = cluster.registry.get(&key.0, &key.1);
     let offline = cluster.registry.offline.get(key);
@@ -68,7 +69,7 @@ pub(crate) fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
         Some(Drift::Failed(reason))
     } else if is_outdated {
         Some(Drift::Outdated)
-    } else if !has_assigned_config(&local) {
+    } else if local.try_read(|machine| is_assigned(&local, machine)) != Some(true) {
         Some(Drift::Config)
     } else {
         (!has_assigned_members(&local)).then_some(Drift::Members)
@@ -76,10 +77,12 @@ pub(crate) fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
 }
 
 pub(crate) fn has_assigned_config(replica: &Replica) -> bool {
-    replica.read(|machine| {
-        let assignment = replica.assignment.read();
-        machine.assignment_version() == assignment.version && *machine.config() == assignment.config
-    })
+    replica.read(|machine| is_assigned(replica, machine))
+}
+
+fn is_assigned(replica: &Replica, machine: &StreamMachine) -> bool {
+    let assignment = replica.assignment.read();
+    machine.assignment_version() == assignment.version && *machine.config() == assignment.config
 }
 
 pub(crate) fn has_assigned_members(replica: &Replica) -> bool {
