@@ -306,6 +306,16 @@ impl Group {
         }
     }
 
+    /// On the leader: fails with [`ChangeError::Away`] if the group could not shrink to these voters now.
+    pub fn check_voters(&self, voters: &BTreeSet<NodeId>) -> Result<(), ChangeError> {
+        match &self.driver {
+            Driver::Local(_) => Err(lives_alone()),
+            Driver::Replicated(replica) => {
+                replica.check_remaining(&self.members().voters, voters, 0)
+            }
+        }
+    }
+
     /// Adds a replica that receives the log but does not vote, unless it is a member already. Leaders only.
     pub fn add_learner(&self, node: NodeId) -> Changing<'_, ()> {
         match &self.driver {

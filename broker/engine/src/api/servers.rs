@@ -21,7 +21,7 @@ use crate::recovery::streams::Losses;
 /// Streams that an account purge removes at a time.
 const PURGE_BATCH: usize = 64;
 
-/// Takes a server that is gone for good out of the cluster.
+/// Removes a server from the cluster. One that runs gives up its replicas first.
 pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     if !cluster.meta.is_leader() {
         return Outcome::Silent;
@@ -35,6 +35,12 @@ pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         // A leader cannot remove itself, but the next one can.
         succession::hand_over_meta(cluster).await;
         return ApiError::CLUSTER_NOT_AVAIL.into();
+    }
+    // A replicated stream can do with one replica less.
+    if cluster.is_online(node)
+        && let Err(error) = check_movable(cluster, node, |stream| stream.replicas.len() == 1)
+    {
+        return error.into();
     }
     match membership::remove(cluster, node).await {
         Ok(()) => Outcome::respond(Verb::ServerRemove, &SUCCESS),
@@ -157,7 +163,7 @@ pub async fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         Err(error) => return error.into(),
     };
     if !body.cancel
-        && let Err(error) = check_evacuation(cluster, node)
+        && let Err(error) = check_movable(cluster, node, |_| true)
     {
         return error.into();
     }
@@ -172,8 +178,12 @@ pub async fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     }
 }
 
-/// Whether the other servers can hold everything that this one holds.
-fn check_evacuation(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ApiError> {
+/// Whether the other servers can take this one's replicas of the selected streams.
+fn check_movable(
+    cluster: &Cluster,
+    node: NodeId,
+    is_selected: impl Fn(&Assignment) -> bool,
+) -> Result<(), ApiError> {
     let name = cluster.server_name(node);
     let plan = cluster.meta.plan();
     let mut candidates = Candidates::new(cluster, &plan);
@@ -183,7 +193,7 @@ fn check_evacuation(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ApiError
         let text = format!("no server other than {name:?} is eligible for placement");
         return Err(ApiError::cluster_no_peers(text));
     }
-    for stream in plan.streams(|stream| stream.replicas.contains(&node)) {
+    for stream in plan.streams(|stream| stream.replicas.contains(&node) && is_selected(stream)) {
         let staying: Vec<NodeId> = stream
             .replicas
             .iter()

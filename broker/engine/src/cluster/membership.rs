@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | Admission | The server's record | Learner; record; voter, in place of its namesake |
 //! | Replacement | Two records with one name | Reassign the old store's streams; delete its record |
-//! | Removal | [`MetaCommand::SetRetiring`] | Remove the voter; reassign its streams; delete its record |
+//! | Removal | [`MetaCommand::SetRetiring`] | Reassign its streams; if it runs, wait until they have left; remove the voter; delete its record |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,14 +14,18 @@ use std::time::Duration;
 
 use consensus::formation::Event;
 use consensus::{ChangeError, Group, NodeId, ProposeError};
+use tokio::time::Instant;
 
 use super::candidates::Candidates;
-use super::meta_plan::Commit;
+use super::meta_plan::{Commit, Plan};
 use super::{Cluster, advisory, drift, succession};
 use crate::level::Level;
 use crate::meta::{MetaCommand, MetaState};
 
 const RESUME_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a request to remove a running server waits for its replicas to leave: less than clients wait.
+const DRAIN_WAIT: Duration = Duration::from_secs(2);
+const DRAIN_POLL: Duration = Duration::from_millis(50);
 
 pub(crate) fn tell(cluster: &Cluster, event: Event) {
     if let Some(formation) = &*cluster.formation.lock() {
@@ -74,13 +78,14 @@ impl Standing {
             && self.successor(meta, node).is_none()
     }
 
-    /// A server to remove now, and the one that takes its replicas.
-    fn next_removal(&self, meta: &MetaState) -> Option<(NodeId, Option<NodeId>)> {
-        let replaced = meta.servers().keys().find_map(|node| {
+    /// The servers to remove, each with the one that takes its replicas.
+    fn removals(&self, meta: &MetaState) -> Vec<(NodeId, Option<NodeId>)> {
+        let replaced = meta.servers().keys().filter_map(|node| {
             let successor = self.successor(meta, *node)?;
             (self.is_voter(successor) && !self.is_voter(*node)).then_some((*node, Some(successor)))
         });
-        replaced.or_else(|| Some((*meta.retiring().first()?, None)))
+        let retiring = meta.retiring().iter().map(|node| (*node, None));
+        replaced.chain(retiring).collect()
     }
 }
 
@@ -110,10 +115,15 @@ async fn resume(cluster: &Arc<Cluster>) -> Result<(), ChangeError> {
         group.change_members(final_voters(&group)).await?;
     }
     let standing = Standing::of(cluster);
-    match cluster.meta.read(|meta| standing.next_removal(meta)) {
-        Some((node, successor)) => complete_removal(cluster, node, successor).await,
-        None => Ok(()),
+    for (node, successor) in cluster.meta.read(|meta| standing.removals(meta)) {
+        // One that has to wait does not hold up the others.
+        match continue_removal(cluster, node, successor).await {
+            Ok(Removal::Complete) => break,
+            Ok(Removal::Draining) | Err(ChangeError::Away(_)) => {}
+            Err(error) => return Err(error),
+        }
     }
+    Ok(())
 }
 
 /// Takes the next step of an admission. The server asks again until it is a voter.
@@ -159,11 +169,15 @@ async fn try_admit(cluster: &Arc<Cluster>, node: NodeId, name: &str) -> Result<(
     resume(cluster).await
 }
 
-/// Removes a server at an administrator's request. Below feature level 3 an interrupted removal must be requested again.
+/// Removes a server at an administrator's request. At feature level 3 a running server's replicas may still be leaving
+/// on return. Below it nothing records the request, which must be repeated until the removal is complete.
 pub(crate) async fn remove(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ChangeError> {
-    let turn = cluster.membership_turn.try_lock();
+    let turn = tokio::time::timeout(DRAIN_POLL, cluster.membership_turn.lock()).await;
     let _turn = turn.map_err(|_| ChangeError::InProgress)?;
-    let set_retiring = async |retiring| match cluster.env.level.get() >= Level::V3 {
+    let group = cluster.meta.group().ok_or(ChangeError::Closed)?;
+    group.check_voters(&voters_without(&group, node))?;
+    let is_recorded = cluster.env.level.get() >= Level::V3;
+    let set_retiring = async |retiring| match is_recorded {
         true => {
             let command = MetaCommand::SetRetiring { node, retiring };
             let commit = cluster.meta.plan().commit(&command);
@@ -172,35 +186,69 @@ pub(crate) async fn remove(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), C
         false => Ok(()),
     };
     set_retiring(true).await?;
-    let removed = complete_removal(cluster, node, None).await;
-    if let Err(ChangeError::Away(_)) = removed {
-        set_retiring(false).await?;
+    let deadline = Instant::now() + DRAIN_WAIT;
+    loop {
+        match continue_removal(cluster, node, None).await {
+            Ok(Removal::Draining) if Instant::now() < deadline => {
+                tokio::time::sleep(DRAIN_POLL).await;
+            }
+            Ok(Removal::Draining) if !is_recorded => return Err(ChangeError::InProgress),
+            Ok(_) => return Ok(()),
+            Err(error @ ChangeError::Away(_)) => return set_retiring(false).await.and(Err(error)),
+            // The request is recorded, so it may still take effect.
+            Err(_) if is_recorded => return Err(ChangeError::NotLeader { leader: None }),
+            Err(error) => return Err(error),
+        }
     }
-    removed
 }
 
-async fn complete_removal(
+enum Removal {
+    /// The server runs and still holds replicas.
+    Draining,
+    Complete,
+}
+
+async fn continue_removal(
     cluster: &Arc<Cluster>,
     node: NodeId,
     successor: Option<NodeId>,
-) -> Result<(), ChangeError> {
+) -> Result<Removal, ChangeError> {
     if node == cluster.env.node() {
         succession::hand_over_meta(cluster).await;
         return Err(ChangeError::NotLeader { leader: None });
     }
     keep_out(cluster, node);
     let group = cluster.meta.group().ok_or(ChangeError::Closed)?;
-    let mut voters = final_voters(&group);
-    voters.remove(&node);
+    // Outside the meta group it would learn of no later change, and keep serving the streams that it leads.
+    if successor.is_none() && cluster.is_online(node) && final_voters(&group).contains(&node) {
+        let mut plan = cluster.meta.plan();
+        let reassigned = reassign_streams(cluster, &mut plan, node, None);
+        reassigned.map_err(|_| ChangeError::NotLeader { leader: None })?;
+        if plan.load(node).replicas.streams > 0 {
+            return Ok(Removal::Draining);
+        }
+    }
+    let voters = voters_without(&group, node);
     if !drift::has_members(&group, &voters) {
         group.change_members(voters).await?;
     }
     let name = cluster.server_name(node);
-    committed(reassign_streams(cluster, node, successor)).await?;
+    let commit = {
+        let mut plan = cluster.meta.plan();
+        let reassigned = reassign_streams(cluster, &mut plan, node, successor);
+        reassigned.and_then(|()| plan.commit(&MetaCommand::RemoveServer { node }))
+    };
+    committed(commit).await?;
     if successor.is_none() {
         advisory::server_removed(cluster, name, node);
     }
-    Ok(())
+    Ok(Removal::Complete)
+}
+
+fn voters_without(group: &Group, node: NodeId) -> BTreeSet<NodeId> {
+    let mut voters = final_voters(group);
+    voters.remove(&node);
+    voters
 }
 
 async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ChangeError> {
@@ -214,18 +262,18 @@ async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ChangeErr
     }
 }
 
-/// Gives each replica of `old` to its successor, or to any server with room, and then deletes its record.
+/// Gives each replica of `old` to its successor, or to any server with room.
 ///
 /// A stream with no other replica cannot be rebuilt. It stays assigned in case the store returns, unless there is a
 /// successor: a replaced store never joins again.
 fn reassign_streams(
     cluster: &Cluster,
+    plan: &mut Plan<'_>,
     old: NodeId,
     successor: Option<NodeId>,
-) -> Result<Commit, ProposeError> {
+) -> Result<(), ProposeError> {
     let now_ns = cluster.env.now_ns();
-    let mut plan = cluster.meta.plan();
-    let mut candidates = Candidates::new(cluster, &plan);
+    let mut candidates = Candidates::new(cluster, plan);
     candidates.exclude(old);
     for stream in plan.streams(|stream| stream.replicas.contains(&old)) {
         let (account, name) = stream.key();
@@ -253,7 +301,9 @@ fn reassign_streams(
             }
             None => match candidates.place(&stream.config, &staying) {
                 Ok(replicas) => replicas,
-                // Relocation tries again when there is one.
+                // Relocation adds a replica once a server is eligible.
+                Err(_) if cluster.is_online(old) && !staying.is_empty() => staying,
+                Err(_) if cluster.is_online(old) => continue,
                 Err(error) => {
                     tracing::warn!(stream = name, %error, "cannot replace lost replica: no eligible server");
                     continue;
@@ -265,7 +315,7 @@ fn reassign_streams(
             reply: None,
         })?;
     }
-    plan.commit(&MetaCommand::RemoveServer { node: old })
+    Ok(())
 }
 
 #[cfg(test)]
@@ -291,7 +341,7 @@ mod tests {
             voters: voters.iter().copied().map(NodeId).collect(),
             online: online.iter().copied().map(NodeId).collect(),
         };
-        let (node, successor) = standing.next_removal(&meta)?;
+        let (node, successor) = *standing.removals(&meta).first()?;
         Some((node.0, successor?.0))
     }
 

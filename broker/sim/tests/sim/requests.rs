@@ -8,6 +8,7 @@ use engine::bus::Outgoing;
 use serde_json::{Value, json};
 use sim::client::Client;
 use sim::cluster::Cluster;
+use sim::network::PROPAGATION;
 use sim::run::Plan;
 use sim::scenario::{
     PATIENCE, ask, client, perform, play, play_plan, publish, system_client, until,
@@ -340,6 +341,43 @@ fn a_server_that_was_removed_and_still_runs_is_not_taken_in_again() {
         removed.set_tags(vec!["new".to_owned()]);
         tokio::time::sleep(PATIENCE).await;
         assert!(other.stop_safety(Some(&name)).await.is_none());
+    });
+}
+
+#[test]
+fn a_running_server_that_is_removed_gives_up_its_streams_first() {
+    play(async |cluster| {
+        let mut client = client(cluster, "one");
+        let names = ["A", "B", "C", "SHARED"];
+        for (name, replicas) in names.into_iter().zip([1, 1, 1, 3]) {
+            let config = json!({ "name": name, "num_replicas": replicas });
+            perform(&mut client, &format!("STREAM.CREATE.{name}"), &config).await;
+            tokio::time::sleep(PROPAGATION).await;
+            let stored = client.request(Outgoing::new(name, "kept"), PATIENCE).await;
+            assert!(stored.is_some());
+        }
+        let meta_leader = leader(cluster).await;
+        let node = cluster.nodes().into_iter().find(|it| *it != meta_leader);
+        let node = node.expect("a follower");
+        let removed = cluster.brokers[&node].engine().cloned().expect("it runs");
+        assert_eq!(removed.replicas().len(), 2);
+        let request = json!({ "peer_id": node.to_string() });
+        perform(&mut system_client(cluster), "SERVER.REMOVE", &request).await;
+
+        let meta = cluster.brokers[&meta_leader]
+            .engine()
+            .expect("it runs")
+            .meta();
+        let is_gone = || !meta.read(|meta| meta.servers().contains_key(&node));
+        until("it is removed", || is_gone().then_some(())).await;
+        until("it holds nothing", || {
+            removed.replicas().is_empty().then_some(())
+        })
+        .await;
+        for name in names {
+            let info = ask(&mut client, &format!("STREAM.INFO.{name}"), &Value::Null).await;
+            assert_eq!(info["state"]["messages"], 1, "{info}");
+        }
     });
 }
 

@@ -169,25 +169,7 @@ impl Replica {
         present: &BTreeSet<NodeId>,
         voters: &BTreeSet<NodeId>,
     ) -> Result<(), ChangeError> {
-        let matching = |index: u64| -> BTreeSet<NodeId> {
-            let heard = self
-                .heard_lately()
-                .into_iter()
-                .filter(|replica| replica.matched >= index);
-            heard
-                .map(|replica| replica.node)
-                .chain([self.options.node])
-                .collect()
-        };
-        let check = |index: u64| {
-            let current = matching(index);
-            match keeps_fault_tolerance((present, &matching(0)), (voters, &current)) {
-                true => Ok(()),
-                false => Err(ChangeError::Away(
-                    voters.difference(&current).copied().collect(),
-                )),
-            }
-        };
+        let check = |index| self.check_remaining(present, voters, index);
         check(0)?;
 
         let index = self.log.next_index();
@@ -200,6 +182,28 @@ impl Replica {
                 Err(_) if Instant::now() < deadline => tokio::time::sleep(JOIN_POLL).await,
                 outcome => return outcome,
             }
+        }
+    }
+
+    /// Whether the voters that remain can carry the group, counting those that have been heard lately and match `index`.
+    pub(crate) fn check_remaining(
+        &self,
+        present: &BTreeSet<NodeId>,
+        voters: &BTreeSet<NodeId>,
+        index: u64,
+    ) -> Result<(), ChangeError> {
+        let matching = |index: u64| -> BTreeSet<NodeId> {
+            let heard = self.heard_lately().into_iter();
+            let matching = heard.filter(|replica| replica.matched >= index);
+            let nodes = matching.map(|replica| replica.node);
+            nodes.chain([self.options.node]).collect()
+        };
+        let current = matching(index);
+        match keeps_fault_tolerance((present, &matching(0)), (voters, &current)) {
+            true => Ok(()),
+            false => Err(ChangeError::Away(
+                voters.difference(&current).copied().collect(),
+            )),
         }
     }
 
