@@ -181,6 +181,11 @@ fn propose_update(
     let mut keep = old.replicas.clone();
     let ranking = ranking.unwrap_or_default();
     keep.sort_by_key(|node| ranking.iter().take_while(|ranked| *ranked != node).count());
+    // A stream that becomes replicated starts to count towards `max_ha_assets` on its server.
+    let most = api.cluster.env.offer().ceilings.max_replicated_streams;
+    if most > 0 && replicas_of(&old.config) == 1 && replicas_of(&config) > 1 {
+        keep.retain(|node| plan.load(*node).replicated < most);
+    }
     let replicas = match moves {
         false => old.replicas.clone(),
         true => assignment::place(&api.cluster, &plan, &config, &keep)?,

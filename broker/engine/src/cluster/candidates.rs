@@ -32,9 +32,13 @@ impl Candidates {
                 .filter(|node| standing.is_member(meta, *node))
                 .collect()
         });
-        let loads = nodes
-            .into_iter()
-            .map(|node| (node, plan.load(node)))
+        // A server whose admission was abandoned keeps its record, but may never return.
+        let is_abandoned = |node: NodeId, load: &Load| {
+            load.replicas.streams == 0 && !standing.is_voter(node) && !cluster.is_online(node)
+        };
+        let loads = nodes.into_iter().map(|node| (node, plan.load(node)));
+        let loads = loads
+            .filter(|(node, load)| !is_abandoned(*node, load))
             .collect();
         let (by_node, free_memory_bytes) = cluster.meta.read(|meta| {
             // If the former store of its name returns before it votes, its replicas are given to that one.
