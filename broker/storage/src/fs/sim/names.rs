@@ -160,6 +160,14 @@ impl Names {
         if !matches!(self.now.get(path), Some(Node::Dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
+        // Changes name paths. The removal of an earlier directory at this path must not follow those of the new one.
+        let removes_it = |change: &Change| {
+            let mut set = change.set.iter();
+            set.any(|(name, node)| name == path && node.is_none())
+        };
+        if let Some(last) = self.changes.iter().rposition(removes_it) {
+            apply(&mut self.durable, self.changes.drain(..=last).collect());
+        }
         let (synced, left) = std::mem::take(&mut self.changes)
             .into_iter()
             .partition(|change| change.dir == path);

@@ -171,3 +171,19 @@ fn the_same_seed_crashes_the_same_way() {
     };
     assert_eq!(run(), run());
 }
+
+#[test]
+fn the_removal_of_a_directory_spares_what_was_synced_in_its_successor() {
+    let (fs, outer, inner) = (SimFs::new(1), Path::new("/a"), Path::new("/a/b"));
+    for is_last in [false, true] {
+        fs.create_dir(outer).unwrap();
+        fs.create_dir(inner).unwrap();
+        fs.sync_dir(outer).unwrap();
+        fs.sync_dir(Path::new("/")).unwrap();
+        if !is_last {
+            fs.remove_dir_all(outer).unwrap();
+        }
+    }
+    fs.crash();
+    assert!(fs.exists(inner).unwrap());
+}
