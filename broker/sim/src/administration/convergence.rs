@@ -57,6 +57,28 @@ pub fn structure(cluster: &Cluster) -> Comparison<Streams> {
     Ok(all)
 }
 
+/// One line for each Raft replica, to explain a run that did not converge.
+pub fn describe(cluster: &Cluster) -> Vec<String> {
+    let mut lines = Vec::new();
+    for engine in cluster.brokers.values().filter_map(|it| it.engine()) {
+        for group in engine.env().consensus.groups() {
+            let progress = group.progress();
+            lines.push(format!(
+                "broker {} group {}: {:?} in term {}, log ends at {}/{}, voters {:?}, learners {:?}",
+                engine.env().node().0,
+                group.id(),
+                group.role(),
+                group.term(),
+                progress.last_term,
+                progress.last_index,
+                group.voter_sets().iter().map(ids).collect::<Vec<_>>(),
+                ids(&group.members().learners),
+            ));
+        }
+    }
+    lines
+}
+
 fn assignments(engine: &Engine) -> Vec<Assignment> {
     engine
         .meta()

@@ -52,7 +52,12 @@ impl Administrator {
                     );
                 }
             }
-            Err(difference) => violations.push(difference),
+            Err(difference) => {
+                for line in convergence::describe(cluster) {
+                    cluster.world.trace.say(line);
+                }
+                violations.push(difference);
+            }
         }
         violations.splice(0..0, self.ledger.lock().violations.drain(..));
         violations

@@ -16,6 +16,11 @@ pub fn casualties(cluster: &Cluster, stores: &[NodeId]) -> Option<BTreeSet<Strin
     let is_broken = |voters: &BTreeSet<NodeId>| {
         !voters.is_empty() && voters.iter().filter(is_lost).count() * 2 >= voters.len()
     };
+    // Only its own log knows which voters a moving stream has.
+    let is_unread = |node: NodeId| {
+        let engine = cluster.brokers.get(&node).and_then(|it| it.engine());
+        stores.contains(&node) && !engine.is_some_and(|it| it.is_ready())
+    };
     let mut casualties = BTreeSet::new();
     for node in cluster.nodes_at(topology::site(*stores.first()?)) {
         let Some(engine) = cluster.brokers[&node].engine().filter(|it| it.is_ready()) else {
@@ -29,7 +34,10 @@ pub fn casualties(cluster: &Cluster, stores: &[NodeId]) -> Option<BTreeSet<Strin
         }
         engine.meta().read(|meta| {
             let streams = meta.streams().iter();
-            let broken = streams.filter(|it| is_broken(&it.replicas.iter().copied().collect()));
+            let broken = streams.filter(|it| {
+                is_broken(&it.replicas.iter().copied().collect())
+                    || it.moving.is_some() && it.holders().any(is_unread)
+            });
             casualties.extend(broken.map(|it| it.config.name.clone()));
         });
         for replica in engine.replicas() {
