@@ -66,6 +66,8 @@ pub struct Federation {
 #[derive(Default)]
 struct Peer {
     heard: Option<Instant>,
+    /// Of its listing, in its last heartbeat.
+    digest: Option<u64>,
     usage: BTreeMap<String, TierUsage>,
     sync: Arc<sync::State>,
 }
@@ -125,6 +127,7 @@ impl Federation {
         }
         let peer = peers.entry(heartbeat.cluster.clone()).or_default();
         peer.heard = Some(Instant::now());
+        peer.digest = Some(heartbeat.digest);
         if let Some(usage) = heartbeat.usage.take() {
             peer.usage = usage;
         }

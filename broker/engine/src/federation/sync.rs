@@ -92,6 +92,20 @@ impl Federation {
         !synced.contains(&false)
     }
 
+    /// The same for the members whose last heartbeat announced another listing than the directory has.
+    pub async fn sync_outdated(&self) {
+        let mut members = self.reachable_members();
+        members.retain(|member| {
+            let announced = self.peers.lock().get(member).and_then(|peer| peer.digest);
+            let known = self.directory(|directory| {
+                let member = directory.members().get(member)?;
+                Some(rules::digest(&member.streams))
+            });
+            known != announced
+        });
+        join_all(members.iter().map(|member| self.sync(member))).await;
+    }
+
     /// One exchange. Returns whether more differs.
     async fn pull(&self, cluster: &str, state: &State) -> Option<bool> {
         let elected = self.cluster.meta.leader_since();
