@@ -54,10 +54,19 @@ pub struct Reading {
     pub steady_ns: i64,
     /// The sum of all forward steps since the start.
     pub stepped_ns: i64,
+    /// How much of the time before the start may be a wrong clock instead of downtime.
+    pub unverified_ns: i64,
     /// How much of the wall time is owed to steps that are still on probation.
     pub doubt_ns: i64,
     /// Whether the wall time is that of the peers.
     pub is_outvoted: bool,
+}
+
+impl Reading {
+    /// The wall time without the steps that are on probation.
+    pub fn trusted_ns(&self) -> i64 {
+        self.wall_ns - self.doubt_ns
+    }
 }
 
 /// The clock of a broker.
@@ -73,6 +82,7 @@ struct State {
     /// Wall time minus steady time.
     skew_ns: i64,
     stepped_ns: i64,
+    unverified_ns: i64,
     /// The skew before a forward step, and the monotonic time at which its probation ends.
     probation: Option<(i64, i64)>,
     /// The time of the last run if the clock did not fit it at the start, and until when that counts against it.
@@ -189,6 +199,7 @@ impl SteadyClock {
             wall_ns: state.steady_ns.saturating_add(state.skew_ns),
             steady_ns: state.steady_ns,
             stepped_ns: state.stepped_ns,
+            unverified_ns: state.unverified_ns,
             doubt_ns: state.doubt_ns(),
             is_outvoted: state.is_outvoted,
         }
@@ -218,6 +229,19 @@ impl SteadyClock {
     pub fn set_peers(&self, mut peers_ns: Vec<i64>) {
         peers_ns.sort_unstable();
         self.state.lock().peers_ns = peers_ns;
+    }
+
+    /// Lets the downtime count only up to `trusted_ns`. Returns whether that is the present.
+    pub fn verify_downtime(&self, trusted_ns: i64) -> bool {
+        let now = self.read();
+        let unverified_ns = now.wall_ns.saturating_sub(trusted_ns);
+        let is_verified = unverified_ns <= CLOCK_TOLERANCE_NS;
+        self.state.lock().unverified_ns = match is_verified {
+            true => 0,
+            // Steps are left out already.
+            false => (unverified_ns - now.stepped_ns).max(0),
+        };
+        is_verified
     }
 
     /// Ends all doubt, because peers have confirmed the time. Call it only before streams are opened.

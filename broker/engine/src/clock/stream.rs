@@ -21,6 +21,8 @@ pub struct StreamClock {
     is_due: bool,
     /// The part of [`Reading::stepped_ns`] that the stream is known to account for.
     accounted_ns: i64,
+    /// The same for [`Reading::unverified_ns`].
+    is_downtime_accounted: bool,
 }
 
 impl StreamClock {
@@ -30,6 +32,9 @@ impl StreamClock {
         let by_wall_ns = now.wall_ns.saturating_sub(timeline.offset_ns());
         let idle_ns = by_wall_ns.saturating_sub(timeline.now_ns());
         let mut unverified_ns = now.stepped_ns - self.accounted_ns;
+        if !self.is_downtime_accounted {
+            unverified_ns = unverified_ns.saturating_add(now.unverified_ns);
+        }
         if idle_ns >= timeline.set_back_ns() - CLOCK_TOLERANCE_NS {
             // The clock may have been put right again while no leader saw it.
             unverified_ns = unverified_ns.max(timeline.set_back_ns());
@@ -44,7 +49,7 @@ impl StreamClock {
             offset_ns: timeline.offset_ns(),
             is_set: timeline.is_set(),
             is_due: now.doubt_ns > 0 && timeline.doubted_until_ns().is_none(),
-            accounted_ns: self.accounted_ns,
+            ..*self
         };
     }
 
@@ -52,6 +57,7 @@ impl StreamClock {
     pub fn applied(&mut self, timeline: &Timeline, now: Reading) {
         if timeline.wall_ns().abs_diff(now.wall_ns) <= CLOCK_TOLERANCE_NS.unsigned_abs() {
             self.accounted_ns = now.stepped_ns;
+            self.is_downtime_accounted = true;
         }
     }
 

@@ -56,28 +56,62 @@ pub(super) fn resume(env: &Env) {
     }
 }
 
-/// Compares the clock with those of peers before streams are opened, unless this is a quick restart.
+/// Compares the clock with those of peers before streams are opened. Downtime that they do not confirm does not count
+/// toward the age of messages: the clock may be ahead, or may have been slow before.
 pub(super) async fn compare(cluster: &Arc<Cluster>) -> Votes {
     let (env, mut votes) = (&cluster.env, Votes::default());
-    let away = |since_ns| Duration::from_nanos(env.now_ns().abs_diff(since_ns));
-    if !env.is_clustered() || recorded_ns(env).is_some_and(|ns| away(ns) <= RECORD_INTERVAL) {
+    let voters = cluster.meta.group().map(|group| group.members().voters);
+    if !env.is_clustered() || voters == Some(BTreeSet::from([env.node()])) {
         return votes;
     }
-    let deadline = Instant::now() + START_TIMEOUT;
-    while Instant::now() < deadline {
-        votes.collect(env, peers_up(cluster)).await;
-        if !votes.clocks.is_empty() {
-            env.clock.confirm();
-            break;
+    let asked = ask_peers(cluster, &mut votes);
+    match tokio::time::timeout(START_TIMEOUT, asked).await {
+        Ok(trusted_ns) if env.clock.verify_downtime(trusted_ns) => env.clock.confirm(),
+        Ok(_) => {}
+        // Below level 3 a stream cannot leave time out.
+        Err(_) if env.level.get() < Level::V3 => {}
+        Err(_) => {
+            if let Some(recorded_ns) = recorded_ns(env) {
+                env.clock.verify_downtime(recorded_ns);
+                votes.is_downtime_open = true;
+            }
         }
-        tokio::time::sleep(START_RETRY).await;
     }
     votes
+}
+
+/// Waits for a peer, and collects the votes. Returns the earliest time that a peer trusts.
+async fn ask_peers(cluster: &Cluster, votes: &mut Votes) -> i64 {
+    let env = &cluster.env;
+    loop {
+        let peers = peers_up(cluster);
+        votes.collect(env, peers.clone()).await;
+        let trusted_ns = match env.level.get() >= Level::V3 {
+            true => {
+                let ask = |peer| rpc::call(&*env.peers, peer, &rpc::TrustedTime {}, RPC_TIMEOUT);
+                let answers = join_all(peers.into_iter().map(ask)).await;
+                answers.into_iter().flatten().min()
+            }
+            false => (!votes.clocks.is_empty()).then(|| env.now_ns()),
+        };
+        match trusted_ns {
+            Some(trusted_ns) => return trusted_ns,
+            None => tokio::time::sleep(START_RETRY).await,
+        }
+    }
 }
 
 /// Runs as long as the broker does.
 pub(super) async fn run(cluster: Arc<Cluster>, mut votes: Votes) {
     let env = &cluster.env;
+    if votes.is_downtime_open {
+        // For the replicated streams, which cannot elect a leader before a peer is up.
+        let cluster = cluster.clone();
+        cluster.clone().tasks.spawn(async move {
+            let trusted_ns = ask_peers(&cluster, &mut Votes::default()).await;
+            cluster.env.clock.verify_downtime(trusted_ns);
+        });
+    }
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut next_record, mut reported) = (Instant::now(), Report::default());
@@ -99,7 +133,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut votes: Votes) {
         reported = reported.update(now, streams_off);
         // The next start must not take a step for downtime while a stream has yet to account for it.
         if Instant::now() >= next_record && lags.iter().all(|lag_ns| *lag_ns <= 0) {
-            record(env, now.wall_ns - now.doubt_ns).await;
+            record(env, now.trusted_ns()).await;
             next_record = Instant::now() + RECORD_INTERVAL;
         }
     }
@@ -123,6 +157,8 @@ pub(super) struct Votes {
     clocks: BTreeMap<NodeId, (i64, Instant)>,
     /// Who was asked last, and when.
     asked: Option<(BTreeSet<NodeId>, Instant)>,
+    /// No peer answered at the start.
+    is_downtime_open: bool,
 }
 
 impl Votes {

@@ -35,6 +35,7 @@ impl Engine {
             Request::IsUnreachable(rpc) => rpc.reply(!cluster.is_online(rpc.node)),
             Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
             Request::Time(rpc) => rpc.reply(super::clocks::vote(env)),
+            Request::TrustedTime(rpc) => rpc.reply(env.clock.read().trusted_ns()),
             Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(&cluster.meta).await),
             Request::ReportGroups(rpc) => {
                 rpc.reply(stop_safety::report_groups(cluster, rpc.node).await)

@@ -121,6 +121,8 @@ rpcs! {
     "level": AcceptedLevel {} -> Level;
     /// The callee's own clock in Unix nanoseconds, unless that is likely to be wrong.
     "time": Time {} -> Option<i64>;
+    /// The time that the callee goes by, without steps that are on probation. Only from feature level 3.
+    "trusted_time": TrustedTime {} -> i64;
     /// The meta group's read index; `None` unless the callee is its leader.
     "meta_index": MetaReadIndex {} -> Option<u64>;
     /// The state of the groups that `node` belongs to, for the safe-to-stop check.

@@ -14,7 +14,7 @@ use sim::client::Client;
 use sim::clock::SimClock;
 use sim::cluster::Cluster;
 use sim::run::Plan;
-use sim::scenario::{PATIENCE, client, play_plan};
+use sim::scenario::{PATIENCE, client, play_plan, until};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const STREAM: &str = "S";
@@ -110,6 +110,32 @@ impl Site<'_> {
         }
         self.set_clocks(offset_ns);
         self.start().await;
+    }
+
+    /// Scales the stream down to one replica, and returns its broker.
+    async fn keep_one_replica(&mut self) -> NodeId {
+        let mut config = self.api("STREAM.INFO.S", Value::Null).await["config"].take();
+        config["num_replicas"] = json!(1);
+        self.api("STREAM.UPDATE.S", config).await;
+        let holds = |node: &&NodeId| self.engine(**node).replica(ACCOUNT, STREAM).is_some();
+        let is_alone = || (NODES.iter().filter(holds).count() == 1).then_some(());
+        until("the other replicas are gone", is_alone).await;
+        self.leader()
+    }
+
+    async fn until_led(&self) {
+        until("the stream has a leader", || self.cluster.leader_of(STREAM)).await;
+    }
+
+    async fn restart_one(&mut self, node: NodeId, offset_ns: i64) {
+        self.cluster.crash(node).await;
+        self.set_clock(node, offset_ns);
+        self.cluster.start(node);
+        let engine = || self.cluster.brokers[&node].engine();
+        until("it is ready", || {
+            engine().filter(|it| it.is_ready()).map(drop)
+        })
+        .await;
     }
 
     async fn api(&mut self, subject: &str, body: Value) -> Value {
@@ -397,6 +423,47 @@ fn one_wrong_clock_of_three_is_outvoted() {
             site.expect_expiry(second, MAX_AGE, Duration::ZERO).await;
         });
     }
+}
+
+#[test]
+fn correcting_slow_clocks_by_a_rolling_restart_removes_nothing() {
+    play(3, -14 * HOUR, async |site| {
+        let holder = site.keep_one_replica().await;
+        let sent = site.publish().await;
+        let first = NODES.into_iter().find(|node| *node != holder);
+        for node in [first.expect("another"), holder] {
+            site.restart_one(node, 0).await;
+        }
+        site.until_led().await;
+        site.expect_expiry(sent, MAX_AGE, SETTLE).await;
+    });
+}
+
+#[test]
+fn a_broker_that_starts_with_its_clock_ahead_removes_nothing() {
+    for (is_first, offset_ns) in [(true, DAY), (false, 400 * SECOND)] {
+        play(3, 0, async |site| {
+            let holder = site.keep_one_replica().await;
+            let sent = site.publish().await;
+            let others = || NODES.into_iter().filter(|node| is_first && *node != holder);
+            for node in others() {
+                site.cluster.crash(node).await;
+            }
+            site.restart_one(holder, offset_ns).await;
+            site.until_led().await;
+            others().for_each(|node| site.cluster.start(node));
+            site.expect_expiry(sent, MAX_AGE, SETTLE).await;
+        });
+    }
+}
+
+#[test]
+fn ordinary_downtime_of_a_cluster_counts_toward_the_age() {
+    play(3, -DAY, async |site| {
+        site.publish().await;
+        site.restart_at(0).await;
+        assert_eq!(site.read(|machine| machine.store().state().messages), 0);
+    });
 }
 
 /// At level 2 the stream is what a released version would have written.
