@@ -15,6 +15,7 @@ use super::StreamMachine;
 use super::effect::{Changes, Effect};
 use super::headers::{self, PublishHeaders};
 use super::publish::{Origin, Refusal};
+use super::timeline::CLOCK_PROBATION_NS;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::Publish;
 use crate::config::StreamConfig;
@@ -28,9 +29,9 @@ const MAX_SCHEDULES: usize = 256 * 1024 * 1024;
 const MAX_SUBJECT_BYTES: usize = 64 * 1024;
 /// Most schedules that one command carries out. The next tick goes on.
 const MAX_DUE: usize = 1000;
-/// A publisher that names a time this soon by a doubted clock is taken to agree with that clock,
+/// A publisher that names a time this soon by a clock that took a large step is taken to agree with that clock.
 const SOON_NS: RangeInclusive<i64> = 1_000_000_000..=60_000_000_000;
-/// provided that the doubted step is so large that a coincidence is unlikely.
+/// A step this large is a correction of the clock.
 const LARGE_STEP_NS: i64 = 3_600_000_000_000;
 
 /// The schedules of a stream: one for each subject that has one.
@@ -312,9 +313,16 @@ impl StreamMachine {
             let due_ns = match headers.as_ref().and_then(stored_schedule) {
                 Some(Schedule::At(time_ns)) => time_ns,
                 Some(Schedule::Every(_)) => entry.due_ns.saturating_add(step_ns),
-                Some(cron) => entry
+                // The times that a correction passes over were due before it, or never.
+                Some(cron) if step_ns >= LARGE_STEP_NS => {
+                    let stepped_ns = wall_ns.saturating_sub(CLOCK_PROBATION_NS);
+                    let next_ns = cron.next_ns(stepped_ns, stepped_ns);
+                    entry.due_ns.max(next_ns.unwrap_or(i64::MAX))
+                }
+                Some(cron) if step_ns <= -LARGE_STEP_NS => entry
                     .due_ns
                     .min(cron.next_ns(wall_ns, wall_ns).unwrap_or(i64::MAX)),
+                Some(_) => entry.due_ns,
                 None => continue,
             };
             self.schedules.set(&subject, entry.seq, due_ns);

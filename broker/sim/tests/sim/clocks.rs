@@ -345,6 +345,24 @@ fn a_clock_that_is_ahead_for_a_while_removes_and_fires_nothing() {
 }
 
 #[test]
+fn a_clock_that_is_behind_for_a_moment_fires_no_cron_schedule() {
+    play(1, 0, async |site| {
+        let headers = "Nats-Schedule: @monthly\r\nNats-Schedule-Target: s.fired\r\n";
+        let mut config = site.api("STREAM.INFO.S", Value::Null).await["config"].take();
+        config["max_age"] = json!(0);
+        site.api("STREAM.UPDATE.S", config).await;
+        site.publish_with("plan", headers).await;
+        site.set_clocks(-40 * DAY);
+        site.publish().await;
+        site.set_clocks(0);
+        site.publish().await;
+        // Past the end of the probation.
+        sleep(seconds(620)).await;
+        assert_eq!(site.read(|it| it.store().subject_count(b"s.fired")), 0);
+    });
+}
+
+#[test]
 fn doubt_survives_restarts() {
     for (steps_while_running, offset_ns) in [(true, DAY), (false, YEAR)] {
         play(1, 0, async |site| {
