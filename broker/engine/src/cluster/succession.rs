@@ -51,7 +51,19 @@ pub(crate) async fn hand_over(cluster: &Arc<Cluster>, group: &Group) {
 
 /// A replica that may lead next: current, connected, voting, not evacuated, and `accepted`.
 pub fn successor(
-    cluster: &Arc<Cluster>,
+    cluster: &Cluster,
+    group: &Group,
+    accepted: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
+    let is_evacuating = |node| cluster.meta.read(|meta| meta.is_evacuating(node));
+    any_successor(cluster, group, |node| {
+        accepted(node) && !is_evacuating(node)
+    })
+}
+
+/// The same, even on a server that is being evacuated.
+pub fn any_successor(
+    cluster: &Cluster,
     group: &Group,
     accepted: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
@@ -62,8 +74,6 @@ pub fn successor(
         .filter(|replica| voters.contains(&replica.node) && accepted(replica.node))
         .filter(|replica| cluster.is_online(replica.node) && replica.last_seen_ns.is_some())
         .collect();
-    let is_evacuating = |node| cluster.meta.read(|meta| meta.is_evacuating(node));
-    able.retain(|replica| !is_evacuating(replica.node));
     if able.iter().any(|replica| replica.current) {
         able.retain(|replica| replica.current);
     }

@@ -168,7 +168,10 @@ async fn write_members(cluster: &Arc<Cluster>, group: &Group, assignment: &Assig
             return Ok(true);
         }
         // A leader that is leaving transfers first, which avoids an election. The next leader removes it.
-        let next = succession::successor(cluster, group, |node| wanted.contains(&node));
+        let stays = |node| wanted.contains(&node);
+        // A move to a server that is evacuated meanwhile has to end before the stream can move on.
+        let next = succession::successor(cluster, group, stays)
+            .or_else(|| succession::any_successor(cluster, group, stays));
         let next = next.ok_or(ChangeError::NoTarget)?;
         group.transfer_leader(Some(next)).await.map(|_| false)
     };
