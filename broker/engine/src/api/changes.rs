@@ -183,7 +183,7 @@ fn propose_update(
     keep.sort_by_key(|node| ranking.iter().take_while(|ranked| *ranked != node).count());
     // A stream that becomes replicated starts to count towards `max_ha_assets` on its server.
     let most = api.cluster.env.offer().ceilings.max_replicated_streams;
-    if most > 0 && replicas_of(&old.config) == 1 && replicas_of(&config) > 1 {
+    if most > 0 && !old.counts_as_replicated() && replicas_of(&config) > 1 {
         keep.retain(|node| plan.load(*node).replicated < most);
     }
     let replicas = match moves {

@@ -36,7 +36,16 @@ impl Candidates {
         let is_abandoned = |node: NodeId, load: &Load| {
             load.replicas.streams == 0 && !standing.is_voter(node) && !cluster.is_online(node)
         };
-        let loads = nodes.into_iter().map(|node| (node, plan.load(node)));
+        // A store takes over the replicas of its namesakes.
+        let load_of = |node| {
+            let namesakes: Vec<NodeId> = cluster.meta.read(|meta| meta.namesakes(node).collect());
+            let mut load = plan.load(node);
+            for namesake in namesakes {
+                load.replicated += plan.load(namesake).replicated;
+            }
+            load
+        };
+        let loads = nodes.into_iter().map(|node| (node, load_of(node)));
         let loads = loads
             .filter(|(node, load)| !is_abandoned(*node, load))
             .collect();

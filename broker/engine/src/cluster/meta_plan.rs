@@ -240,10 +240,10 @@ impl<'a> Plan<'a> {
                     if let Some(applied) =
                         meta.stream(account, name).filter(|it| it.is_held_by(node))
                     {
-                        load.remove(&applied.config);
+                        load.remove(applied);
                     }
                     if let Some(planned) = planned.filter(|it| it.is_held_by(node)) {
-                        load.add(&planned.config);
+                        load.add(planned);
                     }
                 }
             }

@@ -113,6 +113,12 @@ pub fn place(candidates: &[Candidate], wanted: &Wanted<'_>) -> Result<Vec<NodeId
         }
     }
     roomy.sort_by(|a, b| rank(a, wanted.keep).cmp(&rank(b, wanted.keep)));
+    // Two stores with one name are one server, in the middle of a replacement.
+    let mut names = BTreeSet::new();
+    roomy.retain(|candidate| names.insert(&candidate.name));
+    if roomy.len() < wanted.replicas {
+        return Err(away);
+    }
     let chosen = pick_unique(&roomy, wanted);
     if chosen.len() < wanted.replicas {
         let prefix = wanted.unique_tag.unwrap_or_default().to_owned();
@@ -200,6 +206,25 @@ mod tests {
 
     fn strings(tags: &[&str]) -> Vec<String> {
         tags.iter().map(|t| t.to_string()).collect()
+    }
+
+    #[test]
+    fn two_stores_with_one_name_are_one_server() {
+        let former = Candidate {
+            name: "s1".to_owned(),
+            online: false,
+            ..server(3, &[], 0, 10)
+        };
+        let servers = [server(1, &[], 0, 10), server(2, &[], 0, 10), former];
+        let wanted = Wanted {
+            replicas: 3,
+            can_wait: true,
+            ..Wanted::default()
+        };
+        assert!(matches!(
+            place(&servers, &wanted),
+            Err(Refusal::Offline { .. })
+        ));
     }
 
     #[test]

@@ -88,6 +88,12 @@ impl Assignment {
         self.holders().any(|holder| holder == node)
     }
 
+    /// Whether it counts towards `max_ha_assets`. It does while a scale-down can still be cancelled.
+    pub fn counts_as_replicated(&self) -> bool {
+        let origin = self.moving.as_ref().and_then(|it| it.origin.as_ref());
+        self.config.num_replicas > 1 || origin.is_some_and(|it| it.num_replicas > 1)
+    }
+
     /// The same stream on other servers; a proposal for [`MetaCommand::UpdateStream`].
     pub fn moved_to(self, replicas: Vec<NodeId>, now_ns: i64, origin: Option<Origin>) -> Self {
         let moving = Some(Move {

@@ -52,15 +52,15 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn add(&mut self, config: &StreamConfig) {
-        self.replicas.add(config);
-        self.replicated += usize::from(replicas_of(config) > 1);
+    pub fn add(&mut self, stream: &Assignment) {
+        self.replicas.add(&stream.config);
+        self.replicated += usize::from(stream.counts_as_replicated());
     }
 
     /// Takes back what was added for the same configuration.
-    pub fn remove(&mut self, config: &StreamConfig) {
-        self.replicas.remove(config);
-        self.replicated -= usize::from(replicas_of(config) > 1);
+    pub fn remove(&mut self, stream: &Assignment) {
+        self.replicas.remove(&stream.config);
+        self.replicated -= usize::from(stream.counts_as_replicated());
     }
 }
 
@@ -142,7 +142,7 @@ impl Streams {
         let (account, name) = stream.key();
         self.remove(&account, &name);
         for node in stream.holders() {
-            self.loads.entry(node).or_default().add(&stream.config);
+            self.loads.entry(node).or_default().add(&stream);
         }
         let account = self.accounts.entry(account).or_default();
         for subject in &stream.config.subjects {
@@ -171,7 +171,7 @@ impl Streams {
         }
         for node in stream.holders() {
             if let Some(load) = self.loads.get_mut(&node) {
-                load.remove(&stream.config);
+                load.remove(&stream);
                 if load.replicas.streams == 0 {
                     self.loads.remove(&node);
                 }
