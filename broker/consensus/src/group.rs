@@ -72,6 +72,8 @@ pub struct Progress {
     pub last_index: u64,
     /// Term of that entry.
     pub last_term: u64,
+    /// The term and index at which this server's earlier replica of the group ended; zeros if there was none.
+    pub former_end: (u64, u64),
     /// Bytes of the entries that the log holds.
     pub log_bytes: u64,
     /// Whom this replica voted for last.

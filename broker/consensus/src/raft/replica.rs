@@ -373,6 +373,7 @@ impl Replica {
             first_index: self.log.first_index(),
             last_index: index(metrics.last_log),
             last_term: metrics.last_log.map_or(0, |log_id| log_id.leader_id.term),
+            former_end: (self.former_end).map_or((0, 0), |end| (end.leader_id.term, end.index)),
             log_bytes: self.log.size_bytes(),
             voted_for: Some(vote.leader_id.voted_for),
             proposed: self.in_flight.count(),

@@ -23,6 +23,12 @@ pub struct LogEnd {
     pub term: u64,
     pub index: u64,
     pub voter_sets: Vec<BTreeSet<NodeId>>,
+    /// The term and index at which an earlier replica on this server ended. It votes for no log before that.
+    #[serde(default)]
+    pub former_end: (u64, u64),
+    /// A founder that has voted can no longer bootstrap the group.
+    #[serde(default)]
+    pub has_voted: bool,
     /// The last message that it has applied.
     pub last_seq: u64,
     pub last_time_ns: i64,

@@ -15,8 +15,7 @@ pub(crate) struct Affected {
     /// Its holders that were removed or replaced, and are offline.
     pub gone: BTreeSet<NodeId>,
     pub remaining: BTreeSet<NodeId>,
-    /// One of the remaining holders founds the group, if it has not yet.
-    pub has_founder: bool,
+    pub founders: Vec<NodeId>,
 }
 
 /// A stream that can never elect a leader again.
@@ -43,12 +42,21 @@ impl Affected {
         // The node ID decides ties, so that every meta leader chooses the same survivor.
         let logs = ends.iter().filter(|(_, end)| !is_empty(end));
         let newest = logs.max_by_key(|(node, end)| (end.term, end.index, *node));
-        let has_majority = |voters: &BTreeSet<NodeId>| {
-            voters.intersection(&self.remaining).count() * 2 > voters.len()
-        };
         let can_elect = match newest {
-            Some((_, end)) => !end.voter_sets.is_empty() && end.voter_sets.iter().all(has_majority),
-            None => self.has_founder,
+            Some((_, best)) => {
+                let may_vote = |node: &&NodeId| {
+                    end_of(node).is_none_or(|(_, end)| end.former_end <= (best.term, best.index))
+                };
+                let has_majority = |voters: &BTreeSet<NodeId>| {
+                    let remaining = voters.intersection(&self.remaining);
+                    remaining.filter(may_vote).count() * 2 > voters.len()
+                };
+                let has_voters = !best.voter_sets.is_empty();
+                has_voters && !is_replaying(best) && best.voter_sets.iter().all(has_majority)
+            }
+            None => self.founders.iter().any(|node| {
+                self.remaining.contains(node) && end_of(node).is_none_or(|(_, it)| !it.has_voted)
+            }),
         };
         if can_elect {
             return None;
@@ -56,6 +64,7 @@ impl Affected {
         // Whatever a newer log has beyond this one's was never committed.
         let complete = ends.iter().find(|(node, end)| {
             is_in_every_quorum(*node, end)
+                && !is_replaying(end)
                 && newest.is_some_and(|(_, it)| it.voter_sets == end.voter_sets)
         });
         Some(Loss {
@@ -67,6 +76,11 @@ impl Affected {
             silent,
         })
     }
+}
+
+/// Whether the replica was added again, and has only reached memberships from before it left.
+fn is_replaying(end: &LogEnd) -> bool {
+    (end.term, end.index) < end.former_end
 }
 
 fn is_in_every_quorum(node: NodeId, end: &LogEnd) -> bool {
@@ -105,7 +119,9 @@ mod tests {
             group: 16,
             gone: nodes(&[7, 8, 9]),
             remaining: answers.clone().map(|(node, _)| node).collect(),
-            has_founder,
+            founders: nodes(if has_founder { &[1] } else { &[7] })
+                .into_iter()
+                .collect(),
         };
         let ends = answers.filter_map(|(node, end)| Some(((16, node), end.clone()?)));
         stream.assess(&ends.collect())
@@ -142,6 +158,28 @@ mod tests {
         let (stale, current) = (end(2, 5, &[&[1, 7, 8]]), end(2, 9, &[&[1, 2, 8]]));
         assert!(assess(false, &[stale, current]).is_none());
         assert!(assess(true, &[end(0, 0, &[])]).is_none());
+    }
+
+    #[test]
+    fn a_founder_that_has_voted_cannot_bootstrap_the_group() {
+        let voted = end(0, 0, &[]).map(|end| LogEnd {
+            has_voted: true,
+            ..end
+        });
+        assert!(assess(true, &[voted]).is_some());
+    }
+
+    #[test]
+    fn a_replica_that_replays_its_former_membership_needs_an_approval() {
+        let replaying = |voters: &[u64]| {
+            end(1, 50, &[voters]).map(|end| LogEnd {
+                former_end: (1, 90),
+                ..end
+            })
+        };
+        assert_eq!(survivor(&[replaying(&[1, 7])]), Some(1));
+        let three = replaying(&[1, 2, 7]);
+        assert_eq!(survivor(&[three.clone(), three]), Some(2));
     }
 
     #[test]

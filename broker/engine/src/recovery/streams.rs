@@ -97,7 +97,7 @@ fn affected(cluster: &Cluster) -> Vec<Affected> {
             Affected {
                 key: stream.key(),
                 group: stream.group,
-                has_founder: stream.founders.iter().any(|node| remaining.contains(node)),
+                founders: stream.founders.clone(),
                 gone,
                 remaining,
             }
@@ -179,6 +179,8 @@ pub(crate) fn log_ends(
             term: progress.last_term,
             index: progress.last_index,
             voter_sets: group.voter_sets(),
+            former_end: progress.former_end,
+            has_voted: group.term() > 0,
             last_seq: state.last_seq,
             last_time_ns: state.last_time_ns,
         };
