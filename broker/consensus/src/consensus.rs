@@ -120,6 +120,12 @@ impl Consensus {
         Kind::Replicated.is_of(&self.shared.options.wal.log(group))
     }
 
+    /// Whether only a tombstone is stored of a group; see [`Consensus::retire`].
+    pub fn is_retired(&self, group: GroupId) -> bool {
+        let log = self.shared.options.wal.log(group);
+        raft::tombstone::exists(&log) && !self.is_replica(group) && !self.is_local(group)
+    }
+
     /// Makes a local group of this server's [replica](Consensus::is_replica) of a group whose other members are lost for
     /// good. All that is in its log counts as committed. There is no way back: the replica is none of that group any more.
     ///

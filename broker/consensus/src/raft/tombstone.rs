@@ -27,6 +27,10 @@ pub(crate) fn write(wal: &Wal, group: GroupId) -> Result<(), wal::Error> {
     Ok(())
 }
 
+pub(crate) fn exists(log: &Log) -> bool {
+    log.state(key::FORMER_END).is_some()
+}
+
 /// Where the log of this server's former replica ended, if there was one.
 pub(super) fn former_end(log: &Log) -> Option<LogId> {
     position(log, key::FORMER_END)

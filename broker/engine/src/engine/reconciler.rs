@@ -238,6 +238,7 @@ impl Reconciler {
             MetaEvent::Added { group, .. } => drop(self.creations.remove(group)),
             MetaEvent::Removed { stream, .. } => {
                 self.removals.remove(&stream.group);
+                orphans::delete_tombstone(&self.cluster.env, stream.group_id());
                 self.streams_changed.notify_one();
             }
             MetaEvent::Updated { .. } | MetaEvent::DirectoryChanged => {

@@ -15,11 +15,8 @@ pub(crate) async fn delete_all(cluster: &Cluster) {
     let remaining: BTreeSet<u64> =
         (cluster.meta).read(|meta| meta.streams().iter().map(|stream| stream.group).collect());
     // The others are tombstones, which are kept as long as their streams.
-    let is_log = |group: &GroupId| {
-        !remaining.contains(&group.0)
-            || env.consensus.is_replica(*group)
-            || env.consensus.is_local(*group)
-    };
+    let is_log =
+        |group: &GroupId| !remaining.contains(&group.0) || !env.consensus.is_retired(*group);
     let logs = env
         .wal
         .groups()
@@ -38,6 +35,13 @@ pub(crate) async fn delete_all(cluster: &Cluster) {
             tracing::warn!(group, "deleting orphaned data of a removed stream");
             delete(env, GroupId(group), remaining.contains(&group)).await;
         }
+    }
+}
+
+/// For a stream that was deleted after it had left this server. The next start deletes what a failure leaves.
+pub(crate) fn delete_tombstone(env: &Env, group: GroupId) {
+    if env.consensus.is_retired(group) {
+        env.consensus.remove(group).ok();
     }
 }
 
