@@ -85,7 +85,7 @@ struct Demands {
     ping_max: u32,
     /// Busy connections are pinged too, because their round trip decides something.
     always_pinged: bool,
-    /// Routes and gateways are probed for a dead path, unless their own ping options say how long to wait.
+    /// Connections between brokers are probed for a dead path, unless their own ping options say how long to wait.
     is_probed: bool,
 }
 
@@ -213,8 +213,12 @@ fn check(connection: &Arc<Connection>, demands: &Demands) {
     }
 }
 
-/// Pings a route or gateway whether or not it is busy, and closes it if its path is dead.
-fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, timeouts: Timeouts) {
+/// Pings another broker whether or not it is busy, and closes it if its path is dead.
+fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, mut timeouts: Timeouts) {
+    // How slow a leafnode's link is shows only with its first pong.
+    if connection.kind == OriginKind::Leaf && !liveness.lock().has_answered() {
+        timeouts.silence = timeouts.silence_max;
+    }
     let load = |value: &AtomicU64| value.load(Ordering::Relaxed);
     let now = connection.started_at.elapsed();
     let sample = Sample {
@@ -234,7 +238,10 @@ fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, timeouts: Tim
     if now < due {
         return;
     }
-    let offset = connection.out.lock().offset();
+    let offset = match crosses_wan(connection) {
+        true => connection.out.lock().front_offset(),
+        false => connection.out.lock().offset(),
+    };
     if liveness.lock().send_ping(now, offset) {
         connection.set_trait(traits::PINGED, true);
         ping(connection);

@@ -205,8 +205,11 @@ impl Connection {
             is_mqtt: AtomicBool::new(false),
             pings_out: AtomicU32::new(0),
             rtt_us: AtomicU64::new(0),
-            liveness: matches!(new.kind, OriginKind::Route | OriginKind::Gateway)
-                .then(Box::default),
+            liveness: matches!(
+                new.kind,
+                OriginKind::Route | OriginKind::Gateway | OriginKind::Leaf
+            )
+            .then(Box::default),
             remote_interest: AtomicUsize::new(0),
             is_unresponsive: AtomicBool::new(false),
             facts: Mutex::new(Facts {

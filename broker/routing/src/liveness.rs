@@ -1,4 +1,4 @@
-//! Decides when the path of a route or gateway connection is dead. Pure.
+//! Decides when the path of a connection between brokers is dead. Pure.
 //!
 //! Both ends ping at a short interval whatever else they send, so a working path is never silent for long. A peer that
 //! pings rarely, such as nats-server or an older release, is heard only through its pongs. Those wait behind the data
@@ -42,6 +42,7 @@ pub struct Liveness {
     /// Bytes that a pong has shown to have arrived.
     confirmed_bytes: u64,
     pings_received: u32,
+    has_answered: bool,
     last_received: Duration,
     silence: Duration,
     /// The round trip, with queueing, when the peer was last heard.
@@ -66,7 +67,12 @@ impl Liveness {
     pub fn note_pong(&mut self, now: Duration) -> Option<Duration> {
         let (sent, offset) = self.unanswered.pop_front()?;
         self.confirmed_bytes = offset;
+        self.has_answered = true;
         Some(now.saturating_sub(sent))
+    }
+
+    pub fn has_answered(&self) -> bool {
+        self.has_answered
     }
 
     pub fn is_dead(&mut self, sample: Sample, timeouts: Timeouts) -> bool {

@@ -138,6 +138,12 @@ impl Outbound {
         self.sent + self.pending as u64
     }
 
+    /// The same up to where [`Outbound::prepend`] puts its bytes.
+    pub fn front_offset(&self) -> u64 {
+        let begun = self.full.front().filter(|_| self.written > 0);
+        self.sent + begun.map_or(0, |chunk| chunk.len() - self.written) as u64
+    }
+
     /// Lets `encode` append about `size` bytes to the queue.
     #[inline]
     pub fn append(&mut self, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {

@@ -7,7 +7,7 @@ use hub::{
 use identity::{PermissionRules, SubjectRules};
 use tokio::net::TcpStream;
 
-use crate::support::{Client, Server, Users, eventually, options};
+use crate::support::{Client, DEADLINE, Server, Users, eventually, options};
 
 async fn raw_leaf(terms: &RemoteTerms, connect: &str) -> Client<TcpStream> {
     let stream = TcpStream::connect(("127.0.0.1", terms.urls[0].port))
@@ -421,4 +421,15 @@ async fn a_leafnode_moves_to_a_discovered_server() {
     eventually("the first link", || hub_name().as_deref() == Some("h1")).await;
     drop(first);
     eventually("the second link", || hub_name().as_deref() == Some("h2")).await;
+}
+
+#[tokio::test]
+async fn a_leafnode_that_goes_silent_is_closed_as_stale() {
+    let hub = Server::named("HUB").await;
+    let terms = hub.accept_leaves(|_| {}).await;
+    let mut leaf = bound_leaf(&terms, "{}").await;
+    leaf.answer_ping().await;
+    // Ordinary pings would take longer than the test's deadline.
+    let error = tokio::time::timeout(DEADLINE, error_of(leaf)).await;
+    assert_eq!(error.unwrap(), "Stale Connection");
 }

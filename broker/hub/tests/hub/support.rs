@@ -255,6 +255,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         }
     }
 
+    pub async fn answer_ping(&mut self) {
+        while !self.unread.windows(PING.len()).any(|line| line == PING) {
+            assert!(self.fill().await, "the connection ended");
+        }
+        self.send("PONG\r\n").await;
+    }
+
     /// The next line is an INFO line.
     pub async fn info(&mut self) -> serde_json::Value {
         let line = self.line().await;

@@ -213,7 +213,7 @@
     remotes: ["list of {Leafnode remote}", "", Hubs to connect to.]
     reconnect, reconnect_delay, reconnect_interval: [duration, '`"1s"`', Pause between attempts to reach a remote.]
     dial_timeout: [duration, '`"1s"`', Time to establish a TCP connection to a remote.]
-    ping_interval: [duration, as for clients, Time between pings.]
+    ping_interval: [duration, as for clients, Time between pings. Without this and `ping_max` leafnodes are pinged every 2 s.]
     ping_max: [integer, as for clients, Unanswered pings before a link is closed.]
     write_deadline: [duration, as for clients, Time that a write may block.]
     write_timeout: [string, "`default`", "Action at the write deadline: `close` or `retry`. `default` retries."]
