@@ -46,12 +46,12 @@ pub struct Cluster {
     pub(crate) ready: watch::Sender<bool>,
     /// `None` on a standalone server.
     name: RwLock<Option<String>>,
-    /// What a standalone server is called in a super-cluster.
+    /// A standalone server's cluster name in a super-cluster.
     pub(crate) standalone_name: RwLock<String>,
     /// The servers that are connected.
     pub(crate) peers_up: Mutex<BTreeSet<NodeId>>,
     leaderless: leaderless::Leaderless,
-    /// The way to the task that forms the cluster and admits servers.
+    /// The queue of the bootstrap and join task.
     pub(crate) formation: Mutex<Option<mpsc::Sender<Event>>>,
     /// Held while the meta group's members change.
     membership_turn: tokio::sync::Mutex<()>,
@@ -91,7 +91,7 @@ impl Cluster {
         self.lineage.subscribe()
     }
 
-    /// Has the peer handshake follow the stores that the meta state fences.
+    /// Updates the peer handshake with the stores that the meta state fences.
     pub(crate) fn announce_fenced_stores(&self) {
         let fenced = self.meta.read(|meta| meta.fenced_stores().clone());
         self.lineage.send_if_modified(|lineage| {
@@ -105,14 +105,14 @@ impl Cluster {
         *self.ready.borrow()
     }
 
-    /// Changes what the cluster is called, if there is one.
+    /// Renames the cluster. Does nothing on a standalone server.
     pub fn set_cluster_name(&self, name: &str) {
         if let Some(now) = &mut *self.name.write() {
             name.clone_into(now);
         }
     }
 
-    /// What the cluster is called; `None` on a server that stands alone.
+    /// `None` on a standalone server.
     pub fn cluster_name(&self) -> Option<String> {
         self.name.read().clone()
     }
@@ -141,8 +141,7 @@ impl Cluster {
         known.unwrap_or_else(|| node.to_string())
     }
 
-    /// On the meta leader: writes down what a server says of itself, if it is new. One that was removed is not
-    /// taken in again by what it says until it is stopped.
+    /// On the meta leader: records a member's facts if they have changed. Those of a removed server are ignored.
     pub(crate) fn put_facts(&self, node: NodeId, facts: ServerFacts) {
         let known = self
             .meta
@@ -158,7 +157,7 @@ impl Cluster {
         }
     }
 
-    /// On the meta leader: removes a stream of which its leader says that its backup will not come.
+    /// On the meta leader: removes a stream whose restore was aborted.
     pub fn remove_abandoned(&self, account: String, name: String, group: u64) {
         let is_meant = self.meta.read(|meta| {
             let stream = meta.stream(&account, &name);
@@ -170,24 +169,23 @@ impl Cluster {
                 name,
                 reply: None,
             };
-            // The stream's leader says it again until it is gone.
+            // The stream's leader repeats its report until the stream is gone.
             self.meta.propose(&command).ok();
         }
     }
 
-    /// Whether a follower can hear the leader that it knows: who is left alone goes on knowing who led
-    /// last, itself included.
-    pub fn hears(&self, leader: NodeId) -> bool {
+    /// Whether a follower's last known leader is reachable. An isolated replica keeps a stale leader ID, even its own.
+    pub fn is_leader_reachable(&self, leader: NodeId) -> bool {
         leader != self.env.node() && self.env.peers.is_online(leader)
     }
 
-    /// Who leads the meta group, if known.
+    /// The meta leader, if it is known and reachable.
     pub fn meta_leader(&self) -> Option<NodeId> {
         match *self.meta.role_changes().borrow() {
             Role::Leader { .. } => Some(self.env.node()),
             Role::Follower { leader } => {
                 let known = leader.or_else(|| self.meta.group().and_then(|group| group.leader()));
-                known.filter(|leader| !self.env.is_clustered() || self.hears(*leader))
+                known.filter(|leader| !self.env.is_clustered() || self.is_leader_reachable(*leader))
             }
         }
     }
@@ -198,10 +196,9 @@ impl Cluster {
         self.meta.read(|meta| meta.is_evacuating(here))
     }
 
-    /// Whether a group has a leader that can commit, as far as this server knows: none that is gone, nor
-    /// this server while it hears no majority.
+    /// Whether a group has a leader that can commit: a reachable one, or this server while a quorum answers it.
     pub fn has_leader(&self, group: &Group) -> bool {
-        let is_heard = |leader| self.hears(leader);
+        let is_heard = |leader| self.is_leader_reachable(leader);
         let leads_here = group.hears_majority();
         leads_here.unwrap_or_else(|| group.leader().is_some_and(is_heard))
     }
@@ -211,7 +208,7 @@ impl Cluster {
         self.env.peers.is_online(node)
     }
 
-    /// Whether this server's disk has no room for what it should write.
+    /// Whether this server's disk is full.
     pub(crate) fn is_full(&self) -> bool {
         self.env.wal.is_full() || self.registry.all().iter().any(|replica| replica.is_full())
     }

@@ -52,7 +52,7 @@ use reconciler::Reconciler;
 
 pub use formation::Founding;
 pub use inspect::{ConsumerNumbers, Queue, RaftGroup};
-pub use leaving::Remains;
+pub use leaving::ShutdownGuard;
 pub use running::Running;
 
 /// Directory of the meta group's checkpoint in the store.
@@ -105,7 +105,7 @@ impl Engine {
         Ok((engine, Start { changes }))
     }
 
-    /// Starts JetStream on a server that stands alone, with everything it stored.
+    /// Starts JetStream on a standalone server.
     pub async fn start_alone(&self, start: Start) -> Result<(), consensus::OpenError> {
         api::serve_requests(&self.api);
         standalone::convert_group(&self.cluster.env, META_GROUP, self.cluster.meta.clone()).await?;
@@ -153,8 +153,7 @@ impl Engine {
         forced::finish(self.env(), self.meta(), identity).await
     }
 
-    /// Changes the tags of this server while it runs. The cluster hears of it within a moment, and
-    /// streams that may not be here any more move away.
+    /// Changes this server's tags. Streams that no longer match them are relocated.
     pub fn set_tags(&self, tags: Vec<String>) {
         *self.tags.write() = tags;
     }
@@ -164,12 +163,12 @@ impl Engine {
         self.cluster.set_cluster_name(name);
     }
 
-    /// Changes what this server offers to streams. The cluster hears of it within a moment.
+    /// Changes this server's storage capacity and limits.
     pub fn set_offer(&self, offer: Offer) {
         *self.env().offer.write() = offer;
     }
 
-    /// Tells that the connection to another server came or went.
+    /// Reports that a peer has connected or disconnected.
     pub fn peer_changed(&self, node: NodeId, is_up: bool) {
         let mut peers_up = self.cluster.peers_up.lock();
         match is_up {
@@ -194,12 +193,12 @@ impl Engine {
         }
     }
 
-    /// Tells that the process of a server that is not connected any more has ended.
+    /// Reports that the process of a disconnected peer has exited.
     pub fn peer_ended(&self, node: NodeId) {
         self.env().consensus.set_ended(node);
     }
 
-    /// Tells the system account whenever this server begins to lead the meta group.
+    /// Publishes an advisory whenever this server becomes the meta leader.
     async fn tell_when_leading(&self) {
         let mut roles = self.meta().role_changes();
         loop {
@@ -242,13 +241,13 @@ impl Engine {
     }
 }
 
-/// What [`Engine::new`] leaves to be started.
+/// Consumed by starting the engine, so that it starts once.
 pub struct Start {
     changes: mpsc::UnboundedReceiver<Change>,
 }
 
 impl Engine {
-    /// This server, as the meta group should know it.
+    /// This server's record in the meta state.
     fn facts(&self) -> ServerFacts {
         let (options, offer) = (&self.cluster.env.options, self.cluster.env.offer());
         ServerFacts {

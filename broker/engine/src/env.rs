@@ -98,7 +98,7 @@ impl Default for Ceilings {
     }
 }
 
-/// Questions between servers, beside consensus.
+/// The transport of peer RPCs.
 pub trait PeerCalls: Send + Sync {
     fn call(
         &self,

@@ -46,7 +46,7 @@ pub use cluster::meta_group::MetaGroup;
 pub use cluster::offline::OfflineReplica;
 pub use encrypt::encrypt_files;
 pub use engine::{
-    ConsumerNumbers, Engine, Founding, Queue, RaftGroup, Remains, Running, Start, check_store,
+    ConsumerNumbers, Engine, Founding, Queue, RaftGroup, Running, ShutdownGuard, Start, check_store,
 };
 pub use federation::Membership;
 pub use health::quorum::QuorumReport;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::bail;
-use engine::{Remains, Running};
+use engine::{Running, ShutdownGuard};
 use hub::{Hub, JetStreamInfo};
 use settings::Options;
 use settings::options::Cipher;
@@ -34,7 +34,7 @@ pub struct Switch {
 struct State {
     jetstream: Option<JetStream>,
     /// What is left of the one before.
-    remains: Remains,
+    remains: ShutdownGuard,
     /// The server ends.
     is_over: bool,
     /// Kept while JetStream is off, so that it comes back with the same store.

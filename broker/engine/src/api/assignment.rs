@@ -14,7 +14,7 @@ use crate::cluster::meta_plan::Plan;
 use crate::meta::Assignment;
 use crate::peer::rpc;
 
-/// How long connected servers may take to say what they can hold.
+/// How long connected servers may take to report their facts.
 const PATIENCE: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -57,8 +57,7 @@ pub async fn by_progress(cluster: &Arc<Cluster>, stream: &Assignment) -> Vec<Nod
     replicas
 }
 
-/// Right after a cluster is founded its servers have not all said what they can hold, and a stream
-/// that asks for several would be refused.
+/// Right after bootstrap not all servers have reported their facts, and placement would fail.
 pub async fn wait_for_servers(cluster: &Arc<Cluster>) {
     let decides = cluster.env.is_clustered() && cluster.meta.is_leader();
     let Some(group) = cluster.meta.group().filter(|_| decides) else {

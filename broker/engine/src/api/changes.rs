@@ -24,15 +24,14 @@ use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, MetaCommand, Move, Origin};
 use crate::peer::rpc;
 
-/// How long another server may take to look at the consumers of a stream.
+/// Timeout of a peer RPC.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a new stream may take to have a leader that tells about it, nanoseconds.
+/// How long a new stream may take to elect a leader, in nanoseconds.
 const BEGINNING_MAX_NS: i64 = 4_000_000_000;
 const BEGINNING_POLL: Duration = Duration::from_millis(50);
-/// How often an update is looked at again because the stream changed while its consumers were asked for.
+/// Attempts to validate an update, which is repeated if the stream changes during a peer RPC.
 const UPDATE_TRIES: usize = 5;
-/// How long a new stream may have to wait for a backup to come or to be given up that was to make one of its name:
-/// longer than a client that sends one may be silent. Nanoseconds.
+/// How long a creation waits for a restore of the same name, in nanoseconds: longer than a restore's client may be silent.
 const RESTORING_MAX_NS: i64 = 4_500_000_000;
 
 pub async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
@@ -49,8 +48,7 @@ pub async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outc
     }
 }
 
-/// While a stream of this name waits for a backup: until it is complete, or given up because the client that sent
-/// the backup has gone.
+/// Waits until a restore of this stream has completed or been aborted.
 pub async fn wait_for_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) {
     let until_ns = cluster.env.clock.monotonic_ns() + RESTORING_MAX_NS;
     while awaits_backup(cluster, account, stream).await
@@ -80,7 +78,7 @@ async fn awaits_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) -> b
     false
 }
 
-/// What a request for a stream leads to.
+/// The outcome of validating a creation.
 enum New {
     Proposed(Outcome),
     /// It is there already, or about to be.
@@ -134,7 +132,7 @@ pub async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outc
     ApiError::CLUSTER_NOT_AVAIL.into()
 }
 
-/// What a request for another configuration leads to.
+/// The outcome of validating an update.
 enum Update {
     Proposed(Outcome),
     /// The consumers of the stream have to be looked at first.
@@ -235,7 +233,7 @@ async fn check_consumers_of(
     None
 }
 
-/// Why consumers of a stream that has a replica here do not keep within limits.
+/// Checks the consumers of the local replica against new limits.
 pub fn check_consumers_here(
     registry: &Registry,
     account: &str,

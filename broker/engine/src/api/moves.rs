@@ -1,7 +1,6 @@
 //! Requests that move a stream's replicas to other servers.
 //!
-//! The meta leader answers them: it decides where replicas belong. The stream's own leader then
-//! brings the group in line, see `crate::engine`.
+//! The meta leader decides where replicas belong. The stream's leader then changes the group's members.
 
 use consensus::NodeId;
 use jetstream::ApiError;
@@ -119,7 +118,7 @@ fn moved(
         }
     };
     let replicas = if body.tags.is_empty() {
-        // Somebody has to go: the one named, or the last, which is rarely the leader.
+        // Without a name, the last replica leaves, which is rarely the leader.
         let leaving = leaving.or(stream.replicas.last().copied());
         let staying = others(stream, leaving);
         assignment::place_without(cluster, plan, &wanted, &staying, leaving)?
@@ -134,7 +133,7 @@ fn moved(
         .moved_to(replicas, cluster.env.now_ns(), Some(Origin::of(stream))))
 }
 
-/// Takes a move back that is under way. `account` is that of the stream.
+/// Cancels a move. `account` is that of the stream.
 pub async fn cancel_move(api: &Arc<Api>, account: &str, request: &ApiRequest<'_>) -> Outcome {
     if !api.cluster.meta.is_leader() {
         return Outcome::Silent;

@@ -79,7 +79,7 @@ pub async fn rescue(cluster: &Cluster, job: &Job) -> Outcome {
     Outcome::respond(Verb::MetaRescue, &response)
 }
 
-/// Gives up stores that streams without a quorum are waiting for. Those streams then continue without them.
+/// Fences lost stores, so that the streams which wait for them continue without them.
 pub async fn fence(cluster: &Arc<Cluster>, losses: &Losses, job: &Job) -> Outcome {
     if !cluster.meta.is_leader() {
         return Outcome::Silent;
@@ -138,8 +138,8 @@ fn lost_stores(
     }
 }
 
-/// Has every replica and leadership leave a server, which then gets no new ones until it starts
-/// again or the evacuation is cancelled. Refused when the others cannot hold all of it.
+/// Moves all replicas and leaderships off a server, which gets no new ones until it restarts or the evacuation is
+/// cancelled. Refused if the other servers cannot hold them.
 pub async fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     if !cluster.meta.is_leader() {
         return Outcome::Silent;

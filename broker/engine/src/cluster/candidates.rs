@@ -1,5 +1,4 @@
-//! The servers that may get replicas, and what is promised on each: several streams are placed one after the other,
-//! counting what was placed before.
+//! The servers that may get replicas, with their reservations. Each placement counts towards the next.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +12,7 @@ use crate::cluster::meta_plan::Plan;
 use crate::cluster::placement::{Candidate, Refusal, Wanted, place, tags_match, unique_value};
 use crate::meta::{Assignment, Load, MetaState};
 
-/// The servers, as they would be once everything that was placed is there.
+/// The servers' state after all placements so far.
 pub struct Candidates {
     by_node: BTreeMap<NodeId, Candidate>,
     free_memory_bytes: BTreeMap<NodeId, u64>,
@@ -77,8 +76,7 @@ impl Candidates {
         open.filter(|candidate| !candidate.evacuating).count()
     }
 
-    /// Picks servers for a stream that a client asks for. Those in `keep` hold it already and stay if they
-    /// still fit. Less than half of all may be away, if there are no better ones.
+    /// Places a stream for a client's request. Servers in `keep` stay if they qualify. A minority may be offline.
     pub fn place_asked(
         &mut self,
         config: &StreamConfig,
@@ -87,7 +85,7 @@ impl Candidates {
         self.choose(config, keep, true)
     }
 
-    /// The same, on servers that are there.
+    /// The same, on online servers only.
     pub fn place(
         &mut self,
         config: &StreamConfig,
@@ -152,7 +150,7 @@ impl Candidates {
     }
 }
 
-/// Those of a stream's replicas that are where they may be.
+/// The replicas of a stream that are on eligible servers.
 pub fn fitting(meta: &MetaState, unique_tag: Option<&str>, stream: &Assignment) -> Vec<NodeId> {
     let placement = stream.config.placement.as_ref();
     let tags = placement.map_or(&[][..], |placement| &placement.tags);
@@ -177,8 +175,7 @@ pub fn wanted_replicas(config: &StreamConfig) -> usize {
     usize::try_from(config.num_replicas).unwrap_or(1).max(1)
 }
 
-/// The servers in `loads` with what is promised on them: their free file storage is in the candidates, their
-/// free memory beside.
+/// The candidates for the servers in `loads`, with their free file storage, and each one's free memory.
 fn survey(
     meta: &MetaState,
     loads: &BTreeMap<NodeId, Load>,

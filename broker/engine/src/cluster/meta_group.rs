@@ -28,13 +28,13 @@ const CHECKPOINT_BYTES_MAX: u64 = 1 << 32;
 /// Bytes of a snapshot chunk.
 const CHUNK_BYTES: usize = 512 * 1024;
 
-/// What the meta group tells the server.
+/// An input of the reconciler.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Change {
     Applied(MetaEvent),
     /// The whole state was replaced by a snapshot.
     Replaced,
-    /// What this server proposed will never be applied.
+    /// This server's proposal will never be applied.
     Refused(Bytes),
 }
 
@@ -50,7 +50,7 @@ pub struct MetaGroup {
     underway: Mutex<Underway>,
     /// Commands that were proposed and will never be applied.
     refused: Mutex<Vec<Bytes>>,
-    /// That of the checkpoint on disk.
+    /// The consensus seal of the checkpoint on disk.
     seal: Mutex<Option<Bytes>>,
     /// The feature level of the checkpoint on disk.
     stored_level: Mutex<Level>,
@@ -143,7 +143,7 @@ impl MetaGroup {
         matches!(*self.role.borrow(), Role::Leader { .. })
     }
 
-    /// When this server stopped to lead last; `None` if it never has.
+    /// When this server last stepped down; `None` if it never has.
     pub fn leadership_ended(&self) -> Option<Instant> {
         *self.leadership_ended.lock()
     }
@@ -157,8 +157,7 @@ impl MetaGroup {
         self.role.subscribe()
     }
 
-    /// The streams as who changes them has to see them. Meanwhile nothing else may be proposed, so it must
-    /// not be kept for long, and [`MetaGroup::propose`] not be called.
+    /// Locks out other proposals. Hold it briefly, and do not call [`MetaGroup::propose`] meanwhile.
     pub fn plan(&self) -> Plan<'_> {
         let mut underway = self.underway.lock();
         for command in std::mem::take(&mut *self.refused.lock()) {
@@ -211,7 +210,7 @@ impl MetaGroup {
         Ok(())
     }
 
-    /// Begins anew, in a group that has no entries yet. The checkpoint on disk still covers the log that there was.
+    /// Resets the state, for a group without entries. The checkpoint keeps its seal.
     ///
     /// # Errors
     /// If that cannot be stored; then nothing has changed.
@@ -240,8 +239,7 @@ impl MetaGroup {
         Ok(())
     }
 
-    /// Fails once a command could not be read: what was not applied must not count as done, here or
-    /// elsewhere.
+    /// Fails after an undecodable command, so that no checkpoint or snapshot claims to cover it.
     fn check(&self) -> Result<(), MachineError> {
         match self.has_failed.load(Ordering::Acquire) {
             true => Err(MachineError::new("cannot decode a meta group command")),
@@ -249,7 +247,7 @@ impl MetaGroup {
         }
     }
 
-    /// Applies no more, and leaves the lead to a server that knows what the command means.
+    /// Stops applying, and transfers the leadership to a server that may support the command.
     fn fail(&self) {
         self.has_failed.store(true, Ordering::Release);
         let role = *self.role.borrow();

@@ -1,8 +1,7 @@
-//! The streams as they will be once everything is applied that this server proposed as the meta group's
-//! leader.
+//! The meta leader's view of the streams: the applied state plus its own pending proposals.
 //!
-//! Whoever changes streams decides on a [`Plan`], one at a time. So two requests that come together cannot
-//! both get the same subjects or the last room of an account, and none undoes what another one changed.
+//! Changes are decided on a [`Plan`], one at a time. So concurrent requests cannot take the same subjects, exceed a
+//! limit together, or undo each other.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -19,7 +18,7 @@ use crate::meta::directory::overlap;
 use crate::meta::{Assignment, Load, MetaCommand, Promises, StreamKey};
 use crate::peer::rpc::ReportMoved;
 
-/// What was proposed and is not applied: by account, by stream and in its order; `None` removes the stream.
+/// Pending proposals by account and stream, oldest first. `None` removes the stream.
 #[derive(Debug, Default)]
 pub struct Underway(BTreeMap<String, BTreeMap<String, Changes>>);
 
@@ -45,7 +44,7 @@ impl Underway {
         }
     }
 
-    /// Another leadership has begun, or ended: what is left was applied before, or never will be.
+    /// On a role change, each pending proposal has been applied or never will be.
     pub fn clear(&mut self) {
         self.0.clear();
     }
@@ -77,7 +76,7 @@ impl Commit {
     }
 }
 
-/// While it exists nobody else decides.
+/// Holds the lock that serializes decisions.
 pub struct Plan<'a> {
     meta: &'a MetaGroup,
     underway: MutexGuard<'a, Underway>,
@@ -173,7 +172,7 @@ impl<'a> Plan<'a> {
         names
     }
 
-    /// What is promised to an account's streams, in all clusters.
+    /// The account's reservations in all clusters.
     pub fn promises(&self, account: &str) -> Promises {
         self.meta.read(|meta| {
             let mut promises = meta.streams().promises(account);
@@ -198,10 +197,10 @@ impl<'a> Plan<'a> {
         changed.filter_map(|(name, changes)| Some((name, changes.back()?.as_ref())))
     }
 
-    /// Has the change made that was decided on.
+    /// Proposes a command and adds it to the plan.
     ///
     /// # Errors
-    /// If this server does not lead the meta group, or its log takes nothing.
+    /// If this server is not the meta leader, or its log is full or busy.
     pub fn propose(&mut self, command: &MetaCommand) -> Result<(), ProposeError> {
         let planned = self.planned(command);
         self.meta.send(command)?;
@@ -231,7 +230,7 @@ impl<'a> Plan<'a> {
         streams
     }
 
-    /// What a server will hold.
+    /// A server's planned load.
     pub fn load(&self, node: NodeId) -> Load {
         self.meta.read(|meta| {
             let mut load = meta.streams().load(node);
@@ -274,7 +273,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// What a command makes of a stream.
+    /// The stream after a command.
     fn planned(&self, command: &MetaCommand) -> Option<(StreamKey, Option<Assignment>)> {
         let key = command.stream()?;
         let before = self.stream(&key.0, &key.1);

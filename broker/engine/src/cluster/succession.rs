@@ -1,4 +1,4 @@
-//! Hands leaderships over, to the replica that should lead next.
+//! Leadership transfers, and the choice of the next leader.
 
 use crate::cluster::Cluster;
 use consensus::{ChangeError, Group, NodeId};
@@ -43,7 +43,7 @@ pub(crate) async fn hand_over(cluster: &Arc<Cluster>, group: &Group) {
         return;
     };
     match group.transfer_leader(Some(target)).await {
-        // The others stop, too.
+        // The others are shutting down too.
         Ok(_) | Err(ChangeError::NoTarget) => {}
         Err(error) => tracing::warn!(group = %group.id(), %error, "leadership transfer failed"),
     }

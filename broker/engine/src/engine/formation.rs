@@ -1,4 +1,4 @@
-//! Joins the rules of `consensus::formation` to this server: its disk, its peers, its meta group.
+//! Drives the bootstrap and join protocol of `consensus::formation`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use crate::identity::store_identity;
 use crate::peer::{Lineage, rpc};
 use crate::recovery::{self, migration};
 
-/// Time between two looks at what is missing.
+/// The interval at which requests are repeated.
 const TICK: Duration = Duration::from_millis(250);
-/// How long a founding message may take.
+/// Timeout of a protocol message.
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
-/// Messages put off while the identity cannot be stored; more are dropped and sent again.
+/// Messages held back while the identity cannot be stored; more are dropped and sent again.
 const MAX_ACTIONS: usize = 1024;
-/// Founding messages waiting to be handled; more are dropped and sent again.
+/// Events that wait to be handled; more are dropped and sent again.
 const MAX_WAITING: usize = 1024;
 
-/// How this server's cluster is founded, and the way to the task that does it.
+/// The bootstrap settings, and the queue of the task that uses them.
 pub struct Founding {
     settings: Settings,
     /// The server takes part in no bootstrap, because a forced recovery is under way.
@@ -75,7 +75,7 @@ pub(super) fn peer_changed(cluster: &Arc<Cluster>, node: NodeId, is_up: bool) {
     );
 }
 
-/// Founds or joins the cluster, and keeps its membership in order from then on.
+/// Bootstraps or joins the cluster, and then handles other servers' requests to join.
 pub(super) async fn run(
     engine: Engine,
     founding: Founding,
@@ -138,7 +138,7 @@ struct Driver {
     started: tokio::time::Instant,
     /// The status logged last.
     said: String,
-    /// What is still to be done, in order; more than nothing only while the disk refuses an identity.
+    /// Pending actions. Empty unless the identity cannot be stored.
     actions: VecDeque<Action>,
     is_stuck: bool,
 }
@@ -149,7 +149,7 @@ impl Driver {
         let actions = self.formation.on_event(event, now_ms);
         let room = MAX_ACTIONS.saturating_sub(self.actions.len());
         for (at, action) in actions.into_iter().enumerate() {
-            // What is sent is sent again by and by.
+            // A dropped message is repeated on a later tick.
             if at < room || !matches!(action, Action::Send(..)) {
                 self.actions.push_back(action);
             }
@@ -158,7 +158,7 @@ impl Driver {
             if let Action::Persist(identity) = &action
                 && !self.persist(identity)
             {
-                // Going on would promise something that a restart forgets.
+                // The next actions would make promises that a restart forgets.
                 self.actions.push_front(action);
                 break;
             }
@@ -253,8 +253,7 @@ impl Driver {
         };
         let members = group.members();
         let here = self.engine.env().node();
-        // A replica that joins anew has to be let in like a new server. It may not know any members
-        // yet; one that was removed from them for good does.
+        // A rejoining replica is admitted like a new server. It may not know any members yet, whereas a removed one does.
         let joins_anew = members.voters.is_empty() || members.learners.contains(&here);
         if joins_anew
             || !members.voters.contains(&here)

@@ -1,4 +1,4 @@
-//! A server stops: others take what it leads, and what it has is made durable.
+//! Graceful shutdown: transfers leaderships and writes checkpoints.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,12 +14,11 @@ use crate::peer::rpc;
 /// How long a server that stops waits for acknowledgements of what it proposed.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
 const SETTLE_POLL: Duration = Duration::from_millis(5);
-/// How long other servers may take to hear that this one stops.
+/// Timeout of the announcement to peers.
 const LEAVING_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Engine {
-    /// Hands over all leaderships, before clients are asked to leave. What has nobody to be handed
-    /// over to stays.
+    /// Transfers all leaderships that another replica can take.
     pub async fn hand_over(&self) {
         succession::hand_over_all(&self.cluster).await;
     }
@@ -34,7 +33,7 @@ impl Engine {
     pub async fn shutdown(&self) {
         // First, while everything still runs: publishers go on with the next leaders meanwhile.
         self.leave().await;
-        // What has nobody to lead it hears no more, so that who publishes is told so and does not wait in vain.
+        // Publishers to the remaining streams get "no responders" instead of a timeout.
         self.env().bus.stop_listening();
         let settled = async {
             for replica in self.cluster.registry.all() {
@@ -47,14 +46,14 @@ impl Engine {
         self.end_tasks().await;
         for replica in self.cluster.registry.all() {
             replica.end_leadership(jetstream::consumer::End::ServerShutdown);
-            // What still waits for the archive must not touch the files of the next start.
+            // A pending archive operation must not touch the files of the next start.
             replica.end();
             replica.checkpoint().await;
         }
         self.cluster.env.consensus.shutdown().await;
     }
 
-    /// Ends all tasks, at a moment when none of them has somebody else write files.
+    /// Ends all tasks, while none has a blocking write in progress.
     async fn end_tasks(&self) {
         let replicas = self.cluster.registry.all();
         let mut paused = Vec::new();
@@ -65,9 +64,9 @@ impl Engine {
         tasks.shutdown().await;
     }
 
-    /// What to ask whether anything is left of this engine after its shutdown.
-    pub fn remains(&self) -> Remains {
-        Remains {
+    /// A guard that shows when this engine has released its store.
+    pub fn remains(&self) -> ShutdownGuard {
+        ShutdownGuard {
             env: Arc::downgrade(self.env()),
             meta: Arc::downgrade(self.meta()),
         }
@@ -94,7 +93,7 @@ impl Engine {
     pub async fn halt(&self) {
         let mut tasks = self.cluster.tasks.close();
         tasks.abort_all();
-        // What still waits for the archive must not touch the files of the next start.
+        // A pending archive operation must not touch the files of the next start.
         self.cluster
             .registry
             .all()
@@ -104,14 +103,14 @@ impl Engine {
     }
 }
 
-/// What may be left of an engine that was shut down: somebody who still holds it, or writes its files.
+/// Tracks the references to an engine that was shut down, any of which may still write its files.
 #[derive(Clone, Default)]
-pub struct Remains {
+pub struct ShutdownGuard {
     env: Weak<Env>,
     meta: Weak<MetaGroup>,
 }
 
-impl Remains {
+impl ShutdownGuard {
     /// Whether nothing is left, so that another engine may have the store directory.
     pub fn are_gone(&self) -> bool {
         self.env.strong_count() == 0 && self.meta.strong_count() == 0

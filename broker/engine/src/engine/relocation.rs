@@ -1,5 +1,4 @@
-//! Keeps replicas and leaderships where they may be: off servers that are evacuated, and on those
-//! that carry the tags which streams ask for.
+//! Moves replicas and leaderships off servers that are evacuated, removed or lack a stream's tags.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,20 +13,18 @@ use crate::cluster::candidates::{Candidates, fitting, wanted_replicas};
 use crate::cluster::succession;
 use crate::meta::{Assignment, MetaCommand, MetaState};
 
-/// Streams that move at the same time for the sake of a server's state; the others wait.
+/// Automatic moves that may run at the same time.
 const MOVES_AT_ONCE: usize = 32;
 
-/// Time between two looks.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Looks between two attempts to spread leaderships.
-const LOOKS_PER_SPREADING: u32 = 5;
+const INTERVAL: Duration = Duration::from_secs(2);
+const ROUNDS_PER_BALANCING: u32 = 5;
 
 pub(super) async fn run(cluster: Arc<Cluster>, uplinks: Arc<Uplinks>) {
     if !cluster.env.is_clustered() {
         return;
     }
-    let mut looks = 0u32;
-    let mut ticks = tokio::time::interval(LOOK_EVERY);
+    let mut rounds = 0u32;
+    let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
@@ -36,8 +33,8 @@ pub(super) async fn run(cluster: Arc<Cluster>, uplinks: Arc<Uplinks>) {
             succession::hand_over_all(&cluster).await;
         }
         uplinks::migrate(&cluster, &uplinks).await;
-        looks = looks.wrapping_add(1);
-        if looks.is_multiple_of(LOOKS_PER_SPREADING) {
+        rounds = rounds.wrapping_add(1);
+        if rounds.is_multiple_of(ROUNDS_PER_BALANCING) {
             balance::spread_leaderships(&cluster, &uplinks).await;
         }
     }

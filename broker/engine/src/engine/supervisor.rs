@@ -1,4 +1,4 @@
-//! Has a replica lead or follow, as its group decides.
+//! Runs a replica's leader or follower tasks, according to its Raft role.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ async fn lead_or_follow(api: Arc<Api>, replica: Arc<LocalStream>) {
     }
 }
 
-/// Why readers get nothing more from this leader: clients end with a stream, and go on with another leader.
+/// The status for waiting pulls. Clients retry after a leader change, and stop after a deletion.
 fn reason(cluster: &Arc<Cluster>, replica: &LocalStream) -> End {
     let stream = replica.assignment.read().clone();
     let (account, name) = stream.key();

@@ -1,5 +1,4 @@
-//! Keeps accounts within their storage, wherever in the cluster their streams are led, and this server within
-//! what it offers.
+//! Enforces each account's storage quota across the cluster, and this server's own capacity.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,23 +18,23 @@ use crate::meta::allowance::{self, TierUsage, replicas_of};
 use crate::peer::rpc;
 use crate::replica::quota::{Quota, Share};
 
-/// Time between two reports to the other servers, when there is news and when there is none.
+/// Intervals of the usage report, after a change and without one.
 const REPORT_NEWS: Duration = Duration::from_millis(500);
 const REPORT_AGAIN: Duration = Duration::from_secs(15);
 /// How long a report may take.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What was told to the other servers last.
+/// The last usage report, and the exhausted media.
 #[derive(Default)]
 pub(super) struct Watch {
     told: BTreeMap<String, TierUsage>,
     told_at: Option<Instant>,
-    /// Kinds of storage of which all that is offered was used up at the last look.
+    /// Storage types whose capacity was exhausted at the last check.
     used_up: Vec<Storage>,
 }
 
 impl Watch {
-    /// Finds out what accounts may still store, and tells the other servers what is used here.
+    /// Updates the accounts' remaining quotas, and reports local usage to the peers.
     pub(super) fn look(&mut self, quotas: &Quotas) {
         let here = quotas.cluster.registry.led_usage();
         set_rooms(quotas, &all_usage(quotas, here.clone()));
@@ -43,7 +42,7 @@ impl Watch {
         self.report(&quotas.cluster, here);
     }
 
-    /// Finds out what this server may still store, and says so when that is nothing any more.
+    /// Updates this server's remaining capacity, and logs when it is exhausted.
     fn look_here(&mut self, quotas: &Quotas) {
         let was_used_up = std::mem::take(&mut self.used_up);
         let left_of = |storage| {
@@ -96,16 +95,15 @@ impl Watch {
     }
 }
 
-/// Which streams share room: the account, the number of replicas where it has tiers, and whether
-/// they are in files.
+/// Streams share a quota by account, tier and whether they are file streams.
 type Key = (String, Option<u64>, bool);
 
-/// What streams on this server may still store.
+/// The remaining quotas of the streams on this server.
 pub(crate) struct Quotas {
     cluster: Arc<Cluster>,
     accounts: Arc<Accounts>,
     federation: Arc<Federation>,
-    /// What accounts use on other servers, as those said last.
+    /// Each peer's last usage report.
     pub(super) elsewhere: Mutex<BTreeMap<consensus::NodeId, BTreeMap<String, TierUsage>>>,
     /// By which limits of accounts they share.
     of_accounts: Mutex<BTreeMap<Key, Arc<Quota>>>,
@@ -148,7 +146,7 @@ fn offered(env: &Arc<Env>, storage: Storage) -> Option<u64> {
     }
 }
 
-/// Counts what is stored to what is offered, so that a server offers the same after each start.
+/// Adds stored bytes to a capacity derived from free space, so that it is the same after each start.
 pub(super) fn settle_offer(cluster: &Arc<Cluster>) {
     if cluster.env.options.offers_free_space {
         let stored = bytes_here(cluster, Storage::File);
@@ -177,7 +175,7 @@ fn bytes_here(cluster: &Arc<Cluster>, medium: Storage) -> u64 {
     sizes.sum()
 }
 
-/// Gives a replica its share in what its account may still store.
+/// Connects a replica to its account's quota.
 pub(super) fn share_room(quotas: &Quotas, replica: &LocalStream) {
     let (key, share, is_new) = share_of(quotas, replica);
     if is_new {

@@ -23,14 +23,14 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(750);
 const CATCH_UP_POLL: Duration = Duration::from_millis(10);
 /// Blockers that are listed; the rest is only counted.
 const BLOCKERS_MAX: usize = 100;
-/// What the meta group is called where streams have names.
+/// The meta group's name among the streams.
 const META_NAME: &str = "_meta_";
 
 /// The result of the check for one server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct StopSafety {
     pub server: String,
-    /// Its node id, as replicas are listed with.
+    /// Its node ID.
     pub peer: String,
     /// The server can be stopped: every replicated stream it holds, and the meta group, has a
     /// quorum of current replicas without it. Streams of one or two replicas do not count, see
@@ -41,18 +41,17 @@ pub struct StopSafety {
     pub online: bool,
     /// Its replicas and leaderships are leaving, or have left.
     pub evacuating: bool,
-    /// Its disk has no room, and it confirms nothing until there is.
+    /// Its disk is full, so it acknowledges nothing.
     pub full: bool,
     /// Replicas of streams that it holds.
     pub replicas: usize,
     /// Groups that it leads, the meta group among them.
     pub leaders: usize,
-    /// Streams that have their only replica here, and are away while the server is.
+    /// Streams with their only replica here, which are unavailable while it is stopped.
     pub unreplicated: usize,
-    /// Streams with two replicas, this one and another, that both have everything. They wait while the server is
-    /// away, and lose nothing.
+    /// Streams with two current replicas. They pause while it is stopped, and lose nothing.
     pub paired: usize,
-    /// Groups in which its replica misses something, or that have no leader who could tell.
+    /// Groups in which its replica is not current, or that have no leader to tell.
     pub behind: usize,
     /// Groups that keep the server from being stopped.
     pub blocked: usize,

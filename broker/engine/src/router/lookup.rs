@@ -101,7 +101,9 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
     match cluster.registry.get(account, request.stream) {
         Some(replica) if replica.is_leader() => vec![here],
         Some(replica) => {
-            let leader = replica.leader().filter(|node| cluster.hears(*node));
+            let leader = replica
+                .leader()
+                .filter(|node| cluster.is_leader_reachable(*node));
             leader.into_iter().collect()
         }
         None => match cluster

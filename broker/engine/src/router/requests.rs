@@ -213,7 +213,7 @@ impl Router {
                 request: ForwardedRequest::new(job, Duration::ZERO),
             };
             async move {
-                match cluster.hears(node) {
+                match cluster.is_leader_reachable(node) {
                     true => offer(&cluster.env, node, query).await,
                     false => None,
                 }
