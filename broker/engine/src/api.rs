@@ -41,6 +41,7 @@ use crate::leader::ConsumerLock;
 use crate::leader::LocalStream;
 use crate::meta::ReplyTo;
 use crate::recovery::streams::Losses;
+use crate::replica::Replica;
 use crate::replica::Undecided;
 use crate::router::{Admission, Job, RequestQueue, Router, lookup};
 use tokio::sync::Semaphore;
@@ -296,9 +297,9 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
 
 /// Whether this server is one that answers requests about the stream, or about all streams.
 fn may_answer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> bool {
-    let replica = cluster.registry.get(&job.account, request.stream);
+    let local = cluster.registry.get(&job.account, request.stream);
     let is_alone = !cluster.env.is_clustered();
-    is_alone || cluster.meta.is_leader() || replica.is_some_and(|replica| replica.is_leader())
+    is_alone || cluster.meta.is_leader() || local.is_some_and(|local| local.replica.is_leader())
 }
 
 /// One server speaks for all, whoever would answer the request.
@@ -390,45 +391,42 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
 
 async fn dispatch_to_stream(
     api: &Arc<Api>,
-    replica: &Arc<LocalStream>,
+    local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
     use Verb::*;
-    if let Some(leadership) = replica.leadership() {
+    if let Some(leadership) = local.leadership() {
         match request.verb {
-            StreamInfo => leadership.settle(replica).await,
+            StreamInfo => leadership.settle(&local.replica).await,
             // Consumers show acknowledgements before the log has them.
             StreamMsgGet | ConsumerInfo | ConsumerList => leadership.inbox.settle().await,
             _ => {}
         }
     }
     match request.verb {
-        StreamInfo => {
-            crate::blocking::run(job.payload.len() > "{}".len() && replica.is_large(), || {
-                streams::info(&api.cluster, replica, job)
-            })
-        }
-        StreamSnapshot => backups::snapshot(api, replica, job),
-        StreamPurge => streams::purge(replica, job).await,
-        StreamMsgGet => messages::get(replica, job).await,
-        StreamMsgDelete => messages::delete(replica, job).await,
+        StreamInfo => crate::blocking::run(
+            job.payload.len() > "{}".len() && local.replica.is_large(),
+            || streams::info(&api.cluster, local, job),
+        ),
+        StreamSnapshot => backups::snapshot(api, local, job),
+        StreamPurge => streams::purge(&local.replica, job).await,
+        StreamMsgGet => messages::get(&local.replica, job).await,
+        StreamMsgDelete => messages::delete(&local.replica, job).await,
         StreamLeaderStepDown | ConsumerLeaderStepDown => {
-            leaders::step_down(&api.cluster, replica, job, request).await
+            leaders::step_down(&api.cluster, local, job, request).await
         }
         ConsumerPeerRemove | ConsumerPeerEvacuate => {
-            moves::remove_consumer_peer(&api.cluster, replica, job, request)
+            moves::remove_consumer_peer(&api.cluster, &local.replica, job, request)
         }
-        ConsumerCreate | ConsumerDurableCreate => {
-            consumers::create(api, replica, job, request).await
-        }
-        ConsumerNames => consumers::names(replica, job),
-        ConsumerList => consumers::list(&api.cluster, replica, job),
-        ConsumerInfo => consumers::info(&api.cluster, replica, job, request),
-        ConsumerDelete => consumers::delete(replica, job, request).await,
-        ConsumerPause => consumers::pause(replica, job, request).await,
-        ConsumerReset => consumers::reset(&api.cluster, replica, job, request),
-        ConsumerUnpin => consumers::unpin(replica, job, request),
+        ConsumerCreate | ConsumerDurableCreate => consumers::create(api, local, job, request).await,
+        ConsumerNames => consumers::names(&local.replica, job),
+        ConsumerList => consumers::list(&api.cluster, local, job),
+        ConsumerInfo => consumers::info(&api.cluster, local, job, request),
+        ConsumerDelete => consumers::delete(local, job, request).await,
+        ConsumerPause => consumers::pause(local, job, request).await,
+        ConsumerReset => consumers::reset(&api.cluster, local, job, request),
+        ConsumerUnpin => consumers::unpin(local, job, request),
         _ => Outcome::Refused(ApiError::stream_general_error(
             "not supported by this version",
         )),
@@ -436,7 +434,7 @@ async fn dispatch_to_stream(
 }
 
 /// Why a stream that is moving or in conflict refuses a request. What it holds can still be inspected and backed up.
-fn suspension(replica: &LocalStream, verb: Verb) -> Option<String> {
+fn suspension(replica: &Replica, verb: Verb) -> Option<String> {
     if matches!(
         verb,
         Verb::StreamInfo | Verb::StreamSnapshot | Verb::StreamMsgGet
@@ -458,15 +456,15 @@ fn of_stream(
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<Arc<LocalStream>, Outcome> {
-    if let Some(replica) = api.cluster.registry.get(&job.account, request.stream) {
-        if replica.is_leader() {
-            if let Some(reason) = suspension(&replica, request.verb) {
+    if let Some(local) = api.cluster.registry.get(&job.account, request.stream) {
+        if local.replica.is_leader() {
+            if let Some(reason) = suspension(&local.replica, request.verb) {
                 return Err(ApiError::stream_offline_reason(reason).into());
             }
-            return match replica.failure() {
+            return match local.replica.failure() {
                 Some(reason) => Err(offline::refusal(request.verb, &reason).into()),
-                None if replica.read(|machine| machine.is_complete()) => Ok(replica),
-                None if request.verb == Verb::StreamInfo => Ok(replica),
+                None if local.replica.read(|machine| machine.is_complete()) => Ok(local),
+                None if request.verb == Verb::StreamInfo => Ok(local),
                 None => Err(ApiError::stream_restore("stream restore is incomplete").into()),
             };
         }

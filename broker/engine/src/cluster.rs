@@ -210,7 +210,12 @@ impl Cluster {
 
     /// Whether this server's disk is full.
     pub(crate) fn is_full(&self) -> bool {
-        self.env.wal.is_full() || self.registry.all().iter().any(|replica| replica.is_full())
+        self.env.wal.is_full()
+            || self
+                .registry
+                .all()
+                .iter()
+                .any(|local| local.replica.is_full())
     }
 
     /// Tells the meta leader that the stream cannot be restored.

@@ -66,9 +66,9 @@ pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProbl
         (Some(Drift::Unassigned { .. }), _) | (_, None) => return Some(ReplicaProblem::Missing),
         (_, Some(local)) => local,
     };
-    if let Some(group) = local.group() {
+    if let Some(group) = local.replica.group() {
         let (here, lag) = (cluster.env.node(), group.commit_lag());
-        let is_leaving = !local.assignment.read().replicas.contains(&here);
+        let is_leaving = !local.replica.assignment.read().replicas.contains(&here);
         if !cluster.has_leader(group) {
             return Some(ReplicaProblem::NoLeader);
         } else if !group.members().voters.contains(&here) && !is_leaving {
@@ -78,10 +78,10 @@ pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProbl
         }
     }
     // A follower's log may be ahead of its meta state instead, and only a version tells the two apart.
-    let logged = local.read(|machine| machine.assignment_version());
-    let is_behind = local.is_leader() || logged < local.assignment.read().version;
-    let is_overdue = local.assigned_at().elapsed() >= GRACE;
-    let differs = drift == Some(Drift::Config) && !drift::has_assigned_config(&local);
+    let logged = local.replica.read(|machine| machine.assignment_version());
+    let is_behind = local.replica.is_leader() || logged < local.replica.assignment.read().version;
+    let is_overdue = local.replica.assigned_at().elapsed() >= GRACE;
+    let differs = drift == Some(Drift::Config) && !drift::has_assigned_config(&local.replica);
     (differs && is_behind && is_overdue).then_some(ReplicaProblem::StaleConfig)
 }
 
@@ -137,7 +137,7 @@ fn is_under_replicated(
         let Some(local) = cluster.registry.of_group(stream.group) else {
             return false;
         };
-        let voters = local.group().map(|group| group.members().voters);
+        let voters = local.replica.group().map(|group| group.members().voters);
         voters.is_some_and(|voters| !stream.replicas.iter().all(|node| voters.contains(node)))
     };
     on_members.count() < wanted_replicas(&stream.config)

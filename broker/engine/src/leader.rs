@@ -180,7 +180,7 @@ impl Leadership {
 
 /// The work of one leadership, for the task that drives it.
 pub struct Leader {
-    replica: Arc<LocalStream>,
+    local: Arc<LocalStream>,
     leadership: Arc<Leadership>,
     subscriptions: Subscriptions,
     outbox: Outbox,
@@ -188,14 +188,14 @@ pub struct Leader {
 
 impl Leader {
     /// Makes this replica the one that works for the stream. Clients can use all of it when this returns.
-    pub fn start(replica: &Arc<LocalStream>, role_count: u64) -> Leader {
-        let leadership = begin(replica);
-        let mut subscriptions = Subscriptions::open(replica, &leadership);
-        let readable = leadership.copying.lock().readable(replica);
+    pub fn start(local: &Arc<LocalStream>, role_count: u64) -> Leader {
+        let leadership = begin(local);
+        let mut subscriptions = Subscriptions::open(&local.replica, &leadership);
+        let readable = leadership.copying.lock().readable(&local.replica);
         subscriptions.answer_direct_gets(&leadership, &readable);
         Leader {
-            outbox: Outbox::new(replica, role_count),
-            replica: replica.clone(),
+            outbox: Outbox::new(&local.replica, role_count),
+            local: local.clone(),
             leadership,
             subscriptions,
         }
@@ -208,7 +208,7 @@ impl Leader {
     /// Never ends.
     pub async fn run(&mut self) {
         lead(
-            &self.replica,
+            &self.local.replica,
             &self.leadership,
             &mut self.subscriptions,
             &mut self.outbox,
@@ -220,26 +220,29 @@ impl Leader {
     pub fn stop(self, why: End) -> Vec<inbox::Request> {
         drop(self.subscriptions);
         let requests = self.leadership.inbox.take_requests();
-        self.replica.end_leadership(why);
-        self.outbox.leave_over(&self.replica);
+        self.local.end_leadership(why);
+        self.outbox.leave_over(&self.local.replica);
         let batches = std::iter::repeat_with(|| self.leadership.inbox.take_batch());
         batches
             .take_while(|batch| !batch.publishes.is_empty())
-            .for_each(|batch| self.replica.defer(batch));
+            .for_each(|batch| self.local.replica.defer(batch));
         requests
     }
 }
 
-fn begin(replica: &LocalStream) -> Arc<Leadership> {
-    let (account, stream) = replica.key();
+fn begin(local: &LocalStream) -> Arc<Leadership> {
+    let (account, stream) = local.replica.key();
     tracing::debug!(account, stream, "became stream leader");
-    let inbox = Inbox::new(&replica.env.offer().ceilings, &replica.env.memory.queues);
+    let inbox = Inbox::new(
+        &local.replica.env.offer().ceilings,
+        &local.replica.env.memory.queues,
+    );
     let mailbox = Arc::new(Mailbox {
         wake: inbox.wake.clone(),
         ..Mailbox::default()
     });
     let leadership = Arc::new(Leadership {
-        since_ns: replica.env.now_ns(),
+        since_ns: local.replica.env.now_ns(),
         inbox,
         consumers: Mutex::new(Consumers::new(account, mailbox.clone())),
         mailbox,
@@ -248,20 +251,20 @@ fn begin(replica: &LocalStream) -> Arc<Leadership> {
 
         is_renewing: AtomicBool::new(false),
 
-        order: order::Order::new(replica.env.is_clustered()),
+        order: order::Order::new(local.replica.env.is_clustered()),
         mqtt_stats: Mutex::default(),
         configs_followed: watch::Sender::default(),
         is_over: watch::Sender::default(),
     });
     // From here on the log's changes are noted; consumers that exist are taken from the state.
-    replica.set_mailbox(Some(leadership.mailbox.clone()));
-    crate::blocking::run(replica.is_large(), || {
-        crate::blocking::lock(&leadership.consumers).load(replica)
+    local.replica.set_mailbox(Some(leadership.mailbox.clone()));
+    crate::blocking::run(local.replica.is_large(), || {
+        crate::blocking::lock(&leadership.consumers).load(&local.replica)
     });
-    *replica.leadership.lock() = Some(leadership.clone());
-    leadership.copying.lock().follow_config(replica);
-    if !replica.env.is_clustered() {
-        forget_memory_consumers(replica);
+    *local.leadership.lock() = Some(leadership.clone());
+    leadership.copying.lock().follow_config(&local.replica);
+    if !local.replica.env.is_clustered() {
+        forget_memory_consumers(&local.replica);
     }
     leadership
 }

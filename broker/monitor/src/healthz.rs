@@ -272,7 +272,11 @@ fn look_at_one(engine: &Engine, options: &HealthzOptions, found: &mut Found) {
     let Some(asset) = engine.replica(account, stream) else {
         return;
     };
-    let known = |name: &str| asset.read(|machine| machine.consumers().contains_key(name));
+    let known = |name: &str| {
+        asset
+            .replica
+            .read(|machine| machine.consumers().contains_key(name))
+    };
     if !consumer.is_empty() && !known(consumer) {
         let error = format!(
             "JetStream consumer {consumer:?} not found for stream {stream:?} on account {account:?}"

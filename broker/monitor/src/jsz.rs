@@ -208,12 +208,13 @@ pub fn jsz(sources: &Sources, options: &JszOptions) -> Result<JsInfo, BadRequest
 fn count(info: &mut JsInfo, assets: &[Arc<LocalStream>], options: &JszOptions) {
     info.streams = assets.len();
     for asset in assets {
-        let (state, consumers) =
-            asset.read(|machine| (machine.store().state(), machine.consumers().len()));
+        let (state, consumers) = asset
+            .replica
+            .read(|machine| (machine.store().state(), machine.consumers().len()));
         info.consumers += consumers;
         info.messages += state.messages;
         info.bytes += state.bytes;
-        if options.raft && asset.is_leader() {
+        if options.raft && asset.replica.is_leader() {
             info.streams_leader += 1;
             info.consumers_leader += consumers;
         }
@@ -306,7 +307,7 @@ fn stats(engine: &Engine) -> JetStreamStats {
     let (reserved_memory, reserved_storage) = engine.reserved_bytes();
     let replicated = assets
         .iter()
-        .filter(|asset| asset.assignment.read().replicas.len() > 1);
+        .filter(|asset| asset.replica.assignment.read().replicas.len() > 1);
     let (total, errors) = engine.accounts().api_counts();
     JetStreamStats {
         memory,
@@ -327,7 +328,7 @@ fn stats(engine: &Engine) -> JetStreamStats {
 fn stored_bytes<'a>(assets: impl Iterator<Item = &'a Arc<LocalStream>>) -> (u64, u64) {
     let mut stored = (0, 0);
     for asset in assets {
-        asset.read(|machine| {
+        asset.replica.read(|machine| {
             let bytes = machine.store().state().bytes;
             match machine.config().storage {
                 Storage::Memory => stored.0 += bytes,

@@ -151,7 +151,7 @@ fn active_accounts(sources: &Sources) -> usize {
             engine
                 .replicas()
                 .iter()
-                .map(|asset| asset.account().to_owned()),
+                .map(|asset| asset.replica.account().to_owned()),
         );
     }
     active.len()

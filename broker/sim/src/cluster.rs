@@ -196,7 +196,7 @@ impl Cluster {
     pub fn leader_of(&self, stream: &str) -> Option<NodeId> {
         let leading = self.brokers.values().filter_map(|broker| {
             let asset = broker.engine()?.replica(ACCOUNT, stream)?;
-            match asset.group()?.role() {
+            match asset.replica.group()?.role() {
                 Role::Leader { term } => Some((term, broker.node())),
                 Role::Follower { .. } => None,
             }
@@ -223,7 +223,9 @@ impl Cluster {
                 && engine.env().wal.damaged().is_empty()
                 && engine.is_ready();
             let is_clean = |asset: &Arc<engine::LocalStream>| {
-                asset.read(|machine| machine.store().damaged().is_empty())
+                asset
+                    .replica
+                    .read(|machine| machine.store().damaged().is_empty())
             };
             is_calm && engine.replicas().iter().all(is_clean)
         };

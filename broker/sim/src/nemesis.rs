@@ -261,7 +261,7 @@ fn step_down(cluster: &mut Cluster, dice: &mut Dice) {
     };
     let leader = cluster.leader_of(stream);
     let engine = leader.and_then(|leader| cluster.brokers[&leader].engine());
-    let group = engine.and_then(|engine| engine.replica(ACCOUNT, stream)?.group().cloned());
+    let group = engine.and_then(|engine| engine.replica(ACCOUNT, stream)?.replica.group().cloned());
     if let Some(group) = group {
         // It may take long or fail; nobody waits for it.
         tokio::spawn(async move { group.transfer_leader(None).await.ok() });
@@ -306,6 +306,6 @@ fn checkpoint(cluster: &mut Cluster, victim: NodeId) {
         return;
     };
     for asset in engine.replicas() {
-        tokio::spawn(async move { asset.checkpoint().await });
+        tokio::spawn(async move { asset.replica.checkpoint().await });
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use consensus::NodeId;
 use consensus::formation::Identity;
+use engine::Replica;
 use engine::{Engine, LocalStream};
 use messages::{ReadLimits, StoredMessage};
 use parking_lot::Mutex;
@@ -76,7 +77,7 @@ impl Observer {
                 continue;
             };
             let next = seen.looked.entry((node, life, stream)).or_insert(0);
-            let messages = read(&asset, *next);
+            let messages = read(&asset.replica, *next);
             for message in messages {
                 *next = message.seq + 1;
                 let digest = digest(&message);
@@ -95,7 +96,7 @@ impl Observer {
                 }
             }
             if stream == EVENTS {
-                note_floor(&mut seen.sightings, node, &asset);
+                note_floor(&mut seen.sightings, node, &asset.replica);
             }
         }
     }
@@ -117,8 +118,8 @@ impl Observer {
     }
 }
 
-fn note_floor(sightings: &mut Sightings, node: NodeId, asset: &LocalStream) {
-    let view = asset.read(|machine| {
+fn note_floor(sightings: &mut Sightings, node: NodeId, replica: &Replica) {
+    let view = replica.read(|machine| {
         let consumer = machine.consumers().get(CONSUMER)?;
         let floor = consumer.state.ack_floor().stream_seq;
         Some((machine.applied_index(), floor))
@@ -134,8 +135,8 @@ fn note_floor(sightings: &mut Sightings, node: NodeId, asset: &LocalStream) {
 }
 
 /// All that one replica has of a stream.
-pub fn view(asset: &LocalStream) -> StreamView {
-    let mut view = asset.read(|machine| {
+pub fn view(replica: &Replica) -> StreamView {
+    let mut view = replica.read(|machine| {
         let state = machine.store().state();
         let consumer = machine
             .consumers()
@@ -153,18 +154,18 @@ pub fn view(asset: &LocalStream) -> StreamView {
             ..StreamView::default()
         }
     });
-    view.failure = asset.failure();
-    let messages = read(asset, 0).into_iter();
+    view.failure = replica.failure();
+    let messages = read(replica, 0).into_iter();
     view.messages = messages.map(|message| (message.seq, message)).collect();
     view
 }
 
 /// Whether no message from `from_seq` on has to come from the archive first; if one has, it is asked for. Moves
 /// `from_seq` behind what is here.
-pub fn is_here(asset: &LocalStream, from_seq: &mut u64) -> bool {
-    let last_seq = asset.read(|machine| machine.store().state().last_seq);
+pub fn is_here(replica: &Replica, from_seq: &mut u64) -> bool {
+    let last_seq = replica.read(|machine| machine.store().state().last_seq);
     while *from_seq <= last_seq {
-        match read(asset, *from_seq).last() {
+        match read(replica, *from_seq).last() {
             Some(message) => *from_seq = message.seq + 1,
             None => break,
         }
@@ -173,7 +174,7 @@ pub fn is_here(asset: &LocalStream, from_seq: &mut u64) -> bool {
         let store = machine.store();
         store.next_matching(&messages::Filters::everything(), *from_seq)
     };
-    asset.read(next).is_none()
+    replica.read(next).is_none()
 }
 
 /// Whether every stream that copies others has been as far as they are, and what is kept for those that copy it
@@ -181,13 +182,13 @@ pub fn is_here(asset: &LocalStream, from_seq: &mut u64) -> bool {
 pub fn is_copied(engine: &Engine) -> bool {
     let state = |stream: &str| {
         let asset = engine.replica(ACCOUNT, stream)?;
-        Some(asset.read(|machine| machine.store().state()))
+        Some(asset.replica.read(|machine| machine.store().state()))
     };
     let is_complete = |copy: &Arc<LocalStream>| {
-        let config = copy.config();
+        let config = copy.replica.config();
         let mut origins = config.mirror.iter().chain(&config.sources);
         origins.all(|origin| {
-            let copied = copy.read(|machine| machine.position(&origin.key()));
+            let copied = copy.replica.read(|machine| machine.position(&origin.key()));
             state(&origin.name).is_some_and(|state| state.last_seq == copied.seq)
         })
     };
@@ -195,10 +196,10 @@ pub fn is_copied(engine: &Engine) -> bool {
         && engine.replicas().iter().all(is_complete)
 }
 
-fn read(asset: &LocalStream, from_seq: u64) -> Vec<StoredMessage> {
-    let batch = asset.read(|machine| machine.store().read_batch(from_seq, EVERYTHING));
+fn read(replica: &Replica, from_seq: u64) -> Vec<StoredMessage> {
+    let batch = replica.read(|machine| machine.store().read_batch(from_seq, EVERYTHING));
     if let Err(messages::Error::Archived { seq }) = batch {
-        engine::fetch_archived(asset, seq);
+        engine::fetch_archived(replica, seq);
     }
     // What cannot be read yet is looked at next time; in the end it shows as missing.
     batch.unwrap_or_default()

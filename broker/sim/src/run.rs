@@ -336,11 +336,12 @@ async fn settle(cluster: &mut Cluster) -> Option<String> {
                     .into_iter()
                     .map(move |asset| (node, asset))
             });
-            let is_whole = |asset: &LocalStream| asset.read(|m| m.store().damaged().is_empty());
+            let is_whole =
+                |asset: &LocalStream| asset.replica.read(|m| m.store().damaged().is_empty());
             // All are asked, so that they fetch what is archived at the same time.
             let unclean = assets.filter(|(node, asset)| {
-                let from_seq = here.entry((*node, asset.key())).or_default();
-                !observer::is_here(asset, from_seq) || !is_whole(asset)
+                let from_seq = here.entry((*node, asset.replica.key())).or_default();
+                !observer::is_here(&asset.replica, from_seq) || !is_whole(asset)
             });
             unclean.count() == 0
         };
@@ -366,7 +367,7 @@ fn applied(cluster: &Cluster, stream: &'static str) -> Vec<(&'static str, NodeId
         let asset = broker
             .engine()
             .and_then(|engine| engine.replica(ACCOUNT, stream));
-        let index = asset.map(|asset| asset.read(|machine| machine.applied_index()));
+        let index = asset.map(|asset| asset.replica.read(|machine| machine.applied_index()));
         (stream, *node, index)
     });
     of.collect()
@@ -376,7 +377,7 @@ fn evidence(cluster: &Cluster, history: &Recorder) -> Evidence {
     let views = |stream: &str| -> BTreeMap<NodeId, StreamView> {
         let of = cluster.brokers.iter().filter_map(|(node, broker)| {
             let asset = broker.engine()?.replica(ACCOUNT, stream)?;
-            Some((*node, observer::view(&asset)))
+            Some((*node, observer::view(&asset.replica)))
         });
         of.collect()
     };

@@ -94,9 +94,9 @@ pub async fn until_ready(cluster: &Cluster) {
 pub async fn until_serving(cluster: &Cluster, stream: &str) {
     until(&format!("{stream} has a leader"), || {
         let engine = cluster.brokers[&cluster.leader_of(stream)?].engine()?;
-        let replica = engine.replica(ACCOUNT, stream)?;
-        let voters = replica.group()?.members().voters;
-        replica.leadership().filter(|_| {
+        let local = engine.replica(ACCOUNT, stream)?;
+        let voters = local.replica.group()?.members().voters;
+        local.leadership().filter(|_| {
             voters
                 .iter()
                 .filter(|node| engine.env().peers.is_online(**node))

@@ -17,7 +17,7 @@ use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaCommand};
 use crate::replica::advisory::Transfer;
 
-pub fn snapshot(api: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcome {
+pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome {
     if jetstream::json::says_nothing(&job.payload) {
         return ApiError::BAD_REQUEST.into();
     }
@@ -32,7 +32,7 @@ pub fn snapshot(api: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcom
         return ApiError::stream_snapshot("too many concurrent backups, try again later").into();
     };
     let now_ns = api.cluster.env.now_ns();
-    let (config, contents) = replica.read(|machine| {
+    let (config, contents) = local.replica.read(|machine| {
         let mut contents = Contents::of(machine, !request.no_consumers, now_ns);
         if let Some(after_seq) = request.weir_after_seq {
             contents.skip_through(machine, after_seq);
@@ -44,9 +44,9 @@ pub fn snapshot(api: &Arc<Api>, replica: &Arc<LocalStream>, job: &Job) -> Outcom
         state: contents.state.clone(),
     };
     let transfer = Transfer::new(now_ns, job.client.clone());
-    let (sending, replica) = (api.cluster.clone(), replica.clone());
+    let (sending, local) = (api.cluster.clone(), local.clone());
     let work = async move {
-        backup::send::send(sending, replica, request, contents, transfer).await;
+        backup::send::send(sending, local, request, contents, transfer).await;
         drop(slot);
     };
     Outcome::Begun {

@@ -63,8 +63,8 @@ async fn awaits_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) -> b
     let Some(planned) = planned.filter(|planned| planned.is_restored) else {
         return false;
     };
-    if let Some(replica) = cluster.registry.get(account, stream) {
-        return replica.awaits_backup();
+    if let Some(local) = cluster.registry.get(account, stream) {
+        return local.replica.awaits_backup();
     }
     let group = planned.group;
     let query = rpc::AwaitsBackup { group };
@@ -240,7 +240,7 @@ pub fn check_consumers_here(
     stream: &str,
     limits: &ConsumerLimits,
 ) -> Option<ApiError> {
-    registry.get(account, stream)?.read(|machine| {
+    registry.get(account, stream)?.replica.read(|machine| {
         let consumers = machine.consumers().iter();
         let configs = consumers.map(|(name, consumer)| (name.as_str(), &consumer.config));
         check_consumers(limits, configs).err()

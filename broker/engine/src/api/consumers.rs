@@ -26,6 +26,7 @@ use crate::env::Env;
 use crate::leader::ConsumerLock;
 use crate::leader::LocalStream;
 use crate::random::Random;
+use crate::replica::Replica;
 
 /// The header in which streams that copy each other say which stream of a name they mean.
 const IDENTITY: &str = "Nats-Stream-Identity";
@@ -35,24 +36,24 @@ const NAME_LENGTH: usize = 8;
 
 pub async fn create(
     api: &Arc<Api>,
-    replica: &Arc<LocalStream>,
+    local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
-    let body = match parse_create(&api.cluster.env, replica, job, request) {
+    let body = match parse_create(&api.cluster.env, &local.replica, job, request) {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if let Err(error) = dead_letters::check_config(replica, &body.config).await {
+    if let Err(error) = dead_letters::check_config(local, &body.config).await {
         return error.into();
     }
-    let Some(lock) = ConsumerLock::acquire(replica, &body.config.name).await else {
+    let Some(lock) = ConsumerLock::acquire(local, &body.config.name).await else {
         return Outcome::Leaderless;
     };
-    match create_locked(api, replica, request, body, &lock).await {
+    match create_locked(api, local, request, body, &lock).await {
         Outcome::Response(response) => {
             let asked = wire::headers::get(&job.headers, IDENTITY);
-            let headers = asked.map_or(Vec::new(), |_| identity_header(replica));
+            let headers = asked.map_or(Vec::new(), |_| identity_header(&local.replica));
             Outcome::Consumer {
                 headers,
                 response,
@@ -65,12 +66,12 @@ pub async fn create(
 
 async fn create_locked(
     api: &Arc<Api>,
-    replica: &Arc<LocalStream>,
+    local: &Arc<LocalStream>,
     request: &ApiRequest<'_>,
     body: CreateRequest,
     lock: &ConsumerLock,
 ) -> Outcome {
-    let prepared = match prepare(api, replica, body, lock) {
+    let prepared = match prepare(api, &local.replica, body, lock) {
         Ok(prepared) => prepared,
         Err(error) => return error.into(),
     };
@@ -79,20 +80,20 @@ async fn create_locked(
     }
     match prepared {
         Prepared::Unchanged(name) => {
-            crate::replica::advisory::consumer_still_paused(replica, &name);
-            respond_info(&api.cluster, replica, request.verb, &name)
+            crate::replica::advisory::consumer_still_paused(&local.replica, &name);
+            respond_info(&api.cluster, local, request.verb, &name)
         }
         Prepared::Change { name, action } => {
             let is_new = matches!(action, Action::CreateConsumer { .. });
-            match replica.decide(action).await {
+            match local.replica.decide(action).await {
                 Ok(Ok(_)) => {
                     if is_new {
-                        crate::replica::advisory::consumer_created(replica, &name);
-                        crate::cluster::advisory::consumer_led(&api.cluster, replica, &name);
+                        crate::replica::advisory::consumer_created(&local.replica, &name);
+                        crate::cluster::advisory::consumer_led(&api.cluster, local, &name);
                     } else {
-                        crate::replica::advisory::consumer_still_paused(replica, &name);
+                        crate::replica::advisory::consumer_still_paused(&local.replica, &name);
                     }
-                    respond_info(&api.cluster, replica, request.verb, &name)
+                    respond_info(&api.cluster, local, request.verb, &name)
                 }
                 Ok(Err(error)) => error.into(),
                 Err(undecided) => undecided.into(),
@@ -103,18 +104,18 @@ async fn create_locked(
             asked,
             action,
         } => {
-            match replica.decide(action).await {
+            match local.replica.decide(action).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return error.into(),
                 Err(undecided) => return undecided.into(),
             }
-            let Some(leadership) = replica.leadership() else {
+            let Some(leadership) = local.leadership() else {
                 return Outcome::Leaderless;
             };
-            leadership.with_settled_consumers(replica, |consumers| {
-                consumers.resume(replica, &name, &asked)
+            leadership.with_settled_consumers(&local.replica, |consumers| {
+                consumers.resume(&local.replica, &name, &asked)
             });
-            respond_info(&api.cluster, replica, request.verb, &name)
+            respond_info(&api.cluster, local, request.verb, &name)
         }
     }
 }
@@ -137,7 +138,7 @@ enum Prepared {
 /// Reads a create request and settles the consumer's name.
 fn parse_create(
     env: &Arc<Env>,
-    replica: &LocalStream,
+    replica: &Replica,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<CreateRequest, ApiError> {
@@ -166,7 +167,7 @@ fn parse_create(
 
 fn prepare(
     api: &Arc<Api>,
-    replica: &LocalStream,
+    replica: &Replica,
     body: CreateRequest,
     lock: &ConsumerLock,
 ) -> Result<Prepared, ApiError> {
@@ -244,7 +245,7 @@ fn prepare(
 }
 
 /// A stream that copies this one says which stream of this name it began with.
-fn check_identity(replica: &LocalStream, job: &Job) -> Result<(), ApiError> {
+fn check_identity(replica: &Replica, job: &Job) -> Result<(), ApiError> {
     let theirs = wire::headers::get(&job.headers, IDENTITY).unwrap_or_default();
     let ours = replica.read(|machine| machine.identity());
     match theirs.is_empty() || theirs == ours.as_bytes() {
@@ -253,7 +254,7 @@ fn check_identity(replica: &LocalStream, job: &Job) -> Result<(), ApiError> {
     }
 }
 
-fn identity_header(replica: &LocalStream) -> Vec<u8> {
+fn identity_header(replica: &Replica) -> Vec<u8> {
     let identity = replica.read(|machine| machine.identity());
     Builder::new().add(IDENTITY, identity).build()
 }
@@ -305,12 +306,7 @@ fn chosen_name(random: &Random) -> String {
 }
 
 /// What a consumer with this number of replicas must keep to.
-pub fn limits(
-    api: &Arc<Api>,
-    replica: &LocalStream,
-    replicas: u64,
-    pedantic: bool,
-) -> CreateLimits {
+pub fn limits(api: &Arc<Api>, replica: &Replica, replicas: u64, pedantic: bool) -> CreateLimits {
     let of_account = account::limits_of(&api.accounts, &replica.account(), replicas);
     let of_server = api.cluster.env.offer().ceilings;
     CreateLimits {
@@ -324,7 +320,7 @@ pub fn limits(
     }
 }
 
-pub fn names(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
+pub fn names(replica: &Replica, job: &Job) -> Outcome {
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
@@ -333,11 +329,7 @@ pub fn names(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     Outcome::respond(Verb::ConsumerNames, &NamesResponse { paged, consumers })
 }
 
-fn public_names(
-    replica: &LocalStream,
-    request: &ListRequest,
-    limit: usize,
-) -> (Paged, Vec<String>) {
+fn public_names(replica: &Replica, request: &ListRequest, limit: usize) -> (Paged, Vec<String>) {
     replica.read(|machine| {
         let names: Vec<&String> = machine.public_consumers().map(|(name, _)| name).collect();
         let (paged, page) = Paged::slice(&names, request.offset, limit);
@@ -345,15 +337,15 @@ fn public_names(
     })
 }
 
-pub fn list(cluster: &Arc<Cluster>, replica: &Arc<LocalStream>, job: &Job) -> Outcome {
+pub fn list(cluster: &Arc<Cluster>, local: &Arc<LocalStream>, job: &Job) -> Outcome {
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let (paged, page) = public_names(replica, &request, LIST_PAGE);
+    let (paged, page) = public_names(&local.replica, &request, LIST_PAGE);
     let consumers = page
         .iter()
-        .filter_map(|name| consumer_info(cluster, replica, name))
+        .filter_map(|name| consumer_info(cluster, local, name))
         .collect();
     Outcome::respond(
         Verb::ConsumerList,
@@ -377,17 +369,17 @@ pub fn info(
     respond_info(cluster, replica, request.verb, request.consumer)
 }
 
-pub async fn delete(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub async fn delete(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     if !jetstream::json::says_nothing(&job.payload) {
         return ApiError::NOT_EMPTY_REQUEST.into();
     }
     let name = request.consumer.to_owned();
-    if let Err(error) = dead_letters::check_deletion(replica, &name).await {
+    if let Err(error) = dead_letters::check_deletion(local, &name).await {
         return error.into();
     }
-    match replica.decide(Action::DeleteConsumer { name }).await {
+    match local.replica.decide(Action::DeleteConsumer { name }).await {
         Ok(Ok(_)) => {
-            tell_events(replica);
+            tell_events(local);
             Outcome::respond(request.verb, &SUCCESS)
         }
         Ok(Err(error)) => error.into(),
@@ -395,16 +387,16 @@ pub async fn delete(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<
     }
 }
 
-pub async fn pause(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub async fn pause(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     let body: PauseRequest = match job.read_if_any() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
     let name = request.consumer.to_owned();
-    let Some(_lock) = ConsumerLock::acquire(replica, &name).await else {
+    let Some(_lock) = ConsumerLock::acquire(local, &name).await else {
         return Outcome::Leaderless;
     };
-    let config = replica.read(|machine| {
+    let config = local.replica.read(|machine| {
         machine
             .consumers()
             .get(&name)
@@ -413,10 +405,11 @@ pub async fn pause(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'
     let Some(mut config) = config else {
         return ApiError::CONSUMER_NOT_FOUND.into();
     };
-    let now_ns = replica.env.now_ns();
+    let now_ns = local.replica.env.now_ns();
     config.pause_until = body.pause_until.filter(|until| !until.is_unset());
     let until = body.pause_until.unwrap_or_default();
-    match replica
+    match local
+        .replica
         .decide(Action::UpdateConsumer {
             name: name.clone(),
             config: Box::new(config),
@@ -429,7 +422,7 @@ pub async fn pause(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'
                 pause_until: until,
                 pause_remaining_ns: until.0.saturating_sub(now_ns).max(0),
             };
-            tell_events(replica);
+            tell_events(local);
             Outcome::respond(request.verb, &response)
         }
         Ok(Err(error)) => error.into(),
@@ -438,9 +431,9 @@ pub async fn pause(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'
 }
 
 /// Has the events that a change brings sent before its answer.
-fn tell_events(replica: &LocalStream) {
-    if let Some(leadership) = replica.leadership() {
-        leadership.with_consumers(replica, |_| ());
+fn tell_events(local: &LocalStream) {
+    if let Some(leadership) = local.leadership() {
+        leadership.with_consumers(&local.replica, |_| ());
     }
 }
 
@@ -448,7 +441,7 @@ fn tell_events(replica: &LocalStream) {
 /// new leader of the stream goes back on it.
 pub fn reset(
     cluster: &Arc<Cluster>,
-    replica: &Arc<LocalStream>,
+    local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
@@ -460,22 +453,22 @@ pub fn reset(
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if let Err(error) = check_identity(replica, job) {
+    if let Err(error) = check_identity(&local.replica, job) {
         return error.into();
     }
-    let Some(leadership) = replica.leadership() else {
+    let Some(leadership) = local.leadership() else {
         return Outcome::Silent;
     };
     let name = request.consumer;
-    let started = leadership.with_settled_consumers(replica, |consumers| {
-        consumers.reset(replica, name, body.seq)
+    let started = leadership.with_settled_consumers(&local.replica, |consumers| {
+        consumers.reset(&local.replica, name, body.seq)
     });
     let reset_seq = match started {
         Some(Ok(reset_seq)) => reset_seq,
         Some(Err(error)) => return error.into(),
         None => return ApiError::CONSUMER_NOT_FOUND.into(),
     };
-    let Some(info) = consumer_info(cluster, replica, name) else {
+    let Some(info) = consumer_info(cluster, local, name) else {
         return ApiError::CONSUMER_NOT_FOUND.into();
     };
     let response = respond(
@@ -483,20 +476,20 @@ pub fn reset(
         &ResetResponse { info, reset_seq },
     );
     let headers = match wire::headers::get(&job.headers, IDENTITY) {
-        Some(_) => identity_header(replica),
+        Some(_) => identity_header(&local.replica),
         None => Vec::new(),
     };
     let message = Outgoing {
         headers: headers.into(),
         ..Outgoing::new(job.reply.clone(), response)
     };
-    leadership.with_consumers(replica, |consumers| consumers.confirm(message));
+    leadership.with_consumers(&local.replica, |consumers| consumers.confirm(message));
     leadership.inbox.wake.notify_one();
     Outcome::Silent
 }
 
 /// Lets another client of a priority group be served.
-pub fn unpin(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub fn unpin(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     let body: UnpinRequest = match job.read(jetstream::json::parse_document) {
         Ok(body) => body,
         Err(error) => return error.into(),
@@ -507,14 +500,18 @@ pub fn unpin(replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) ->
     if let Err(error) = rules::check_group(&body.group) {
         return error.into();
     }
-    let Some(leadership) = replica.leadership() else {
+    let Some(leadership) = local.leadership() else {
         return Outcome::Silent;
     };
     let mut out = Vec::new();
-    let known = leadership.with_settled_consumers(replica, |consumers| {
-        consumers.unpin(replica, request.consumer, &body.group, &mut out)
+    let known = leadership.with_settled_consumers(&local.replica, |consumers| {
+        consumers.unpin(&local.replica, request.consumer, &body.group, &mut out)
     });
-    replica.env.bus.publish(&replica.account(), &out);
+    local
+        .replica
+        .env
+        .bus
+        .publish(&local.replica.account(), &out);
     match known {
         Some(true) => Outcome::respond(request.verb, &serde_json::Map::new()),
         Some(false) => ApiError::CONSUMER_INVALID_PRIORITY_GROUP.into(),
@@ -532,13 +529,13 @@ fn respond_info(cluster: &Arc<Cluster>, replica: &LocalStream, verb: Verb, name:
 /// Everything the API tells about a consumer of a stream led here.
 pub fn consumer_info(
     cluster: &Arc<Cluster>,
-    replica: &LocalStream,
+    local: &LocalStream,
     name: &str,
 ) -> Option<ConsumerInfo<ClusterInfo>> {
-    let group = crate::cluster::info::cluster_info(cluster, replica);
+    let group = crate::cluster::info::cluster_info(cluster, local);
     let now_ns = cluster.env.now_ns();
     let describe = |delivery: Option<&Delivery>| {
-        replica.read(|machine| {
+        local.replica.read(|machine| {
             let consumer = machine.consumers().get(name)?;
             let names = (machine.config().name.as_str(), name);
             let created = Timestamp(consumer.created_ns);
@@ -558,14 +555,14 @@ pub fn consumer_info(
             Some(info)
         })
     };
-    let mut info = match replica.leadership() {
-        Some(leadership) => leadership.with_settled_consumers(replica, |consumers| {
-            describe(consumers.inspect(replica, name))
+    let mut info = match local.leadership() {
+        Some(leadership) => leadership.with_settled_consumers(&local.replica, |consumers| {
+            describe(consumers.inspect(&local.replica, name))
         }),
         None => describe(None),
     }?;
     if let Some(dead_letter) = &mut info.dead_letter {
-        cluster.check_dead_letter_route(&replica.key(), dead_letter);
+        cluster.check_dead_letter_route(&local.replica.key(), dead_letter);
     }
     Some(info)
 }

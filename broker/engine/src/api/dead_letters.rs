@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::dead_letters::LEVEL_TOO_LOW;
 use crate::leader::LocalStream;
 use crate::level::Level;
+use crate::replica::Replica;
 
 /// How long a request waits for pending dead letters to be copied.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -18,37 +19,37 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Refuses a dead-letter stream that older brokers would ignore, and filters that would release pending dead letters.
 pub(super) async fn check_config(
-    replica: &LocalStream,
+    local: &LocalStream,
     config: &ConsumerConfig,
 ) -> Result<(), ApiError> {
     if config.dead_letter_stream().is_none() {
         return Ok(());
     }
-    if !replica.env.level.allows(Level::V2).await {
+    if !local.replica.env.level.allows(Level::V2).await {
         return Err(refusal(LEVEL_TOO_LOW));
     }
-    let changes_filters = replica.read(|machine| {
+    let changes_filters = local.replica.read(|machine| {
         let existing = machine.consumers().get(&config.name);
         existing.is_some_and(|existing| !existing.config.filters().eq(config.filters()))
     });
-    match changes_filters && retention(replica) != Retention::Limits {
-        true => drain(replica, &config.name, "change the filters").await,
+    match changes_filters && retention(&local.replica) != Retention::Limits {
+        true => drain(local, &config.name, "change the filters").await,
         false => Ok(()),
     }
 }
 
 /// Lets pending dead letters be copied first. If they cannot be, the deletion is refused where it would remove them.
-pub(super) async fn check_deletion(replica: &LocalStream, name: &str) -> Result<(), ApiError> {
-    let has_target = replica.read(|machine| {
+pub(super) async fn check_deletion(local: &LocalStream, name: &str) -> Result<(), ApiError> {
+    let has_target = local.replica.read(|machine| {
         let consumer = machine.consumers().get(name);
         consumer.is_some_and(|consumer| consumer.config.dead_letter_stream().is_some())
     });
     if !has_target {
         return Ok(());
     }
-    let drained = drain(replica, name, "delete the consumer").await;
-    if drained.is_err() && retention(replica) != Retention::Interest {
-        let (account, stream) = replica.key();
+    let drained = drain(local, name, "delete the consumer").await;
+    if drained.is_err() && retention(&local.replica) != Retention::Interest {
+        let (account, stream) = local.replica.key();
         tracing::warn!(
             account,
             stream,
@@ -60,18 +61,18 @@ pub(super) async fn check_deletion(replica: &LocalStream, name: &str) -> Result<
     drained
 }
 
-fn retention(replica: &LocalStream) -> Retention {
+fn retention(replica: &Replica) -> Retention {
     replica.read(|machine| machine.config().retention)
 }
 
-async fn drain(replica: &LocalStream, name: &str, change: &str) -> Result<(), ApiError> {
+async fn drain(local: &LocalStream, name: &str, change: &str) -> Result<(), ApiError> {
     let deadline = Instant::now() + WAIT_MAX;
     // Without a leadership the change is not proposed here.
-    while let Some(leadership) = replica.leadership() {
-        let checked = leadership.with_settled_consumers(replica, |consumers| {
+    while let Some(leadership) = local.leadership() {
+        let checked = leadership.with_settled_consumers(&local.replica, |consumers| {
             consumers.check_no_dead_letters(name, change)
         });
-        let is_committed = replica.read(|machine| {
+        let is_committed = local.replica.read(|machine| {
             let consumer = machine.consumers().get(name);
             consumer.is_none_or(|consumer| consumer.state.dead_letters_waiting() == 0)
         });

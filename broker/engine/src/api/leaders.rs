@@ -15,14 +15,18 @@ use crate::router::publishes;
 
 pub async fn step_down(
     cluster: &Arc<Cluster>,
-    replica: &Arc<LocalStream>,
+    local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
-    let Some(group) = replica.group() else {
+    let Some(group) = local.replica.group() else {
         return ApiError::CLUSTER_REQUIRED.into();
     };
-    let has_consumer = |name: &str| replica.read(|machine| machine.consumers().contains_key(name));
+    let has_consumer = |name: &str| {
+        local
+            .replica
+            .read(|machine| machine.consumers().contains_key(name))
+    };
     if request.verb == Verb::ConsumerLeaderStepDown && !has_consumer(request.consumer) {
         return ApiError::CONSUMER_NOT_FOUND.into();
     }
@@ -41,7 +45,7 @@ pub async fn step_down(
     let outcome = hand_over(group, target, request.verb).await;
     if matches!(outcome, Outcome::Response(_)) {
         // An elected leader first commits an entry. Until then the client's next request would find nobody.
-        publishes::until_successor_serves(replica).await;
+        publishes::until_successor_serves(local).await;
     }
     outcome
 }

@@ -1,7 +1,5 @@
 //! Requests to a stream's leader for single messages.
 
-use std::sync::Arc;
-
 use jetstream::ApiError;
 use jetstream::api::stream::{MsgDeleteRequest, MsgGetRequest, MsgGetResponse};
 use jetstream::api::{SUCCESS, Verb};
@@ -11,10 +9,10 @@ use serde::de::DeserializeOwned;
 
 use super::{Job, Outcome};
 use crate::archive::ArchiveError;
-use crate::leader::LocalStream;
+use crate::replica::Replica;
 use crate::replica::repair::repair_if_damaged;
 
-pub async fn get(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
+pub async fn get(replica: &Replica, job: &Job) -> Outcome {
     let request: MsgGetRequest = match stated(job) {
         Ok(request) => request,
         Err(error) => return error.into(),
@@ -42,7 +40,7 @@ pub async fn get(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
     }
 }
 
-pub async fn delete(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
+pub async fn delete(replica: &Replica, job: &Job) -> Outcome {
     let request: MsgDeleteRequest = match stated(job) {
         Ok(request) => request,
         Err(error) => return error.into(),

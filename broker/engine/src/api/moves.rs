@@ -11,8 +11,8 @@ use super::{Job, Outcome, assignment, changes, streams};
 use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::cluster::meta_plan::Plan;
-use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaCommand, Origin};
+use crate::replica::Replica;
 
 /// Takes a server out of one stream and puts another in its place. Removing and evacuating are the
 /// same here: the replica goes once the stream has another.
@@ -48,7 +48,7 @@ pub async fn remove_peer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest
 /// Consumers live on the servers of their stream and cannot leave one of them alone.
 pub fn remove_consumer_peer(
     cluster: &Arc<Cluster>,
-    replica: &LocalStream,
+    replica: &Replica,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {

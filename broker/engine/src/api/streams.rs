@@ -24,6 +24,7 @@ use crate::cluster::Cluster;
 use crate::federation::wire::Infos;
 use crate::leader::LocalStream;
 use crate::peer::rpc;
+use crate::replica::Replica;
 
 /// How long other servers are waited for when a list is put together.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -113,16 +114,16 @@ pub async fn list(api: &Arc<Api>, job: &Job) -> Outcome {
     )
 }
 
-pub fn info(cluster: &Arc<Cluster>, replica: &Arc<LocalStream>, job: &Job) -> Outcome {
+pub fn info(cluster: &Arc<Cluster>, local: &Arc<LocalStream>, job: &Job) -> Outcome {
     let request: InfoRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let (paged, state) = replica.read(|machine| machine.info_state(&request));
-    let mut info = stream_info(cluster, replica);
+    let (paged, state) = local.replica.read(|machine| machine.info_state(&request));
+    let mut info = stream_info(cluster, local);
     info.state = state;
     if let Some(group) = &info.cluster {
-        info.alternates = alternates(cluster, replica, &group.name);
+        info.alternates = alternates(cluster, &local.replica, &group.name);
     }
     // Who asks a server of its own learns its name this way, too.
     info.cluster.get_or_insert_with(|| ClusterInfo {
@@ -133,7 +134,7 @@ pub fn info(cluster: &Arc<Cluster>, replica: &Arc<LocalStream>, job: &Job) -> Ou
 }
 
 /// A stream and its mirrors, those of its own cluster first; nothing if it has none.
-fn alternates(cluster: &Arc<Cluster>, replica: &LocalStream, cluster_name: &str) -> Vec<Alternate> {
+fn alternates(cluster: &Arc<Cluster>, replica: &Replica, cluster_name: &str) -> Vec<Alternate> {
     let (account, name) = replica.key();
     let alternate = |config: &StreamConfig| Alternate {
         name: config.name.clone(),
@@ -160,7 +161,7 @@ fn alternates(cluster: &Arc<Cluster>, replica: &LocalStream, cluster_name: &str)
     if found.len() > 1 { found } else { Vec::new() }
 }
 
-pub async fn purge(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
+pub async fn purge(replica: &Replica, job: &Job) -> Outcome {
     let request: Result<PurgeRequest, ApiError> = job.read_if_any();
     let purge = match request.and_then(PurgeRequest::command) {
         Ok(purge) => purge,
@@ -181,8 +182,8 @@ pub async fn purge(replica: &Arc<LocalStream>, job: &Job) -> Outcome {
 }
 
 /// Everything the API tells about a stream led here.
-pub fn stream_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> StreamInfo {
-    let group = crate::cluster::info::cluster_info(cluster, replica);
+pub fn stream_info(cluster: &Arc<Cluster>, local: &LocalStream) -> StreamInfo {
+    let group = crate::cluster::info::cluster_info(cluster, local);
     let group = group.or_else(|| {
         // A standalone server that shares its namespace says where the stream is.
         let is_federated = cluster
@@ -194,11 +195,11 @@ pub fn stream_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> StreamInfo 
             ..ClusterInfo::default()
         })
     });
-    let origins = replica
+    let origins = local
         .leadership()
-        .map(|leadership| leadership.copying.lock().infos(replica))
+        .map(|leadership| leadership.copying.lock().infos(&local.replica))
         .unwrap_or_default();
-    replica.read(|machine| {
+    local.replica.read(|machine| {
         let mut config = machine.config().clone();
         level::add_server(&mut config.metadata);
         StreamInfo {
@@ -223,17 +224,17 @@ pub fn stream_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> StreamInfo 
 }
 
 /// Answers the requests that created the stream, now that it has a leader.
-pub fn announce(api: &Arc<Api>, replica: &Arc<LocalStream>) {
-    let replies = replica.take_announcements();
-    let (account, stream) = replica.key();
-    crate::cluster::advisory::leader_elected(&api.cluster, replica);
+pub fn announce(api: &Arc<Api>, local: &Arc<LocalStream>) {
+    let replies = local.replica.take_announcements();
+    let (account, stream) = local.replica.key();
+    crate::cluster::advisory::leader_elected(&api.cluster, local);
     // Whoever led before answered before it did anything else.
-    let is_first = replica.read(|machine| machine.applied_index() == 0);
-    let age_ns = api.cluster.env.now_ns() - replica.read(|machine| machine.created_ns());
+    let is_first = local.replica.read(|machine| machine.applied_index() == 0);
+    let age_ns = api.cluster.env.now_ns() - local.replica.read(|machine| machine.created_ns());
     if replies.is_empty() || !is_first || age_ns > AWAITED_NS {
         return;
     }
-    let info = stream_info(&api.cluster, replica);
+    let info = stream_info(&api.cluster, local);
     let response = respond(
         Verb::StreamCreate.response_name(),
         &CreateResponse {
@@ -258,12 +259,14 @@ pub fn announce(api: &Arc<Api>, replica: &Arc<LocalStream>) {
 /// The infos of those of an account's streams that this server leads; all of them if `names` is
 /// empty.
 pub fn local_stream_infos(cluster: &Arc<Cluster>, account: &str, names: &[String]) -> Vec<Value> {
-    let wanted = cluster.registry.all().into_iter().filter(|replica| {
-        let (theirs, name) = replica.key();
-        theirs == account && replica.is_leader() && (names.is_empty() || names.contains(&name))
+    let wanted = cluster.registry.all().into_iter().filter(|local| {
+        let (theirs, name) = local.replica.key();
+        theirs == account
+            && local.replica.is_leader()
+            && (names.is_empty() || names.contains(&name))
     });
     wanted
-        .filter_map(|replica| serde_json::to_value(stream_info(cluster, &replica)).ok())
+        .filter_map(|local| serde_json::to_value(stream_info(cluster, &local)).ok())
         .collect()
 }
 

@@ -10,15 +10,16 @@ use std::sync::Arc;
 use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::leader::LocalStream;
+use crate::replica::Replica;
 use crate::replica::advisory::message;
 
 /// Tells that this server leads a replicated stream now, and its consumers with it.
-pub fn leader_elected(cluster: &Arc<Cluster>, replica: &LocalStream) {
-    let Some(event) = leader(cluster, replica) else {
+pub fn leader_elected(cluster: &Arc<Cluster>, local: &LocalStream) {
+    let Some(event) = leader(cluster, local) else {
         return;
     };
     tell(&cluster.env, &event, Advisory::LeaderElected);
-    for consumer in consumers(replica) {
+    for consumer in consumers(&local.replica) {
         let event = Leader {
             consumer,
             ..event.clone()
@@ -28,12 +29,12 @@ pub fn leader_elected(cluster: &Arc<Cluster>, replica: &LocalStream) {
 }
 
 /// Tells that a new consumer of a replicated stream has a leader: that of the stream.
-pub fn consumer_led(cluster: &Arc<Cluster>, replica: &LocalStream, consumer: &str) {
-    let is_led = replica.read(|machine| {
+pub fn consumer_led(cluster: &Arc<Cluster>, local: &LocalStream, consumer: &str) {
+    let is_led = local.replica.read(|machine| {
         let consumer = machine.consumers().get(consumer);
         consumer.is_some_and(|consumer| has_leader(&consumer.config, machine.config()))
     });
-    if let Some(event) = leader(cluster, replica).filter(|_| is_led) {
+    if let Some(event) = leader(cluster, local).filter(|_| is_led) {
         let consumer = consumer.to_owned();
         let event = Leader { consumer, ..event };
         tell(&cluster.env, &event, Advisory::LeaderElected);
@@ -41,8 +42,8 @@ pub fn consumer_led(cluster: &Arc<Cluster>, replica: &LocalStream, consumer: &st
 }
 
 /// Tells that a stream, and its consumers with it, cannot go on: too many of its servers are away.
-pub fn quorum_lost(cluster: &Arc<Cluster>, replica: &LocalStream) {
-    let Some(event) = leader(cluster, replica) else {
+pub fn quorum_lost(cluster: &Arc<Cluster>, local: &LocalStream) {
+    let Some(event) = leader(cluster, local) else {
         return;
     };
     let stalled = Leader {
@@ -50,7 +51,7 @@ pub fn quorum_lost(cluster: &Arc<Cluster>, replica: &LocalStream) {
         ..event
     };
     tell(&cluster.env, &stalled, Advisory::QuorumLost);
-    for consumer in consumers(replica) {
+    for consumer in consumers(&local.replica) {
         let event = Leader {
             consumer,
             ..stalled.clone()
@@ -106,16 +107,16 @@ fn here(cluster: &Arc<Cluster>) -> ServerEvent {
 }
 
 /// Who leads a replicated stream; `None` if it has only one server.
-fn leader(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<Leader> {
-    let mut info = crate::cluster::info::cluster_info(cluster, replica)?;
+fn leader(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<Leader> {
+    let mut info = crate::cluster::info::cluster_info(cluster, local)?;
     // Stream info shows no leader once a quorum is offline, which may be just after the election.
-    let leader = replica.leader();
+    let leader = local.replica.leader();
     let name = leader.map(|node| cluster.server_name(node));
     (info.replicas).retain(|peer| Some(&peer.name) != name.as_ref());
     if info.replicas.is_empty() {
         return None;
     }
-    let (account, stream) = replica.key();
+    let (account, stream) = local.replica.key();
     Some(Leader {
         account,
         stream,
@@ -144,7 +145,7 @@ fn with_leader(
 }
 
 /// The consumers that events of leaders are about.
-fn consumers(replica: &LocalStream) -> Vec<String> {
+fn consumers(replica: &Replica) -> Vec<String> {
     replica.read(|machine| {
         machine
             .public_consumers()

@@ -51,10 +51,12 @@ pub(crate) fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
         let assigned = stream.filter(|it| it.is_held_by(cluster.env.node()));
         let is_outdated = local
             .as_ref()
-            .is_some_and(|local| assigned != Some(&*local.assignment.read()));
+            .is_some_and(|local| assigned != Some(&*local.replica.assignment.read()));
         (assigned.map(|it| it.group), is_outdated)
     });
-    let open = local.as_ref().map(|local| local.assignment.read().group);
+    let open = local
+        .as_ref()
+        .map(|local| local.replica.assignment.read().group);
     let mut present = open.into_iter().chain(offline.as_ref().map(|it| it.0));
     if let Some(group) = present.find(|group| Some(*group) != assigned) {
         return Some(Drift::Unassigned { group });
@@ -65,14 +67,18 @@ pub(crate) fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
     let Some(local) = local else {
         return assigned.map(|_| Drift::Missing);
     };
-    if let Some(reason) = local.stop_reason() {
+    if let Some(reason) = local.replica.stop_reason() {
         Some(Drift::Failed(reason))
     } else if is_outdated {
         Some(Drift::Outdated)
-    } else if local.try_read(|machine| is_assigned(&local, machine)) != Some(true) {
+    } else if local
+        .replica
+        .try_read(|machine| is_assigned(&local.replica, machine))
+        != Some(true)
+    {
         Some(Drift::Config)
     } else {
-        (!has_assigned_members(&local)).then_some(Drift::Members)
+        (!has_assigned_members(&local.replica)).then_some(Drift::Members)
     }
 }
 

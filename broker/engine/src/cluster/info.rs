@@ -22,20 +22,29 @@ fn is_quorum_online(cluster: &Cluster, group: &Group) -> bool {
 }
 
 /// The servers behind a stream; `None` on a server that stands alone.
-pub fn cluster_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<ClusterInfo> {
+pub fn cluster_info(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<ClusterInfo> {
     let name = cluster.cluster_name()?;
-    let assignment = replica.assignment.read().clone();
+    let assignment = local.replica.assignment.read().clone();
     // An idle leader steps down only when its next command is refused.
-    let has_quorum = replica
+    let has_quorum = local
+        .replica
         .group()
         .is_none_or(|group| is_quorum_online(cluster, group));
-    let leader = replica.leader().filter(|_| has_quorum);
-    let known = replica.group().map(Group::replicas).unwrap_or_default();
+    let leader = local.replica.leader().filter(|_| has_quorum);
+    let known = local
+        .replica
+        .group()
+        .map(Group::replicas)
+        .unwrap_or_default();
     // A replica that does not vote yet has everything, but nothing can rely on it.
-    let members = replica.group().map(Group::members).unwrap_or_default();
+    let members = local
+        .replica
+        .group()
+        .map(Group::members)
+        .unwrap_or_default();
     let others = assignment.holders().filter(|node| Some(*node) != leader);
     let replicas = others.map(|node| {
-        let status = known.iter().find(|replica| replica.node == node);
+        let status = known.iter().find(|local| local.node == node);
         let votes = members.voters.contains(&node);
         PeerInfo {
             name: cluster.server_name(node),
@@ -55,7 +64,7 @@ pub fn cluster_info(cluster: &Arc<Cluster>, replica: &LocalStream) -> Option<Clu
         leader: leader
             .map(|node| cluster.server_name(node))
             .unwrap_or_default(),
-        leader_since: replica
+        leader_since: local
             .leadership()
             .filter(|_| has_quorum)
             .map(|leadership| Timestamp(leadership.since_ns)),

@@ -46,9 +46,9 @@ impl Registry {
         let failed = self
             .all()
             .into_iter()
-            .filter(|it| it.stop_reason().is_some());
+            .filter(|it| it.replica.stop_reason().is_some());
         failed
-            .map(|it| it.key())
+            .map(|it| it.replica.key())
             .chain(self.offline.keys())
             .collect()
     }
@@ -62,28 +62,28 @@ impl Registry {
         self.open.read().by_group.get(&group).cloned()
     }
 
-    pub(crate) fn insert(&self, replica: &Arc<LocalStream>) {
-        let (key, group) = (replica.key(), replica.assignment.read().group);
+    pub(crate) fn insert(&self, local: &Arc<LocalStream>) {
+        let (key, group) = (local.replica.key(), local.replica.assignment.read().group);
         self.remove(&key);
         let mut open = self.open.write();
-        open.by_key.insert(key, replica.clone());
-        open.by_group.insert(group, replica.clone());
+        open.by_key.insert(key, local.clone());
+        open.by_group.insert(group, local.clone());
     }
 
     pub(crate) fn remove(&self, key: &StreamKey) -> Option<Arc<LocalStream>> {
         let mut open = self.open.write();
-        let replica = open.by_key.remove(key)?;
-        open.by_group.remove(&replica.assignment.read().group);
-        Some(replica)
+        let local = open.by_key.remove(key)?;
+        open.by_group.remove(&local.replica.assignment.read().group);
+        Some(local)
     }
 
     /// Each account's usage in the streams that this server leads.
     pub(crate) fn led_usage(&self) -> BTreeMap<String, TierUsage> {
         let mut all: BTreeMap<String, TierUsage> = BTreeMap::new();
-        for replica in self.all() {
-            if replica.is_leader() {
-                let of_account = all.entry(replica.account()).or_default();
-                allowance::add(of_account, &replica.usage());
+        for local in self.all() {
+            if local.replica.is_leader() {
+                let of_account = all.entry(local.replica.account()).or_default();
+                allowance::add(of_account, &local.replica.usage());
             }
         }
         all

@@ -18,8 +18,10 @@ pub async fn hand_over_all(cluster: &Arc<Cluster>) {
         .registry
         .all()
         .into_iter()
-        .filter(|replica| replica.is_leader());
-    let groups: Vec<Group> = led.filter_map(|replica| replica.group().cloned()).collect();
+        .filter(|local| local.replica.is_leader());
+    let groups: Vec<Group> = led
+        .filter_map(|local| local.replica.group().cloned())
+        .collect();
     futures::stream::iter(groups)
         .for_each_concurrent(TRANSFERS_AT_ONCE, |group| async move {
             hand_over(cluster, &group).await

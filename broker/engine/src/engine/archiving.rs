@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::archive::{Archive, ArchiveError};
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
-use crate::leader::LocalStream;
+use crate::replica::Replica;
 use crate::replica::archive::deleted_dir;
 
 /// Time between two looks at the streams: a part of the age at which segments are archived, within these.
@@ -40,15 +40,15 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             next_search = now + search(&cluster.registry, &archive).await;
         }
         let mut working = JoinSet::new();
-        for replica in cluster.registry.all() {
-            let group = replica.assignment.read().group;
-            if resting.contains_key(&group) || !replica.is_attached() {
+        for local in cluster.registry.all() {
+            let group = local.replica.assignment.read().group;
+            if resting.contains_key(&group) || !local.replica.is_attached() {
                 continue;
             }
             if working.len() >= AT_ONCE {
                 note(working.join_next().await, &mut resting);
             }
-            working.spawn(async move { (group, tend(&replica).await) });
+            working.spawn(async move { (group, tend(&local.replica).await) });
         }
         while !working.is_empty() {
             note(working.join_next().await, &mut resting);
@@ -67,10 +67,10 @@ fn note(tended: Tended, resting: &mut BTreeMap<u64, Instant>) {
 
 /// Tells of streams that nobody can read any more as a whole.
 fn complain(registry: &Registry) {
-    for replica in registry.all() {
-        let (_, segments) = replica.read(|machine| machine.store().archived());
+    for local in registry.all() {
+        let (_, segments) = local.replica.read(|machine| machine.store().archived());
         if segments > 0 {
-            let (account, stream) = replica.key();
+            let (account, stream) = local.replica.key();
             tracing::error!(
                 account,
                 stream,
@@ -85,10 +85,10 @@ fn complain(registry: &Registry) {
 async fn search(registry: &Registry, archive: &Archive) -> Duration {
     let searched = async {
         let stored = archive.list_all().await?;
-        for replica in registry.all() {
-            let group = replica.assignment.read().group;
+        for local in registry.all() {
+            let group = local.replica.assignment.read().group;
             if let Some(stored) = stored.get(&group) {
-                replica.delete_strays(stored).await?;
+                local.replica.delete_strays(stored).await?;
             }
         }
         Ok::<(), ArchiveError>(())
@@ -103,7 +103,7 @@ async fn search(registry: &Registry, archive: &Archive) -> Duration {
 }
 
 /// Does what is to do for one stream; false if it cannot be done now.
-async fn tend(replica: &LocalStream) -> bool {
+async fn tend(replica: &Replica) -> bool {
     match replica.archive().await {
         Ok(()) | Err(ArchiveError::Closed) => true,
         Err(error) => {
@@ -127,8 +127,8 @@ async fn delete_abandoned(cluster: &Arc<Cluster>) {
         };
         let deleted = match cluster.registry.of_group(group) {
             // It was built anew, and has objects again.
-            Some(replica) => match archive.list(group).await {
-                Ok(stored) => replica.delete_strays(&stored).await,
+            Some(local) => match archive.list(group).await {
+                Ok(stored) => local.replica.delete_strays(&stored).await,
                 Err(error) => Err(error),
             },
             None if crate::replica::has_files(env, group) => continue,

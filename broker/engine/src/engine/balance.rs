@@ -29,27 +29,27 @@ pub(super) async fn spread_leaderships(cluster: &Arc<Cluster>, uplinks: &Uplinks
     }
     let here = cluster.env.node();
     let replicas = cluster.registry.all();
-    let groups = replicas.iter().filter_map(|replica| {
-        let replicas = replica.assignment.read().replicas.clone();
-        Some((replica.leader()?, replicas))
+    let groups = replicas.iter().filter_map(|local| {
+        let replicas = local.replica.assignment.read().replicas.clone();
+        Some((local.replica.leader()?, replicas))
     });
     let mut led = compare(here, groups);
     let mut handed_over = 0;
-    for replica in replicas.iter().filter(|replica| is_at_rest(replica)) {
-        let Some(group) = replica.group() else {
+    for local in replicas.iter().filter(|local| is_at_rest(local)) {
+        let Some(group) = local.replica.group() else {
             continue;
         };
         let Some(next) = relieved_by(cluster, group, &led) else {
             continue;
         };
         if !uplinks
-            .may_lead(&*cluster.env.peers, next, &replica.key().0)
+            .may_lead(&*cluster.env.peers, next, &local.replica.key().0)
             .await
         {
             continue;
         }
         if group.transfer_leader(Some(next)).await.is_ok() {
-            let replicas = replica.assignment.read().replicas.clone();
+            let replicas = local.replica.assignment.read().replicas.clone();
             for (node, (own, theirs)) in &mut led {
                 *own = own.saturating_sub(usize::from(replicas.contains(node)));
                 *theirs += usize::from(*node == next);
@@ -63,11 +63,11 @@ pub(super) async fn spread_leaderships(cluster: &Arc<Cluster>, uplinks: &Uplinks
 }
 
 /// Whether nobody minds another leader. Who has just created a stream is using it.
-fn is_at_rest(replica: &Arc<LocalStream>) -> bool {
-    let now_ns = replica.env.now_ns();
+fn is_at_rest(local: &Arc<LocalStream>) -> bool {
+    let now_ns = local.replica.env.now_ns();
     let is_settled =
         |leadership: Arc<Leadership>| (now_ns - leadership.since_ns).abs() >= SETTLED_NS;
-    replica.leadership().is_some_and(is_settled) && replica.assignment.read().moving.is_none()
+    local.leadership().is_some_and(is_settled) && local.replica.assignment.read().moving.is_none()
 }
 
 /// How many groups this server leads and how many another one does, of those that both take part in.

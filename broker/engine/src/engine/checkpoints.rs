@@ -16,6 +16,7 @@ use crate::env::Env;
 use crate::leader::LocalStream;
 use crate::level::Level;
 use crate::meta::META_GROUP;
+use crate::replica::Replica;
 use quiet::Quiet;
 
 const TICK: Duration = Duration::from_millis(250);
@@ -65,8 +66,8 @@ async fn bound_log(cluster: &Arc<Cluster>) {
                 .registry
                 .all()
                 .into_iter()
-                .filter(|replica| replica.read(|machine| machine.store().is_full()));
-            due.extend(full.map(|replica| replica.assignment.read().group_id()));
+                .filter(|local| local.replica.read(|machine| machine.store().is_full()));
+            due.extend(full.map(|local| local.replica.assignment.read().group_id()));
         }
         let firsts: BTreeMap<GroupId, u64> = due
             .into_iter()
@@ -110,8 +111,8 @@ fn due_when_standalone(cluster: &Arc<Cluster>, quiet: &mut Quiet) -> Vec<GroupId
     let mut due = quiet.look(logs.map(|group| (group, wal.log(group).next_index())));
     due.extend(wal.groups_above(LOCAL_LOG_BYTES_MAX));
     due.retain(|group| {
-        serving(&cluster.registry, *group).is_some_and(|replica| {
-            wal.log(*group).size_bytes() >= LOG_PER_STATE * replica.checkpoint_bytes()
+        serving(&cluster.registry, *group).is_some_and(|local| {
+            wal.log(*group).size_bytes() >= LOG_PER_STATE * local.replica.checkpoint_bytes()
         })
     });
     let oldest = wal.groups_in_oldest_segment(LOCAL_SEGMENTS_BYTES_MAX);
@@ -138,16 +139,16 @@ async fn sweep(cluster: &Arc<Cluster>) {
         if is_worth_it {
             checkpoint_all(cluster, groups).await;
         }
-        for replica in cluster.registry.all() {
-            replica.expire_staging();
-            collect_garbage(&replica).await;
+        for local in cluster.registry.all() {
+            local.replica.expire_staging();
+            collect_garbage(&local.replica).await;
         }
         sync_purges(&cluster.env).await;
     }
 }
 
 /// Each checkpoint rewrites a bounded amount, and the one after it deletes what was replaced.
-async fn collect_garbage(replica: &LocalStream) {
+async fn collect_garbage(replica: &Replica) {
     let (mut before, deadline) = ([u64::MAX; 2], Instant::now() + SWEEP_INTERVAL);
     loop {
         let bytes = replica.reclaimable_bytes();
@@ -177,7 +178,7 @@ async fn sync_purges(env: &Arc<Env>) {
 fn serving(registry: &Registry, group: GroupId) -> Option<Arc<LocalStream>> {
     registry
         .of_group(group.0)
-        .filter(|replica| replica.stop_reason().is_none())
+        .filter(|local| local.replica.stop_reason().is_none())
 }
 
 async fn checkpoint_all(cluster: &Arc<Cluster>, groups: Vec<GroupId>) {
@@ -197,7 +198,7 @@ async fn checkpoint(cluster: &Arc<Cluster>, group: GroupId) {
     }
     // Installing a snapshot takes long and ends with a checkpoint.
     let is_done = match serving(&cluster.registry, group) {
-        Some(replica) => replica.is_merging() || replica.checkpoint().await,
+        Some(local) => local.replica.is_merging() || local.replica.checkpoint().await,
         None => false,
     };
     if !is_done {

@@ -125,7 +125,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut votes: Votes) {
             .registry
             .all()
             .iter()
-            .map(|it| it.follow_clock())
+            .map(|it| it.replica.follow_clock())
             .collect();
         let now = env.clock.read();
         let streams_off = lags.iter().filter(|lag_ns| **lag_ns != 0).count();

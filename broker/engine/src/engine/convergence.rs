@@ -30,7 +30,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs for one leadership and never returns. An update does not wait for a new replica to catch up.
 pub(super) async fn run(api: &Arc<Api>, local: &LocalStream) {
-    let members = converge_members(&api.cluster, local);
+    let members = converge_members(&api.cluster, &local.replica);
     futures::future::join(converge_config(api, local), members).await;
 }
 
@@ -56,8 +56,8 @@ async fn commit(replica: &Replica, action: Action) -> bool {
 }
 
 async fn converge_config(api: &Arc<Api>, local: &LocalStream) {
-    let mut changes = local.assignment_changes();
-    if drift::has_assigned_config(local) {
+    let mut changes = local.replica.assignment_changes();
+    if drift::has_assigned_config(&local.replica) {
         // An earlier leader wrote these, and responded.
         local.updates.take();
     }
@@ -65,7 +65,7 @@ async fn converge_config(api: &Arc<Api>, local: &LocalStream) {
         changes.mark_unchanged();
         // Taken first, so that the assignment which is written includes all of them.
         let updates = local.updates.take();
-        if write_config(api, local).await {
+        if write_config(api, &local.replica).await {
             respond_to_updates(&api.cluster, local, updates).await;
             changes.changed().await.ok();
         } else {
@@ -76,25 +76,25 @@ async fn converge_config(api: &Arc<Api>, local: &LocalStream) {
 }
 
 /// True once the log has the configuration that was assigned at the time of the call.
-async fn write_config(api: &Arc<Api>, local: &LocalStream) -> bool {
-    if drift::has_assigned_config(local) {
+async fn write_config(api: &Arc<Api>, replica: &Replica) -> bool {
+    if drift::has_assigned_config(replica) {
         return true;
     }
-    let assignment = local.assignment.read().clone();
-    if !claim(&api.cluster, local, &assignment).await {
+    let assignment = replica.assignment.read().clone();
+    if !claim(&api.cluster, replica, &assignment).await {
         return false;
     }
     let config = assignment.config;
-    if local.read(|machine| *machine.config() == config) {
+    if replica.read(|machine| *machine.config() == config) {
         return true;
     }
-    if promotion::prepare(local, &config).await.is_none() {
+    if promotion::prepare(replica, &config).await.is_none() {
         return false;
     }
     if config.retention != Retention::Limits {
-        copied::keep_for_copies(api, local).await;
+        copied::keep_for_copies(api, replica).await;
     }
-    commit(local, Action::UpdateConfig(Box::new(config))).await
+    commit(replica, Action::UpdateConfig(Box::new(config))).await
 }
 
 async fn respond_to_updates(
@@ -107,10 +107,10 @@ async fn respond_to_updates(
     }
     // A client may publish to a new subject as soon as it has the response.
     if let Some(leadership) = local.leadership() {
-        leadership.follows_config(local).await;
+        leadership.follows_config(&local.replica).await;
     }
     let response = respond("stream_update_response", &api::stream_info(cluster, local));
-    let (account, stream) = local.key();
+    let (account, stream) = local.replica.key();
     for update in updates {
         api::answer(&cluster.env, update.reply, response.clone());
         advisory::stream_action(&cluster.env, &account, &stream, ActionKind::Modify);

@@ -21,13 +21,14 @@ use crate::cluster::read_index;
 use crate::federation::Federation;
 use crate::federation::wire::Refresh;
 use crate::leader::LocalStream;
+use crate::replica::Replica;
 
 /// How often to look without a reason: what was due may have been missed while another server led.
 const LOOK: Duration = Duration::from_secs(10);
 
 /// A consumer for a stream that does not copy this one any more.
 struct Abandoned {
-    replica: Arc<LocalStream>,
+    local: Arc<LocalStream>,
     name: String,
     /// Whoever asks for the consumer again has it deliver elsewhere.
     deliver_subject: String,
@@ -44,7 +45,7 @@ pub(super) async fn run(api: Arc<Api>, streams_changed: Arc<Notify>) {
 }
 
 /// Keeps what mirrors and sources have not stored, if they read this stream with consumers that end by themselves.
-pub(super) async fn keep_for_copies(api: &Arc<Api>, replica: &LocalStream) {
+pub(super) async fn keep_for_copies(api: &Arc<Api>, replica: &Replica) {
     let limits = crate::api::consumer_limits(api, replica, 1, false);
     let kept: Vec<ConsumerConfig> = replica.read(|machine| {
         let facts = StreamFacts {
@@ -69,20 +70,20 @@ pub(super) async fn keep_for_copies(api: &Arc<Api>, replica: &LocalStream) {
 /// Has mirrors and sources that go on with a consumer from before the stream removed what was read ask for the one
 /// that is kept: they do when they hear nothing more.
 async fn end_short_lived(api: &Arc<Api>) {
-    for replica in api.cluster.registry.all() {
-        if !replica.is_leader() || replica.config().retention == Retention::Limits {
+    for local in api.cluster.registry.all() {
+        if !local.replica.is_leader() || local.replica.config().retention == Retention::Limits {
             continue;
         }
-        let short_lived: Vec<String> = replica.read(|machine| {
+        let short_lived: Vec<String> = local.replica.read(|machine| {
             let consumers = machine.consumers().copying();
             let short_lived = consumers.filter(|(_, one)| one.config.kept_successor().is_some());
             short_lived.map(|(name, _)| name.clone()).collect()
         });
         if !short_lived.is_empty() {
-            keep_for_copies(api, &replica).await;
+            keep_for_copies(api, &local.replica).await;
         }
         for name in short_lived {
-            replica.request(Action::DeleteConsumer { name }).await;
+            local.replica.request(Action::DeleteConsumer { name }).await;
         }
     }
 }
@@ -101,24 +102,24 @@ async fn end_abandoned(api: &Arc<Api>) {
         return;
     }
     for Abandoned {
-        replica,
+        local,
         name,
         deliver_subject,
     } in abandoned(&api.cluster)
     {
         let is_same = |seen: &Abandoned| {
-            Arc::ptr_eq(&seen.replica, &replica)
+            Arc::ptr_eq(&seen.local, &local)
                 && (&seen.name, &seen.deliver_subject) == (&name, &deliver_subject)
         };
         if seen.iter().any(is_same) {
-            let (account, stream) = replica.key();
+            let (account, stream) = local.replica.key();
             tracing::info!(
                 account,
                 stream,
                 name,
                 "deleting consumer whose mirror or source no longer exists"
             );
-            replica.request(Action::DeleteConsumer { name }).await;
+            local.replica.request(Action::DeleteConsumer { name }).await;
         }
     }
 }
@@ -126,11 +127,11 @@ async fn end_abandoned(api: &Arc<Api>) {
 /// As far as this server knows.
 fn abandoned(cluster: &Arc<Cluster>) -> Vec<Abandoned> {
     let mut found = Vec::new();
-    for replica in cluster.registry.all() {
-        if !replica.is_leader() {
+    for local in cluster.registry.all() {
+        if !local.replica.is_leader() {
             continue;
         }
-        let kept: Vec<ConsumerConfig> = replica.read(|machine| {
+        let kept: Vec<ConsumerConfig> = local.replica.read(|machine| {
             let configs = machine
                 .consumers()
                 .copying()
@@ -141,10 +142,10 @@ fn abandoned(cluster: &Arc<Cluster>) -> Vec<Abandoned> {
         });
         for consumer in kept
             .iter()
-            .filter(|one| !is_in_use(cluster, &replica, one, &kept))
+            .filter(|one| !is_in_use(cluster, &local.replica, one, &kept))
         {
             found.push(Abandoned {
-                replica: replica.clone(),
+                local: local.clone(),
                 name: consumer.name.clone(),
                 deliver_subject: consumer.deliver_subject.clone(),
             });
@@ -157,7 +158,7 @@ fn abandoned(cluster: &Arc<Cluster>) -> Vec<Abandoned> {
 /// now, this one stays until they are there.
 fn is_in_use(
     cluster: &Arc<Cluster>,
-    replica: &LocalStream,
+    replica: &Replica,
     consumer: &ConsumerConfig,
     kept: &[ConsumerConfig],
 ) -> bool {

@@ -32,7 +32,7 @@ const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
 /// Runs as long as the leadership, and does nothing until a consumer has a dead letter.
-pub(super) async fn run(cluster: &Cluster, replica: &LocalStream, leadership: &Leadership) {
+pub(super) async fn run(cluster: &Cluster, local: &LocalStream, leadership: &Leadership) {
     let mut names = leadership.dead_letters().await;
     let slots = Semaphore::new(BATCHES_IN_FLIGHT_MAX);
     let mut copiers = FuturesUnordered::new();
@@ -46,7 +46,7 @@ pub(super) async fn run(cluster: &Cluster, replica: &LocalStream, leadership: &L
             }
             let copier = Copier {
                 cluster,
-                replica,
+                local,
                 leadership,
                 name,
                 target_leader: None,
@@ -67,7 +67,7 @@ pub(super) async fn run(cluster: &Cluster, replica: &LocalStream, leadership: &L
 /// Copies the dead letters of one consumer.
 struct Copier<'a> {
     cluster: &'a Cluster,
-    replica: &'a LocalStream,
+    local: &'a LocalStream,
     leadership: &'a Leadership,
     name: String,
     /// The server that answered last.
@@ -117,11 +117,13 @@ impl Copier<'_> {
     }
 
     fn read(&self, most: usize) -> Option<Next> {
-        self.leadership.with_consumers(self.replica, |consumers| {
-            let working = consumers.delivery(&self.name)?.state();
-            self.replica
-                .read(|machine| next(machine, &self.name, working, most))
-        })
+        self.leadership
+            .with_consumers(&self.local.replica, |consumers| {
+                let working = consumers.delivery(&self.name)?.state();
+                self.local
+                    .replica
+                    .read(|machine| next(machine, &self.name, working, most))
+            })
     }
 
     async fn copy(&mut self, next: Next) -> Result<(), String> {
@@ -143,11 +145,11 @@ impl Copier<'_> {
         }
         match unreadable {
             None => Ok(()),
-            Some(messages::Error::Archived { seq }) => (self.replica.bring_back(seq).await)
+            Some(messages::Error::Archived { seq }) => (self.local.replica.bring_back(seq).await)
                 .map_err(|error| format!("cannot fetch message {seq} from the archive: {error}")),
             Some(error) => {
                 if let messages::Error::Damaged { seq } = error {
-                    crate::replica::repair::request(self.replica, seq);
+                    crate::replica::repair::request(&self.local.replica, seq);
                 }
                 Err(format!("cannot read the original: {error}"))
             }
@@ -160,11 +162,11 @@ impl Copier<'_> {
         target: String,
         batch: DeadLetterBatch,
     ) -> Result<DeadLetterReceipt, String> {
-        let (env, origin) = (&self.cluster.env, self.replica.key());
+        let (env, origin) = (&self.cluster.env, self.local.replica.key());
         let mut holders = self.cluster.dead_letter_route(&origin, &target)?;
         let local = self.cluster.registry.get(&origin.0, &target);
         let likely = local
-            .and_then(|local| local.leader())
+            .and_then(|local| local.replica.leader())
             .or(self.target_leader);
         holders.sort_by_key(|node| Some(*node) != likely);
         let request = rpc::StoreDeadLetters {
@@ -204,30 +206,33 @@ impl Copier<'_> {
         if stored.is_empty() && gone.is_empty() {
             return;
         }
-        self.leadership.with_consumers(self.replica, |consumers| {
-            let current = self.replica.read(|machine| {
-                let consumer = machine.consumers().get(&self.name)?;
-                Some(consumer.state.dead_letters()?.epoch())
-            });
-            if current == Some(epoch) {
-                consumers.with_delivery(self.replica, &self.name, |delivery| {
-                    stored
-                        .iter()
-                        .for_each(|seq| delivery.dead_letter_stored(*seq));
-                    gone.iter().for_each(|seq| delivery.dead_letter_gone(*seq));
+        self.leadership
+            .with_consumers(&self.local.replica, |consumers| {
+                let current = self.local.replica.read(|machine| {
+                    let consumer = machine.consumers().get(&self.name)?;
+                    Some(consumer.state.dead_letters()?.epoch())
                 });
-            }
-        });
+                if current == Some(epoch) {
+                    consumers.with_delivery(&self.local.replica, &self.name, |delivery| {
+                        stored
+                            .iter()
+                            .for_each(|seq| delivery.dead_letter_stored(*seq));
+                        gone.iter().for_each(|seq| delivery.dead_letter_gone(*seq));
+                    });
+                }
+            });
     }
 
     fn report(&self, error: Option<String>) {
-        let is_news = self.leadership.with_consumers(self.replica, |consumers| {
-            consumers.with_delivery(self.replica, &self.name, |delivery| {
-                delivery.set_dead_letter_error(error.clone())
-            })
-        });
+        let is_news = self
+            .leadership
+            .with_consumers(&self.local.replica, |consumers| {
+                consumers.with_delivery(&self.local.replica, &self.name, |delivery| {
+                    delivery.set_dead_letter_error(error.clone())
+                })
+            });
         if let (Some(true), Some(error)) = (is_news, error) {
-            let ((account, stream), consumer) = (self.replica.key(), &self.name);
+            let ((account, stream), consumer) = (self.local.replica.key(), &self.name);
             tracing::warn!(
                 account,
                 stream,

@@ -19,14 +19,14 @@ pub(super) async fn run(cluster: Arc<Cluster>, quotas: Arc<Quotas>) {
         usage.look(&quotas);
         if tick == TICKS_PER_RELEASE {
             for local in cluster.registry.all() {
-                local.release_idle_buffers();
+                local.replica.release_idle_buffers();
                 local.updates.expire();
             }
         }
         if tick.is_multiple_of(TICKS_PER_SECOND) {
             stalls.look(&cluster);
             for local in cluster.registry.all() {
-                local.update_memory();
+                local.replica.update_memory();
             }
         }
     }

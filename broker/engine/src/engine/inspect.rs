@@ -46,11 +46,11 @@ impl Engine {
 
     /// What the consumers of a stream have to do; empty unless this server leads the stream. Much
     /// cheaper than their infos.
-    pub fn consumer_numbers(&self, replica: &LocalStream) -> Vec<ConsumerNumbers> {
-        let Some(leadership) = replica.leadership() else {
+    pub fn consumer_numbers(&self, local: &LocalStream) -> Vec<ConsumerNumbers> {
+        let Some(leadership) = local.leadership() else {
             return Vec::new();
         };
-        let mut numbers: Vec<_> = replica.read(|machine| {
+        let mut numbers: Vec<_> = local.replica.read(|machine| {
             let consumers = machine.consumers().iter();
             consumers
                 .map(|(name, consumer)| ConsumerNumbers {
@@ -63,9 +63,9 @@ impl Engine {
                 })
                 .collect()
         });
-        leadership.with_consumers(replica, |consumers| {
+        leadership.with_consumers(&local.replica, |consumers| {
             for numbers in &mut numbers {
-                if let Some(delivery) = consumers.inspect(replica, &numbers.name) {
+                if let Some(delivery) = consumers.inspect(&local.replica, &numbers.name) {
                     let info = delivery.live_info();
                     numbers.num_pending = info.num_pending;
                     numbers.num_waiting = info.num_waiting;
@@ -78,7 +78,8 @@ impl Engine {
             }
         });
         for info in numbers.iter_mut().flat_map(|one| &mut one.dead_letter) {
-            self.cluster.check_dead_letter_route(&replica.key(), info);
+            self.cluster
+                .check_dead_letter_route(&local.replica.key(), info);
         }
         numbers
     }
@@ -86,8 +87,8 @@ impl Engine {
     /// Bytes that the `max_bytes` of this server's replicas promise: in memory, in files.
     pub fn reserved_bytes(&self) -> (u64, u64) {
         let mut reserved = (0, 0);
-        for replica in self.cluster.registry.all() {
-            let config = &replica.assignment.read().config;
+        for local in self.cluster.registry.all() {
+            let config = &local.replica.assignment.read().config;
             let bytes = u64::try_from(config.max_bytes).unwrap_or(0);
             match config.storage {
                 jetstream::config::Storage::Memory => reserved.0 += bytes,
@@ -100,9 +101,9 @@ impl Engine {
     /// The MQTT session stores that run on this server, by account.
     pub fn mqtt_stats(&self) -> Vec<(String, mqtt::limits::Stats)> {
         let replicas = self.cluster.registry.all().into_iter();
-        let stats = |replica: &LocalStream| *replica.leadership()?.mqtt_stats.lock();
+        let stats = |local: &LocalStream| *local.leadership()?.mqtt_stats.lock();
         replicas
-            .filter_map(|replica| stats(&replica).map(|stats| (replica.account(), stats)))
+            .filter_map(|local| stats(&local).map(|stats| (local.replica.account(), stats)))
             .collect()
     }
 

@@ -36,19 +36,19 @@ impl Engine {
         // Publishers to the remaining streams get "no responders" instead of a timeout.
         self.env().bus.stop_listening();
         let settled = async {
-            for replica in self.cluster.registry.all() {
-                while !replica.is_drained() {
+            for local in self.cluster.registry.all() {
+                while !local.is_drained() {
                     tokio::time::sleep(SETTLE_POLL).await;
                 }
             }
         };
         tokio::time::timeout(SETTLE_MAX, settled).await.ok();
         self.end_tasks().await;
-        for replica in self.cluster.registry.all() {
-            replica.end_leadership(jetstream::consumer::End::ServerShutdown);
+        for local in self.cluster.registry.all() {
+            local.end_leadership(jetstream::consumer::End::ServerShutdown);
             // A pending archive operation must not touch the files of the next start.
-            replica.end();
-            replica.checkpoint().await;
+            local.replica.end();
+            local.replica.checkpoint().await;
         }
         self.cluster.env.consensus.shutdown().await;
     }
@@ -57,8 +57,8 @@ impl Engine {
     async fn end_tasks(&self) {
         let replicas = self.cluster.registry.all();
         let mut paused = Vec::new();
-        for replica in &replicas {
-            paused.push(replica.pause_repacking().await);
+        for local in &replicas {
+            paused.push(local.replica.pause_repacking().await);
         }
         let mut tasks = self.cluster.tasks.close();
         tasks.shutdown().await;
@@ -98,7 +98,7 @@ impl Engine {
             .registry
             .all()
             .iter()
-            .for_each(|replica| replica.end());
+            .for_each(|local| local.replica.end());
         self.cluster.env.consensus.halt().await;
     }
 }

@@ -59,7 +59,7 @@ impl Engine {
                 &rpc.limits,
             )),
             Request::AwaitsBackup(rpc) => {
-                rpc.reply(local(rpc.group).map(|local| local.awaits_backup()))
+                rpc.reply(local(rpc.group).map(|local| local.replica.awaits_backup()))
             }
             Request::ReportMoved(rpc) => {
                 cluster.meta.plan().finish_move(rpc);
@@ -105,7 +105,7 @@ impl Engine {
                 rpc.reply(recovery::replica::release(cluster, GroupId(rpc.group), from).await)
             }
             Request::FetchMessage(rpc) => rpc.reply(match local(rpc.group) {
-                Some(local) => repair::copy(&local, rpc.seq).await,
+                Some(local) => repair::copy(&local.replica, rpc.seq).await,
                 None => None,
             }),
             Request::LogEnds(rpc) => rpc.reply(recovery::streams::log_ends(

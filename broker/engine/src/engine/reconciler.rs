@@ -150,7 +150,7 @@ impl Reconciler {
                     self.open(stream).await;
                 }
                 (Drift::Failed(reason), _, Some(local)) => {
-                    let group = local.assignment.read().group;
+                    let group = local.replica.assignment.read().group;
                     registry.offline.note(key, group, reason);
                 }
                 (Drift::Offline { group, .. }, Some(stream), _) if stream.group == group => {
@@ -160,18 +160,18 @@ impl Reconciler {
                     return;
                 }
                 (Drift::Outdated, Some(stream), Some(local))
-                    if stream.group == local.assignment.read().group =>
+                    if stream.group == local.replica.assignment.read().group =>
                 {
                     if stream.unsupported().is_none() {
-                        local.reassign(stream);
+                        local.replica.reassign(stream);
                         continue;
                     }
                     // A newer release updated it. The files stay as they are, and opening reports it as offline.
                     registry.remove(key);
-                    local.close().await;
+                    local.replica.close().await;
                 }
                 (Drift::Config | Drift::Members, _, Some(local)) => {
-                    return local.wake_convergence();
+                    return local.replica.wake_convergence();
                 }
                 // The meta state has changed since the comparison.
                 _ => yield_now().await,
@@ -289,7 +289,7 @@ impl Reconciler {
     }
 
     fn serve(&self, local: Arc<LocalStream>) {
-        usage::share_room(&self.quotas, &local);
+        usage::share_room(&self.quotas, &local.replica);
         let supervisor = supervisor::run(self.api.clone(), local);
         self.cluster.tasks.spawn(supervisor);
     }
@@ -308,11 +308,11 @@ impl Reconciler {
         };
         match self.removals.remove(&group) {
             Some((stream, is_deletion)) => {
-                if is_deletion && local.is_leader() {
-                    advisory::consumers_deleted(&local);
+                if is_deletion && local.replica.is_leader() {
+                    advisory::consumers_deleted(&local.replica);
                 }
                 // The final ownership decides how its leader ends.
-                local.assignment.write().ownership = stream.ownership;
+                local.replica.assignment.write().ownership = stream.ownership;
             }
             None => tracing::info!(
                 account = key.0,
@@ -322,7 +322,7 @@ impl Reconciler {
         }
         let leadership = local.leadership();
         registry.remove(key);
-        local.remove(stream_remains).await;
+        local.replica.remove(stream_remains).await;
         // After the response, a publish must find no responders rather than time out.
         if let Some(leadership) = leadership {
             leadership.over().await;
@@ -342,9 +342,9 @@ impl Reconciler {
         self.cluster.tasks.spawn(async move {
             let (mut missing, mut start) = (None, None);
             if let Some(failed) = failed {
-                missing = failed.missing();
-                start = failed.lost_voters.lock().take().map(Start::Alone);
-                failed.close().await;
+                missing = failed.replica.missing();
+                start = failed.replica.lost_voters.lock().take().map(Start::Alone);
+                failed.replica.close().await;
             }
             let reopened = recovery::replica::reopen(&cluster, stream.clone(), missing, start);
             let outcome = Finished::Recovery(Box::new(stream), reopened.await);
@@ -455,13 +455,13 @@ mod tests {
             engine.meta().apply(index, command.encode());
         }
         reconciler.resync().await;
-        let replica = engine.replica(testing::ACCOUNT, "S").unwrap();
+        let local = engine.replica(testing::ACCOUNT, "S").unwrap();
         assert_eq!(reconciler.backlog.len(), 3);
         while let Some(change) = reconciler.backlog.pop_front() {
             reconciler.handle(change).await;
         }
         let after = engine.replica(testing::ACCOUNT, "S").unwrap();
-        assert!(Arc::ptr_eq(&after, &replica) && !replica.has_ended());
+        assert!(Arc::ptr_eq(&after, &local) && !local.replica.has_ended());
         assert!(reconciler.removals.is_empty());
     }
 
@@ -474,8 +474,8 @@ mod tests {
         let update = MetaCommand::UpdateStream { stream, reply };
         engine.meta().apply(2, update.encode());
         reconciler.handle(Change::Replaced).await;
-        let replica = engine.replica(testing::ACCOUNT, "S").unwrap();
-        assert_eq!(replica.assignment.read().config.max_msgs, 2);
+        let local = engine.replica(testing::ACCOUNT, "S").unwrap();
+        assert_eq!(local.replica.assignment.read().config.max_msgs, 2);
     }
 
     #[tokio::test]

@@ -26,29 +26,29 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     loop {
         ticks.tick().await;
         resting.retain(|_, until| *until > Instant::now());
-        for replica in cluster.registry.all() {
-            let group = replica.assignment.read().group;
+        for local in cluster.registry.all() {
+            let group = local.replica.assignment.read().group;
             if resting.contains_key(&group) {
                 continue;
             }
-            match replica.repack().await {
+            match local.replica.repack().await {
                 Ok(false) => continue,
                 Ok(true) => {}
                 Err(error) => {
-                    let (account, stream) = replica.key();
+                    let (account, stream) = local.replica.key();
                     tracing::warn!(account, stream, %error, "cannot repack segment; will retry");
                     resting.insert(group, Instant::now() + REST);
                 }
             }
-            changed.insert(group, Arc::downgrade(&replica));
+            changed.insert(group, Arc::downgrade(&local));
         }
         looks = looks.wrapping_add(1);
         if looks.is_multiple_of(LOOKS_PER_RELEASE) {
             let replicas = std::mem::take(&mut changed).into_values();
-            for replica in replicas.filter_map(|replica| replica.upgrade()) {
+            for local in replicas.filter_map(|local| local.upgrade()) {
                 // The first names the new files, the second lets the former ones go.
-                replica.checkpoint().await;
-                replica.checkpoint().await;
+                local.replica.checkpoint().await;
+                local.replica.checkpoint().await;
             }
         }
     }

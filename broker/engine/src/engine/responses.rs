@@ -36,7 +36,7 @@ pub(super) fn respond_to(cluster: &Cluster, router: &Router, event: MetaEvent) {
         MetaEvent::Updated { group, reply, .. } => {
             if let Some(local) = cluster.registry.of_group(group) {
                 local.updates.push(reply);
-                local.wake_convergence();
+                local.replica.wake_convergence();
             }
         }
         MetaEvent::Removed { stream, reply }

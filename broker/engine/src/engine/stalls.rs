@@ -27,9 +27,9 @@ impl Stalls {
     fn look_for_quorums(&mut self, cluster: &Arc<Cluster>) {
         let (here, now_ns) = (cluster.env.node(), cluster.env.clock.monotonic_ns());
         let mut stalled = BTreeMap::new();
-        for replica in cluster.registry.all() {
+        for local in cluster.registry.all() {
             let (group, replicas) = {
-                let assignment = replica.assignment.read();
+                let assignment = local.replica.assignment.read();
                 (assignment.group, assignment.replicas.clone())
             };
             let online: Vec<NodeId> = replicas
@@ -43,9 +43,9 @@ impl Stalls {
             let told_ns = self.lost.get(&group).copied();
             let is_due = told_ns.is_none_or(|told_ns| now_ns - told_ns >= REPORT_AGAIN_NS);
             if is_due {
-                let (account, stream) = replica.key();
+                let (account, stream) = local.replica.key();
                 tracing::warn!(account, stream, "stream has no quorum and is stalled");
-                crate::cluster::advisory::quorum_lost(cluster, &replica);
+                crate::cluster::advisory::quorum_lost(cluster, &local);
             }
             stalled.insert(group, told_ns.filter(|_| !is_due).unwrap_or(now_ns));
         }
@@ -59,8 +59,8 @@ impl Stalls {
                 .registry
                 .all()
                 .into_iter()
-                .find(|replica| replica.is_full());
-            let stream = full.map(|replica| replica.key().1);
+                .find(|local| local.replica.is_full());
+            let stream = full.map(|local| local.replica.key().1);
             crate::cluster::advisory::out_of_storage(cluster, stream.unwrap_or_default());
         }
         self.is_full = is_full;

@@ -14,66 +14,69 @@ use crate::cluster::Cluster;
 use crate::leader::Leader;
 use crate::leader::LocalStream;
 use crate::meta::MetaState;
+use crate::replica::Replica;
 use crate::router::StreamRoutes;
 
 /// Runs until the replica ends. A panic stops its group, which would otherwise keep a leader that serves nobody.
-pub(super) async fn run(api: Arc<Api>, replica: Arc<LocalStream>) {
-    let group = replica.group().cloned();
-    let task = Box::pin(lead_or_follow(api, replica.clone()));
+pub(super) async fn run(api: Arc<Api>, local: Arc<LocalStream>) {
+    let group = local.replica.group().cloned();
+    let task = Box::pin(lead_or_follow(api, local.clone()));
     match group {
         Some(group) => group.supervise(task).await,
         None => {
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
-                replica.take_out_of_service("panic in the stream's task".to_owned());
+                local
+                    .replica
+                    .take_out_of_service("panic in the stream's task".to_owned());
             }
         }
     }
 }
 
-async fn lead_or_follow(api: Arc<Api>, replica: Arc<LocalStream>) {
-    let mut roles = replica.role_changes();
-    let mut routes = StreamRoutes::new(api.router.clone(), replica.clone());
+async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
+    let mut roles = local.replica.role_changes();
+    let mut routes = StreamRoutes::new(api.router.clone(), local.clone());
     let mut is_cut_over_due = false;
-    while !replica.has_ended() {
+    while !local.replica.has_ended() {
         let freezes = std::mem::take(&mut is_cut_over_due);
-        let role_count = replica.role_count();
+        let role_count = local.replica.role_count();
         let leads = matches!(*roles.borrow_and_update(), Role::Leader { .. });
         let mut leader = None;
         let work = async {
             if !leads {
                 return routes.follow().await;
             }
-            transfer::until_servable(&api, &replica, freezes).await;
+            transfer::until_servable(&api, &local, freezes).await;
             // Nothing else can be done with a stream that waits for its backup.
-            restore::run(&api, &replica).await;
-            let leader = leader.insert(Leader::start(&replica, role_count));
+            restore::run(&api, &local).await;
+            let leader = leader.insert(Leader::start(&local, role_count));
             routes.lead(leader.leadership()).await;
-            api::announce(&api, &replica);
+            api::announce(&api, &local);
             let leadership = leader.leadership().clone();
             tokio::select! {
                 biased;
                 () = leader.run() => {}
-                () = mqtt_store::run(&replica, &leadership, role_count) => {}
-                () = dead_letters::run(&api.cluster, &replica, &leadership) => {}
-                is_due = transfer::until_suspended(&api, &replica) => is_cut_over_due = is_due,
+                () = mqtt_store::run(&local.replica, &leadership, role_count) => {}
+                () = dead_letters::run(&api.cluster, &local, &leadership) => {}
+                is_due = transfer::until_suspended(&api, &local) => is_cut_over_due = is_due,
             }
         };
         tokio::select! {
             biased;
-            () = replica.ended() => {}
+            () = local.replica.ended() => {}
             // The sender lives as long as the replica.
             _ = roles.changed() => {}
             () = work => {}
-            () = Box::pin(convergence::run(&api, &replica)), if leads => {}
+            () = Box::pin(convergence::run(&api, &local)), if leads => {}
         }
         if let Some(leader) = leader {
-            routes.step_down(leader, reason(&api.cluster, &replica));
+            routes.step_down(leader, reason(&api.cluster, &local.replica));
         }
     }
 }
 
 /// The status for waiting pulls. Clients retry after a leader change, and stop after a deletion.
-fn reason(cluster: &Arc<Cluster>, replica: &LocalStream) -> End {
+fn reason(cluster: &Arc<Cluster>, replica: &Replica) -> End {
     let stream = replica.assignment.read().clone();
     let (account, name) = stream.key();
     let exists = |meta: &MetaState| {

@@ -18,11 +18,12 @@ use crate::cluster::Cluster;
 use crate::cluster::read_index;
 use crate::leader::LocalStream;
 use crate::meta::{Departure, Ownership, Phase};
+use crate::replica::Replica;
 
 /// Pause before a step is tried again.
 const RETRY: Duration = Duration::from_millis(200);
 
-fn ownership(replica: &LocalStream) -> Option<Ownership> {
+fn ownership(replica: &Replica) -> Option<Ownership> {
     replica.assignment.read().ownership.clone()
 }
 
@@ -34,7 +35,7 @@ fn copying(ownership: &Option<Ownership>) -> Option<&Departure> {
 }
 
 /// Returns once the ownership differs from `known`.
-async fn changed(replica: &LocalStream, known: &Option<Ownership>) {
+async fn changed(replica: &Replica, known: &Option<Ownership>) {
     let mut changes = replica.assignment_changes();
     while ownership(replica) == *known {
         // The sender lives as long as the replica.
@@ -43,30 +44,31 @@ async fn changed(replica: &LocalStream, known: &Option<Ownership>) {
 }
 
 /// Runs beside a leader that serves, and returns when it has to stop: true if the stream is to be frozen.
-pub(super) async fn until_suspended(api: &Arc<Api>, replica: &Arc<LocalStream>) -> bool {
+pub(super) async fn until_suspended(api: &Arc<Api>, local: &Arc<LocalStream>) -> bool {
     loop {
-        let now = ownership(replica);
+        let now = ownership(&local.replica);
         if now.as_ref().and_then(Ownership::suspension).is_some() {
             return false;
         }
         let catch_up = async {
             match copying(&now) {
-                Some(departure) => Box::pin(source::catch_up(api, replica, departure)).await,
+                Some(departure) => Box::pin(source::catch_up(api, local, departure)).await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
             biased;
-            () = changed(replica, &now) => {}
+            () = changed(&local.replica, &now) => {}
             () = catch_up => return true,
         }
     }
 }
 
 /// On a leader that does not serve: returns once it may.
-pub(super) async fn until_servable(api: &Arc<Api>, replica: &Arc<LocalStream>, freezes: bool) {
+pub(super) async fn until_servable(api: &Arc<Api>, local: &Arc<LocalStream>, freezes: bool) {
     while freezes
-        && replica
+        && local
+            .replica
             .request(Action::Restore(Restore::Freeze))
             .await
             .is_none()
@@ -74,38 +76,40 @@ pub(super) async fn until_servable(api: &Arc<Api>, replica: &Arc<LocalStream>, f
         tokio::time::sleep(RETRY).await;
     }
     loop {
-        let now = ownership(replica);
+        let now = ownership(&local.replica);
         let is_suspended = now.as_ref().and_then(Ownership::suspension).is_some();
-        if !is_suspended && !replica.read(|machine| machine.is_frozen()) {
+        if !is_suspended && !local.replica.read(|machine| machine.is_frozen()) {
             return;
         }
         let work = Box::pin(async {
             match (&now, copying(&now)) {
-                (Some(Ownership::Arriving { id, .. }), _) => target::run(api, replica, *id).await,
+                (Some(Ownership::Arriving { id, .. }), _) => {
+                    target::run(api, &local.replica, *id).await
+                }
                 _ if is_suspended => std::future::pending().await,
                 (_, Some(departure)) => {
-                    let ((account, stream), to) = (replica.key(), &departure.to);
+                    let ((account, stream), to) = (local.replica.key(), &departure.to);
                     tracing::info!(
                         account,
                         stream,
                         to,
                         "stream frozen for the cut-over of its move"
                     );
-                    source::cut_over(api, replica, departure).await;
+                    source::cut_over(api, local, departure).await;
                 }
-                (_, None) => thaw(&api.cluster, replica).await,
+                (_, None) => thaw(&api.cluster, &local.replica).await,
             }
         });
         tokio::select! {
             biased;
-            () = changed(replica, &now) => {}
+            () = changed(&local.replica, &now) => {}
             () = work => {}
         }
     }
 }
 
 /// This server may not have heard of the move yet, so it asks the meta leader first.
-async fn thaw(cluster: &Arc<Cluster>, replica: &LocalStream) {
+async fn thaw(cluster: &Arc<Cluster>, replica: &Replica) {
     while !read_index::catch_up(cluster).await {
         tokio::time::sleep(RETRY).await;
     }

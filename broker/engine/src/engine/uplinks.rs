@@ -54,7 +54,7 @@ pub(super) async fn migrate(cluster: &Arc<Cluster>, uplinks: &Uplinks) {
     let accounts = uplinks.0.read().clone();
     for (account, _) in accounts.iter().filter(|(_, is_down)| **is_down) {
         let mut led = cluster.registry.all();
-        led.retain(|replica| replica.is_leader() && replica.key().0 == *account);
+        led.retain(|local| local.replica.is_leader() && local.replica.key().0 == *account);
         if led.is_empty() {
             continue;
         }
@@ -64,12 +64,12 @@ pub(super) async fn migrate(cluster: &Arc<Cluster>, uplinks: &Uplinks) {
                 linked.push(node);
             }
         }
-        let moves = led.iter().filter_map(|replica| {
-            let group = replica.group()?;
+        let moves = led.iter().filter_map(|local| {
+            let group = local.replica.group()?;
             let next = succession::successor(cluster, group, |node| linked.contains(&node))?;
             Some(async move {
                 if group.transfer_leader(Some(next)).await.is_ok() {
-                    let (stream, to) = (replica.key().1, cluster.server_name(next));
+                    let (stream, to) = (local.replica.key().1, cluster.server_name(next));
                     tracing::info!(
                         account,
                         stream,

@@ -13,9 +13,9 @@ use crate::cluster::accounts::Accounts;
 use crate::env::Env;
 use crate::env::OFFERED_PERCENT;
 use crate::federation::Federation;
-use crate::leader::LocalStream;
 use crate::meta::allowance::{self, TierUsage, replicas_of};
 use crate::peer::rpc;
+use crate::replica::Replica;
 use crate::replica::quota::{Quota, Share};
 
 /// Intervals of the usage report, after a change and without one.
@@ -164,19 +164,19 @@ fn occupies(env: &Env, storage: Storage, medium: Storage) -> bool {
 /// Bytes of messages that the replicas on this server have on a medium.
 fn bytes_here(cluster: &Arc<Cluster>, medium: Storage) -> u64 {
     let replicas = cluster.registry.all();
-    let sizes = replicas.iter().map(|replica| {
-        replica.read(
-            |machine| match occupies(&cluster.env, machine.config().storage, medium) {
+    let sizes = replicas.iter().map(|local| {
+        local.replica.read(|machine| {
+            match occupies(&cluster.env, machine.config().storage, medium) {
                 true => machine.store().bytes(),
                 false => 0,
-            },
-        )
+            }
+        })
     });
     sizes.sum()
 }
 
 /// Connects a replica to its account's quota.
-pub(super) fn share_room(quotas: &Quotas, replica: &LocalStream) {
+pub(super) fn share_room(quotas: &Quotas, replica: &Replica) {
     let (key, share, is_new) = share_of(quotas, replica);
     if is_new {
         let used = all_usage(quotas, quotas.cluster.registry.led_usage());
@@ -185,7 +185,7 @@ pub(super) fn share_room(quotas: &Quotas, replica: &LocalStream) {
     replica.set_share(share);
 }
 
-fn share_of(quotas: &Quotas, replica: &LocalStream) -> (Key, Share, bool) {
+fn share_of(quotas: &Quotas, replica: &Replica) -> (Key, Share, bool) {
     let account = replica.account();
     let (replicas, storage) = replica.read(|machine| {
         let config = machine.config();
@@ -210,13 +210,13 @@ fn share_of(quotas: &Quotas, replica: &LocalStream) -> (Key, Share, bool) {
 
 fn set_rooms(quotas: &Quotas, used: &BTreeMap<String, TierUsage>) {
     let mut seen = BTreeSet::new();
-    for replica in quotas.cluster.registry.all() {
-        let (key, share, _) = share_of(quotas, &replica);
+    for local in quotas.cluster.registry.all() {
+        let (key, share, _) = share_of(quotas, &local.replica);
         if !seen.contains(&key) {
             set_room(&quotas.accounts, &key, share.replicas, &share.room, used);
             seen.insert(key);
         }
-        replica.set_share(share);
+        local.replica.set_share(share);
     }
     let mut rooms = quotas.of_accounts.lock();
     rooms.retain(|key, _| seen.contains(key));

@@ -121,17 +121,17 @@ pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport
     });
     for ((account, name), id) in streams {
         // A replica that was being added may have received nothing.
-        let replica = cluster.registry.of_group(id).filter(|replica| {
-            let group = replica.group();
+        let local = cluster.registry.of_group(id).filter(|local| {
+            let group = local.replica.group();
             group.is_none_or(|group| !group.members().voters.is_empty())
         });
-        let (count, list) = match replica {
+        let (count, list) = match local {
             Some(_) => (&mut report.held_count, &mut report.held),
             None => (&mut report.missing_count, &mut report.missing),
         };
         *count += 1;
         if list.len() < listed.min(LISTED_MAX) {
-            let state = replica.map(|replica| replica.read(|machine| machine.store().state()));
+            let state = local.map(|local| local.replica.read(|machine| machine.store().state()));
             list.push(StreamReport {
                 account,
                 name,

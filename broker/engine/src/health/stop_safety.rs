@@ -153,11 +153,11 @@ pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupRepor
         .broken
         .extend(offline.iter().map(|replica| replica.group));
     for local in cluster.registry.all() {
-        let id = local.assignment.read().group;
-        match super::problem(cluster, &local.key()) {
+        let id = local.replica.assignment.read().group;
+        match super::problem(cluster, &local.replica.key()) {
             Some(ReplicaProblem::Failed(reason) | ReplicaProblem::Offline(reason)) => {
                 reports.broken.push(id);
-                if local.is_leader() {
+                if local.replica.is_leader() {
                     reports.relying.push((id, reason));
                 }
                 continue;
@@ -171,7 +171,13 @@ pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupRepor
             }
             _ => {}
         }
-        led.extend(local.group().filter(|_| local.is_leader()).cloned());
+        led.extend(
+            local
+                .replica
+                .group()
+                .filter(|_| local.replica.is_leader())
+                .cloned(),
+        );
     }
     let led: Vec<(u64, Group)> = led
         .into_iter()

@@ -29,7 +29,7 @@ impl ConsumerLocks {
 
 /// The exclusive right to change one consumer's configuration; released when dropped.
 pub struct ConsumerLock {
-    replica: Arc<LocalStream>,
+    local: Arc<LocalStream>,
     leadership: Arc<Leadership>,
     name: String,
     _guard: OwnedMutexGuard<()>,
@@ -37,11 +37,11 @@ pub struct ConsumerLock {
 
 impl ConsumerLock {
     /// Waits for earlier requests. `None` if this replica does not lead, or stopped meanwhile.
-    pub async fn acquire(replica: &Arc<LocalStream>, name: &str) -> Option<ConsumerLock> {
-        let leadership = replica.leadership()?;
+    pub async fn acquire(local: &Arc<LocalStream>, name: &str) -> Option<ConsumerLock> {
+        let leadership = local.leadership()?;
         let guard = leadership.consumer_locks.get(name).lock_owned().await;
-        Arc::ptr_eq(&leadership, &replica.leadership()?).then(|| ConsumerLock {
-            replica: replica.clone(),
+        Arc::ptr_eq(&leadership, &local.leadership()?).then(|| ConsumerLock {
+            local: local.clone(),
             leadership,
             name: name.to_owned(),
             _guard: guard,
@@ -63,7 +63,7 @@ impl ConsumerLock {
 
 impl Drop for ConsumerLock {
     fn drop(&mut self) {
-        let now_ns = self.replica.now_ns();
+        let now_ns = self.local.replica.now_ns();
         crate::blocking::lock(&self.leadership.consumers).release(&self.name, now_ns);
         self.leadership.inbox.wake.notify_one();
     }

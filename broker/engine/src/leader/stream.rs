@@ -1,6 +1,5 @@
 //! A replica together with its leadership.
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use jetstream::consumer::End;
@@ -11,21 +10,13 @@ use super::remote_pulls::RemotePulls;
 use super::updates::PendingUpdates;
 use crate::replica::Replica;
 
-/// What this server has of a stream.
+/// A replica on this server, with the state that only its leader has.
 pub struct LocalStream {
-    replica: Arc<Replica>,
+    pub replica: Arc<Replica>,
     pub(super) leadership: Mutex<Option<Arc<Leadership>>>,
 
     pub(crate) remote_pulls: RemotePulls,
     pub(crate) updates: PendingUpdates,
-}
-
-impl Deref for LocalStream {
-    type Target = Arc<Replica>;
-
-    fn deref(&self) -> &Arc<Replica> {
-        &self.replica
-    }
 }
 
 impl LocalStream {
@@ -47,7 +38,7 @@ impl LocalStream {
     pub(crate) fn is_drained(&self) -> bool {
         self.leadership()
             .is_none_or(|leadership| leadership.inbox.is_empty())
-            && self.is_settled()
+            && self.replica.is_settled()
     }
 
     /// Tells waiting clients why they get nothing more from this server.
@@ -55,15 +46,15 @@ impl LocalStream {
         let Some(leadership) = self.leadership.lock().take() else {
             return;
         };
-        self.set_mailbox(None);
+        self.replica.set_mailbox(None);
         leadership.is_over.send_replace(true);
         let mut out = Vec::new();
-        crate::blocking::lock(&leadership.consumers).end(self, why, &mut out);
+        crate::blocking::lock(&leadership.consumers).end(&self.replica, why, &mut out);
         let mut copying = std::mem::take(&mut *leadership.copying.lock());
         if why == End::ConsumerDeleted {
-            copying.release_origins(self);
+            copying.release_origins(&self.replica);
         }
         drop(copying);
-        self.env.bus.publish(&self.account(), &out);
+        self.replica.env.bus.publish(&self.replica.account(), &out);
     }
 }

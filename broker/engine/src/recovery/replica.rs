@@ -34,12 +34,12 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 
 /// Fetches known corrupt messages from other replicas, before a client needs them.
 fn repair_messages(cluster: &Arc<Cluster>) {
-    for replica in cluster.registry.all() {
-        let has_others = replica.assignment.read().replicas.len() > 1;
-        if has_others && !repair::known(&replica).is_empty() {
+    for local in cluster.registry.all() {
+        let has_others = local.replica.assignment.read().replicas.len() > 1;
+        if has_others && !repair::known(&local.replica).is_empty() {
             cluster
                 .tasks
-                .spawn(repair::repair_known(Arc::clone(&replica)));
+                .spawn(repair::repair_known(Arc::clone(&local.replica)));
         }
     }
 }
@@ -235,7 +235,7 @@ fn is_damage_settled(cluster: &Arc<Cluster>) -> bool {
         cluster
             .registry
             .of_group(group)
-            .is_some_and(|replica| replica.is_attached())
+            .is_some_and(|local| local.replica.is_attached())
     };
     expected.iter().all(|stream| {
         if cluster.registry.offline.is_known(&stream.0) {

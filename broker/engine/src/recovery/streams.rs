@@ -172,9 +172,12 @@ pub(crate) fn log_ends(
         return Vec::new();
     }
     let end_of = |id: &u64| {
-        let replica = cluster.registry.of_group(*id)?;
-        let group = replica.group().filter(|group| !group.is_stopped())?;
-        let (progress, state) = (group.progress(), replica.read(|it| it.store().state()));
+        let local = cluster.registry.of_group(*id)?;
+        let group = local.replica.group().filter(|group| !group.is_stopped())?;
+        let (progress, state) = (
+            group.progress(),
+            local.replica.read(|it| it.store().state()),
+        );
         let end = LogEnd {
             term: progress.last_term,
             index: progress.last_index,
@@ -192,11 +195,13 @@ pub(crate) fn log_ends(
 /// Takes these replicas out of service, to be reopened each as its group's only voter.
 pub(crate) fn force_single_voter(registry: &Registry, groups: Vec<(u64, VoterSets)>) {
     for (group, voter_sets) in groups {
-        if let Some(replica) = registry.of_group(group)
-            && !registry.offline.is_known(&replica.key())
+        if let Some(local) = registry.of_group(group)
+            && !registry.offline.is_known(&local.replica.key())
         {
-            *replica.lost_voters.lock() = Some(voter_sets);
-            registry.offline.note(&replica.key(), group, CONTINUING);
+            *local.replica.lost_voters.lock() = Some(voter_sets);
+            registry
+                .offline
+                .note(&local.replica.key(), group, CONTINUING);
         }
     }
 }

@@ -434,11 +434,13 @@ mod tests {
         fn unsubscribe(&self, _: SubscriptionId) {}
 
         fn publish(&self, _: &str, _: &[Outgoing]) {
-            let replica = self.replica.get().and_then(Weak::upgrade);
-            let replica = replica.expect("the stream is there");
-            let leadership = replica.leadership().expect("it is led here");
-            let pending = leadership.with_consumers(&replica, |consumers| {
-                let delivery = consumers.inspect(&replica, CONSUMER).expect("it is there");
+            let local = self.replica.get().and_then(Weak::upgrade);
+            let local = local.expect("the stream is there");
+            let leadership = local.leadership().expect("it is led here");
+            let pending = leadership.with_consumers(&local.replica, |consumers| {
+                let delivery = consumers
+                    .inspect(&local.replica, CONSUMER)
+                    .expect("it is there");
                 delivery.live_info().num_pending
             });
             self.pending.lock().push(pending);
@@ -458,17 +460,17 @@ mod tests {
             ..StreamConfig::default()
         });
         let replica = Replica::open(engine.env().clone(), assignment).expect("it opens");
-        let replica = LocalStream::new(replica);
-        assert!(curious.replica.set(Arc::downgrade(&replica)).is_ok());
-        replica.role(Role::Leader { term: 1 });
-        let _leader = Leader::start(&replica, 1);
+        let local = LocalStream::new(replica);
+        assert!(curious.replica.set(Arc::downgrade(&local)).is_ok());
+        local.replica.role(Role::Leader { term: 1 });
+        let _leader = Leader::start(&local, 1);
         let apply = |index, proposal, action| {
             let command = Command {
                 time_ns: engine.env().now_ns(),
                 proposal,
                 action,
             };
-            replica.apply(index, command.encode());
+            local.replica.apply(index, command.encode());
         };
         let config = ConsumerConfig {
             durable_name: CONSUMER.into(),
@@ -481,7 +483,7 @@ mod tests {
         apply(1, None, create);
         let reply = Some(Bytes::from_static(b"_INBOX.1"));
         let publisher = Waiter::Publishers(vec![reply], Unanswered::default(), Traces::default());
-        let proposal = replica.proposals.lock().register(publisher);
+        let proposal = local.replica.proposals.lock().register(publisher);
         let message = Publish {
             subject: Bytes::from_static(b"a"),
             ..Publish::default()

@@ -16,6 +16,7 @@ use crate::bus::{Handler, Incoming, Outgoing};
 use crate::leader::LocalStream;
 use crate::leader::inbox::{Request, RequestKind};
 use crate::leader::{DIRECT_GROUP, direct_get};
+use crate::replica::Replica;
 
 /// What calls of the API begin with that other replicas pass to the leader, in place of `$JS.API.`.
 pub(super) const TO_LEADER: &str = "$JS.LEADER.";
@@ -42,13 +43,14 @@ impl Relay {
     }
 }
 
-async fn run(replica: Arc<LocalStream>) {
-    while !is_current(&replica) {
+async fn run(stream: Arc<LocalStream>) {
+    let replica = &stream.replica;
+    while !is_current(replica) {
         tokio::time::sleep(LOOK).await;
     }
     let (local, mut reads) = mpsc::channel(WAITING_MAX);
     let handler = Arc::new(PassOn {
-        replica: Arc::downgrade(&replica),
+        replica: Arc::downgrade(&stream),
         local,
     });
     let mut listening = None;
@@ -58,14 +60,14 @@ async fn run(replica: Arc<LocalStream>) {
             assignment.config.allow_direct && assignment.suspension().is_none()
         };
         if is_allowed != listening.is_some() {
-            listening = is_allowed.then(|| listen(&replica, &handler));
+            listening = is_allowed.then(|| listen(replica, &handler));
         }
         tokio::select! {
             biased;
             () = replica.reassigned.notified() => {}
             Some(request) = reads.recv() => {
                 let mut out = Vec::new();
-                direct_get(&replica, &request, &mut out);
+                direct_get(replica, &request, &mut out);
                 replica.env.bus.publish(&replica.account(), &out);
             }
         }
@@ -73,7 +75,7 @@ async fn run(replica: Arc<LocalStream>) {
 }
 
 /// Whether a replica has what the group had committed when its leader was last heard of.
-fn is_current(replica: &LocalStream) -> bool {
+fn is_current(replica: &Replica) -> bool {
     let here = replica.env.node();
     replica.group().is_some_and(|group| {
         group.leader().is_some()
@@ -82,7 +84,7 @@ fn is_current(replica: &LocalStream) -> bool {
     })
 }
 
-fn listen(replica: &LocalStream, handler: &Arc<PassOn>) -> Listening {
+fn listen(replica: &Replica, handler: &Arc<PassOn>) -> Listening {
     let bus = replica.env.bus.clone();
     let (account, stream) = replica.key();
     let ids = ["", ".>"].map(|rest| {
@@ -102,14 +104,16 @@ struct PassOn {
 
 impl Handler for PassOn {
     fn deliver(&self, message: &Incoming<'_>) {
-        let Some(replica) = self.replica.upgrade() else {
+        let Some(local) = self.replica.upgrade() else {
             return;
         };
-        if let Some(leadership) = replica.leadership() {
-            leadership
-                .inbox
-                .request_or_refuse(&*replica.env.bus, RequestKind::DirectGet, message);
-        } else if !is_led_elsewhere(&replica) || !pass_on(&replica, message) {
+        if let Some(leadership) = local.leadership() {
+            leadership.inbox.request_or_refuse(
+                &*local.replica.env.bus,
+                RequestKind::DirectGet,
+                message,
+            );
+        } else if !is_led_elsewhere(&local.replica) || !pass_on(&local.replica, message) {
             let request = Request::new(RequestKind::DirectGet, message);
             self.local.try_send(request).ok();
         }
@@ -117,13 +121,13 @@ impl Handler for PassOn {
 }
 
 /// Who takes part in an election knows before the last leader that it leads no more.
-fn is_led_elsewhere(replica: &LocalStream) -> bool {
+fn is_led_elsewhere(replica: &Replica) -> bool {
     let leader = replica.group().and_then(Group::leader);
     leader.is_some_and(|leader| leader != replica.env.node())
 }
 
 /// Sends a get to the leader; false if it reaches nobody.
-fn pass_on(replica: &LocalStream, message: &Incoming<'_>) -> bool {
+fn pass_on(replica: &Replica, message: &Incoming<'_>) -> bool {
     let Some(call) = message.subject.strip_prefix(b"$JS.API.") else {
         return false;
     };

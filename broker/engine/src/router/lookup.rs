@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::Job;
 use crate::cluster::Cluster;
 use crate::cluster::meta_group::MetaGroup;
-use crate::leader::LocalStream;
 use crate::meta::StreamKey;
+use crate::replica::Replica;
 
 /// How much later a request may come to one server than to another.
 const SKEW: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ const SKEW: Duration = Duration::from_secs(1);
 const SKEW_MAX: Duration = Duration::from_secs(5);
 
 /// The leader of a stream; `None` also while this replica was the last one known to lead.
-pub fn stream_leader(replica: &LocalStream) -> Option<NodeId> {
+pub fn stream_leader(replica: &Replica) -> Option<NodeId> {
     replica
         .leader()
         .filter(|leader| replica.is_leader() || *leader != replica.env.node())
@@ -99,9 +99,10 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
     }
     let here = cluster.env.node();
     match cluster.registry.get(account, request.stream) {
-        Some(replica) if replica.is_leader() => vec![here],
-        Some(replica) => {
-            let leader = replica
+        Some(local) if local.replica.is_leader() => vec![here],
+        Some(local) => {
+            let leader = local
+                .replica
                 .leader()
                 .filter(|node| cluster.is_leader_reachable(*node));
             leader.into_iter().collect()
@@ -127,12 +128,12 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
 
 /// What leaders have sent to this server's replica of the group that decides, see [`Group::taken`].
 pub fn taken(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> u64 {
-    let replica = cluster
+    let local = cluster
         .registry
         .get(account, request.stream)
         .filter(|_| is_for_stream(request.verb));
-    match replica {
-        Some(replica) => replica.group().map_or(0, Group::taken),
+    match local {
+        Some(local) => local.replica.group().map_or(0, Group::taken),
         None => cluster.meta.group().map_or(0, |group| group.taken()),
     }
 }
@@ -146,7 +147,7 @@ pub fn has_just_led(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<
         true => cluster
             .registry
             .get(account, request.stream)
-            .and_then(|replica| replica.leadership_ended()),
+            .and_then(|local| local.replica.leadership_ended()),
         false => meta.leadership_ended(),
     };
     ended.is_some_and(|ended| ended.elapsed() < SKEW)
@@ -171,6 +172,6 @@ pub fn recent_predecessors(
     if !is_for_stream(request.verb) {
         return of(cluster.meta.leader_since()?, &cluster.meta.group()?);
     }
-    let replica = cluster.registry.get(account, request.stream)?;
-    of(replica.leader_since()?, replica.group()?)
+    let local = cluster.registry.get(account, request.stream)?;
+    of(local.replica.leader_since()?, local.replica.group()?)
 }

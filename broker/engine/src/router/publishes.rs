@@ -14,28 +14,29 @@ use super::lookup::stream_leader;
 use super::{offer, retry};
 use crate::leader::LocalStream;
 use crate::peer::{BatchId, Forwarded, rpc};
+use crate::replica::Replica;
 
 /// How long the next leader is looked for.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Forwards what was deferred, or puts it into this replica's own inbox if it leads again.
-pub async fn forward(replica: &LocalStream, in_doubt: &mut Option<consensus::NodeId>) {
+pub async fn forward(local: &LocalStream, in_doubt: &mut Option<consensus::NodeId>) {
     let deadline = Instant::now() + PATIENCE;
-    while let Some((number, messages)) = replica.unproposed.front() {
+    while let Some((number, messages)) = local.replica.unproposed.front() {
         let batch = Some(BatchId {
-            start: replica.env.options.start_id,
+            start: local.replica.env.options.start_id,
             number,
         });
-        let is_over = match stream_leader(replica) {
+        let is_over = match stream_leader(&local.replica) {
             None => false,
             // Whoever did not answer may have the batch, so nobody else may get it.
             Some(leader) if in_doubt.is_some_and(|asked| asked != leader) => true,
-            Some(leader) if leader == replica.env.node() => accept(replica, None, &messages),
+            Some(leader) if leader == local.replica.env.node() => accept(local, None, &messages),
             Some(leader) => {
-                let group = replica.assignment.read().group;
+                let group = local.replica.assignment.read().group;
                 let earlier = in_doubt.replace(leader);
                 let answer = offer(
-                    &replica.env,
+                    &local.replica.env,
                     leader,
                     rpc::ForwardPublishes {
                         group,
@@ -54,25 +55,28 @@ pub async fn forward(replica: &LocalStream, in_doubt: &mut Option<consensus::Nod
             continue;
         }
         if in_doubt.take().is_none() && !is_over {
-            refuse(replica, &messages, ApiError::CLUSTER_NOT_AVAIL);
+            refuse(&local.replica, &messages, ApiError::CLUSTER_NOT_AVAIL);
         }
-        replica.unproposed.pop();
+        local.replica.unproposed.pop();
     }
 }
 
 /// Waits until the leader that has succeeded this replica takes publishes, or until it is not looked for any more.
-pub async fn until_successor_serves(replica: &LocalStream) {
-    let (deadline, group) = (Instant::now() + PATIENCE, replica.assignment.read().group);
-    while !replica.has_ended() {
+pub async fn until_successor_serves(local: &LocalStream) {
+    let (deadline, group) = (
+        Instant::now() + PATIENCE,
+        local.replica.assignment.read().group,
+    );
+    while !local.replica.has_ended() {
         // Only a leader that serves accepts a batch, even an empty one.
         let probe = rpc::ForwardPublishes {
             group,
             batch: None,
             messages: Vec::new(),
         };
-        let serves = match replica.group().and_then(|group| group.leader()) {
-            Some(leader) if leader == replica.env.node() => replica.leadership().is_some(),
-            Some(leader) => offer(&replica.env, leader, probe).await == Some(true),
+        let serves = match local.replica.group().and_then(|group| group.leader()) {
+            Some(leader) if leader == local.replica.env.node() => local.leadership().is_some(),
+            Some(leader) => offer(&local.replica.env, leader, probe).await == Some(true),
             None => false,
         };
         if serves || !retry(deadline).await {
@@ -83,14 +87,14 @@ pub async fn until_successor_serves(replica: &LocalStream) {
 
 /// Takes forwarded publishes as if they came from their publishers, unless the batch came before; false
 /// unless this replica leads.
-pub fn accept(replica: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) -> bool {
-    let Some(leadership) = replica.leadership() else {
+pub fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) -> bool {
+    let Some(leadership) = local.leadership() else {
         return false;
     };
-    if id.is_some_and(|id| !replica.unproposed.accept(id)) {
+    if id.is_some_and(|id| !local.replica.unproposed.accept(id)) {
         return true;
     }
-    let account = replica.account();
+    let account = local.replica.account();
     for (at, message) in messages
         .iter()
         .enumerate()
@@ -102,9 +106,17 @@ pub fn accept(replica: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]
             .hand_over(&message, || leadership.inbox.publish(&message))
         {
             Some(Ok(())) => {}
-            None => refuse(replica, &messages[at..=at], ApiError::CLUSTER_NOT_AVAIL),
+            None => refuse(
+                &local.replica,
+                &messages[at..=at],
+                ApiError::CLUSTER_NOT_AVAIL,
+            ),
             Some(Err(_)) => {
-                refuse(replica, &messages[at..], ApiError::STREAM_TOO_MANY_REQUESTS);
+                refuse(
+                    &local.replica,
+                    &messages[at..],
+                    ApiError::STREAM_TOO_MANY_REQUESTS,
+                );
                 break;
             }
         }
@@ -113,7 +125,7 @@ pub fn accept(replica: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]
 }
 
 /// A fast batch learns of its gaps by its own protocol, and would end on an error.
-fn refuse(replica: &LocalStream, messages: &[Forwarded], error: ApiError) {
+fn refuse(replica: &Replica, messages: &[Forwarded], error: ApiError) {
     let replies = messages
         .iter()
         .filter_map(|message| message.reply.as_deref())

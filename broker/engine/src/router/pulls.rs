@@ -16,6 +16,7 @@ use super::{Listening, RETRY, Router, offer, reply};
 use crate::bus::{Handler, Incoming, Outgoing};
 use crate::leader::LocalStream;
 use crate::leader::nobody_listens;
+use crate::replica::Replica;
 
 use crate::leader::inbox::{Request, RequestKind};
 use crate::meta::Phase;
@@ -42,7 +43,7 @@ pub(super) fn pull_subject(stream: &str) -> String {
 pub struct PullBuffer {
     waiting: mpsc::Sender<Parked>,
     task: JoinHandle<()>,
-    replica: Arc<LocalStream>,
+    local: Arc<LocalStream>,
 }
 
 struct Parked {
@@ -54,23 +55,23 @@ impl PullBuffer {
     /// Goes on with `former` if it still works.
     pub fn start(
         router: &Arc<Router>,
-        replica: &Arc<LocalStream>,
+        local: &Arc<LocalStream>,
         former: Option<PullBuffer>,
     ) -> PullBuffer {
         if let Some(former) = former.filter(PullBuffer::works) {
             return former;
         }
         let (waiting, requests) = mpsc::channel(WAITING_MAX);
-        let (account, stream) = replica.key();
+        let (account, stream) = local.replica.key();
         let handler = Arc::new(Hold(waiting.clone()));
-        let bus = replica.env.bus.clone();
+        let bus = local.replica.env.bus.clone();
         let id = bus.subscribe_in_group(&account, &pull_subject(&stream), PULL_GROUP, handler);
         let listening = Listening { bus, ids: vec![id] };
-        let task = tokio::spawn(run(router.clone(), replica.clone(), listening, requests));
+        let task = tokio::spawn(run(router.clone(), local.clone(), listening, requests));
         PullBuffer {
             waiting,
             task,
-            replica: replica.clone(),
+            local: local.clone(),
         }
     }
 
@@ -87,7 +88,7 @@ impl PullBuffer {
 impl Drop for PullBuffer {
     fn drop(&mut self) {
         // Once it takes nothing more it ends by itself, when everything is passed on.
-        if self.works() && !has_moved(&self.replica) {
+        if self.works() && !has_moved(&self.local.replica) {
             self.task.abort();
         }
     }
@@ -109,25 +110,25 @@ fn hold(waiting: &mpsc::Sender<Parked>, request: Request) {
 
 async fn run(
     router: Arc<Router>,
-    replica: Arc<LocalStream>,
+    local: Arc<LocalStream>,
     listening: Listening,
     mut requests: mpsc::Receiver<Parked>,
 ) {
-    let mut roles = replica.role_changes();
+    let mut roles = local.replica.role_changes();
     let mut end = Instant::now() + LINGER;
     let mut parked = Vec::new();
     loop {
         tokio::select! {
                     biased;
-                    () = replica.ended() => match has_moved(&replica) {
+                    () = local.replica.ended() => match has_moved(&local.replica) {
          true => break,
          false => return,
         },
                     // The sender lives as long as the replica.
                     _ = roles.changed() => end = Instant::now() + LINGER,
-                    _ = requests.recv_many(&mut parked, BATCH) => place(&router, &replica, &mut parked).await,
-                    () = sleep_until(end) => match replica.leader() {
-                        Some(_) if !replica.read(|machine| machine.is_frozen()) => break,
+                    _ = requests.recv_many(&mut parked, BATCH) => place(&router, &local, &mut parked).await,
+                    () = sleep_until(end) => match local.replica.leader() {
+                        Some(_) if !local.replica.read(|machine| machine.is_frozen()) => break,
                         _ => end = Instant::now() + LINGER,
                     },
                 }
@@ -135,20 +136,20 @@ async fn run(
     drop(listening);
     requests.close();
     while requests.recv_many(&mut parked, BATCH).await > 0 {
-        place(&router, &replica, &mut parked).await;
+        place(&router, &local, &mut parked).await;
     }
-    send_after(&replica, parked).await;
+    send_after(&local.replica, parked).await;
 }
 
 /// Whether the replica has ended because another cluster serves its stream now.
-fn has_moved(replica: &LocalStream) -> bool {
+fn has_moved(replica: &Replica) -> bool {
     let assignment = replica.assignment.read();
     let departure = assignment.departure();
     replica.has_ended() && departure.is_some_and(|departure| departure.phase == Phase::Committed)
 }
 
 /// Publishes requests again, for the cluster that the stream has moved to.
-async fn send_after(replica: &LocalStream, parked: Vec<Parked>) {
+async fn send_after(replica: &Replica, parked: Vec<Parked>) {
     let (bus, account) = (&*replica.env.bus, replica.account());
     let Some(first) = parked.first() else { return };
     reply::until_awaited(
@@ -170,18 +171,22 @@ async fn send_after(replica: &LocalStream, parked: Vec<Parked>) {
 }
 
 /// Gives requests to whoever leads; those that waited too long are refused.
-async fn place(router: &Router, replica: &LocalStream, parked: &mut Vec<Parked>) {
-    while !parked.is_empty() && !has_moved(replica) {
+async fn place(router: &Router, local: &LocalStream, parked: &mut Vec<Parked>) {
+    while !parked.is_empty() && !has_moved(&local.replica) {
         let requests: Vec<Forwarded> = parked.iter().map(|parked| parked.request.clone()).collect();
-        if take(router, replica, &requests) || pass_on(replica, requests).await {
+        if take(router, local, &requests) || pass_on(&local.replica, requests).await {
             return parked.clear();
         }
         let is_over =
-            |parked: &mut Parked| replica.has_ended() || parked.since.elapsed() >= PATIENCE;
+            |parked: &mut Parked| local.replica.has_ended() || parked.since.elapsed() >= PATIENCE;
         let refused = parked.extract_if(.., is_over);
         let refusals = refused.filter_map(|parked| refusal(parked.request));
         let refusals: Vec<Outgoing> = refusals.collect();
-        replica.env.bus.publish(&replica.account(), &refusals);
+        local
+            .replica
+            .env
+            .bus
+            .publish(&local.replica.account(), &refusals);
         sleep(RETRY).await;
     }
 }
@@ -194,11 +199,11 @@ fn refusal(request: Forwarded) -> Option<Outgoing> {
 }
 
 /// Takes requests as if they came from their clients; false unless this replica leads.
-pub fn take(router: &Router, replica: &LocalStream, requests: &[Forwarded]) -> bool {
-    let Some(leadership) = replica.leadership() else {
+pub fn take(router: &Router, local: &LocalStream, requests: &[Forwarded]) -> bool {
+    let Some(leadership) = local.leadership() else {
         return false;
     };
-    let account = replica.account();
+    let account = local.replica.account();
     for request in requests {
         let message = request.as_incoming(&account);
         reply::take(router, &leadership, RequestKind::Pull, &message);
@@ -206,7 +211,7 @@ pub fn take(router: &Router, replica: &LocalStream, requests: &[Forwarded]) -> b
     true
 }
 
-async fn pass_on(replica: &LocalStream, requests: Vec<Forwarded>) -> bool {
+async fn pass_on(replica: &Replica, requests: Vec<Forwarded>) -> bool {
     let leader = stream_leader(replica).filter(|leader| *leader != replica.env.node());
     let Some(leader) = leader else { return false };
     let group = replica.assignment.read().group;

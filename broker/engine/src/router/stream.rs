@@ -15,7 +15,7 @@ use crate::leader::{Leader, Leadership};
 
 pub struct StreamRoutes {
     router: Arc<Router>,
-    replica: Arc<LocalStream>,
+    local: Arc<LocalStream>,
     /// Kept while this replica leads: its interest is known to the others already when it follows again.
     relay: Option<Relay>,
     pulls: Option<PullBuffer>,
@@ -25,10 +25,10 @@ pub struct StreamRoutes {
 }
 
 impl StreamRoutes {
-    pub fn new(router: Arc<Router>, replica: Arc<LocalStream>) -> Self {
+    pub fn new(router: Arc<Router>, local: Arc<LocalStream>) -> Self {
         StreamRoutes {
             router,
-            replica,
+            local,
             relay: None,
             pulls: None,
             to_leader: None,
@@ -38,7 +38,8 @@ impl StreamRoutes {
 
     /// Directs pull requests, relayed gets and deferred publishes to the leader on this server.
     pub async fn lead(&mut self, leadership: &Arc<Leadership>) {
-        let (bus, (account, stream)) = (self.replica.env.bus.clone(), self.replica.key());
+        let (bus, (account, stream)) =
+            (self.local.replica.env.bus.clone(), self.local.replica.key());
         let handler = |kind| {
             Arc::new(ToLeader {
                 kind,
@@ -52,7 +53,7 @@ impl StreamRoutes {
             PULL_GROUP,
             handler(RequestKind::Pull),
         )];
-        if self.replica.env.is_clustered() {
+        if self.local.replica.env.is_clustered() {
             let subjects = ["", ".>"].map(|rest| format!("{TO_LEADER}DIRECT.GET.{stream}{rest}"));
             ids.extend(
                 subjects.map(|subject| {
@@ -60,17 +61,17 @@ impl StreamRoutes {
                 }),
             );
             self.router.cluster.tasks.spawn(waiting_pulls::invite(
-                self.replica.clone(),
+                self.local.clone(),
                 leadership.clone(),
             ));
         }
         self.to_leader = Some(Listening { bus, ids });
-        publishes::forward(&self.replica, &mut self.in_doubt).await;
+        publishes::forward(&self.local, &mut self.in_doubt).await;
     }
 
     /// Ends a leadership, and keeps what came too late for it for the next leader.
     pub fn step_down(&mut self, leader: Leader, why: End) {
-        let has_successor = why == End::LeadershipChange && !self.replica.has_ended();
+        let has_successor = why == End::LeadershipChange && !self.local.replica.has_ended();
         // First, so that somebody listens at every moment.
         if has_successor {
             self.buffer_pulls();
@@ -82,28 +83,27 @@ impl StreamRoutes {
                 .filter(|request| request.kind == RequestKind::Pull)
                 .for_each(|request| pulls.hold(request));
         }
-        waiting_pulls::dismissed(&self.router.cluster, &self.replica);
+        waiting_pulls::dismissed(&self.router.cluster, &self.local.replica);
     }
 
     /// Directs everything to the leader on another server, once there is one. Never ends.
     pub async fn follow(&mut self) {
-        self.relay
-            .get_or_insert_with(|| Relay::start(&self.replica));
+        self.relay.get_or_insert_with(|| Relay::start(&self.local));
         self.buffer_pulls();
         loop {
-            publishes::forward(&self.replica, &mut self.in_doubt).await;
-            self.replica.unproposed.arrived.notified().await;
+            publishes::forward(&self.local, &mut self.in_doubt).await;
+            self.local.replica.unproposed.arrived.notified().await;
         }
     }
 
     fn buffer_pulls(&mut self) {
         // They are for the cluster that the stream comes from.
-        if self.replica.assignment.read().is_arriving() {
+        if self.local.replica.assignment.read().is_arriving() {
             return;
         }
         self.pulls = Some(PullBuffer::start(
             &self.router,
-            &self.replica,
+            &self.local,
             self.pulls.take(),
         ));
     }

@@ -17,6 +17,7 @@ use crate::cluster::Registry;
 use crate::leader::Leadership;
 use crate::leader::LocalStream;
 use crate::peer::{Rpc, WaitingPulls, rpc};
+use crate::replica::Replica;
 
 /// Time between two messages to the other replicas about who waits.
 const TELL_EVERY: Duration = Duration::from_millis(250);
@@ -50,9 +51,9 @@ pub async fn run(cluster: Arc<Cluster>) {
 
 fn news(registry: &Registry) -> BTreeMap<NodeId, Vec<WaitingPulls>> {
     let mut news: BTreeMap<NodeId, Vec<WaitingPulls>> = BTreeMap::new();
-    for replica in registry.all() {
-        let (group, others) = others(&replica);
-        let Some(leadership) = replica.leadership().filter(|_| !others.is_empty()) else {
+    for local in registry.all() {
+        let (group, others) = others(&local.replica);
+        let Some(leadership) = local.leadership().filter(|_| !others.is_empty()) else {
             continue;
         };
         for (consumer, readers) in leadership.waiting_pulls(READERS_MAX) {
@@ -69,7 +70,7 @@ fn news(registry: &Registry) -> BTreeMap<NodeId, Vec<WaitingPulls>> {
 }
 
 /// The stream's group, and who has replicas of it besides this server.
-fn others(replica: &LocalStream) -> (u64, Vec<NodeId>) {
+fn others(replica: &Replica) -> (u64, Vec<NodeId>) {
     let here = replica.env.node();
     let assignment = replica.assignment.read();
     let others = assignment.holders().filter(|node| *node != here);
@@ -97,7 +98,7 @@ fn tell(cluster: &Cluster, node: NodeId, request: impl Rpc<Reply = ()> + 'static
 }
 
 /// On a leader that has just told its readers that it leads no more: nobody else has to.
-pub fn dismissed(cluster: &Arc<Cluster>, replica: &LocalStream) {
+pub fn dismissed(cluster: &Arc<Cluster>, replica: &Replica) {
     let (group, others) = others(replica);
     for node in others {
         tell(cluster, node, rpc::PullsDismissed { group });
@@ -105,20 +106,24 @@ pub fn dismissed(cluster: &Arc<Cluster>, replica: &LocalStream) {
 }
 
 /// On a new leader: has the readers of the former one ask here, if that one is silent.
-pub async fn invite(replica: Arc<LocalStream>, leadership: Arc<Leadership>) {
+pub async fn invite(local: Arc<LocalStream>, leadership: Arc<Leadership>) {
     tokio::time::sleep(COURTESY).await;
-    if !replica
+    if !local
         .leadership()
         .is_some_and(|now| Arc::ptr_eq(&now, &leadership))
     {
         return;
     }
-    let readers = replica.remote_pulls.take(replica.now_ns()).into_iter();
+    let readers = local.remote_pulls.take(local.replica.now_ns()).into_iter();
     let headers = status::line(status::LEADERSHIP_CHANGE);
     let invitations = readers.map(|reader| Outgoing {
         headers: headers.clone(),
         ..Outgoing::new(reader.reply, "")
     });
     let invitations: Vec<Outgoing> = invitations.collect();
-    replica.env.bus.publish(&replica.account(), &invitations);
+    local
+        .replica
+        .env
+        .bus
+        .publish(&local.replica.account(), &invitations);
 }

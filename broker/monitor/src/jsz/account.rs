@@ -66,7 +66,7 @@ pub(super) fn detail(
 ) -> AccountDetail {
     let own: Vec<_> = assets
         .iter()
-        .filter(|asset| asset.account() == name)
+        .filter(|asset| asset.replica.account() == name)
         .collect();
     let (memory, storage) = stored_bytes(own.iter().copied());
     let limits = engine.accounts().account_limits(name).unwrap_or_default();
@@ -74,7 +74,7 @@ pub(super) fn detail(
         true => {
             let shown = own
                 .iter()
-                .filter(|asset| asset.is_leader() || !options.stream_leader_only);
+                .filter(|asset| asset.replica.is_leader() || !options.stream_leader_only);
             shown.map(|asset| stream(engine, asset, options)).collect()
         }
         false => Vec::new(),
@@ -146,7 +146,9 @@ type Consumers = Vec<ConsumerInfo<ClusterInfo>>;
 
 /// The consumers that people made, and those of other streams if they are asked for.
 fn consumers(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> (Consumers, Consumers) {
-    let names: Vec<String> = asset.read(|machine| machine.consumers().keys().cloned().collect());
+    let names: Vec<String> = asset
+        .replica
+        .read(|machine| machine.consumers().keys().cloned().collect());
     let infos = names
         .iter()
         .filter_map(|name| engine.consumer_info(asset, name));

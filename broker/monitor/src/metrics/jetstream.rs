@@ -42,7 +42,7 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
         let numbers = archive.numbers(
             assets
                 .iter()
-                .map(|asset| asset.read(|machine| machine.store().archived())),
+                .map(|asset| asset.replica.read(|machine| machine.store().archived())),
         );
         sheet.count(&ARCHIVED, &[], numbers.bytes);
         sheet.count(&ARCHIVED_SEGMENTS, &[], numbers.segments);
@@ -60,10 +60,16 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
         fill_group(engine, &group, ("", META), engine.meta().is_leader(), sheet);
     }
     for asset in assets.iter().take(MAX_STREAMS) {
-        let is_replicated = asset.assignment.read().replicas.len() > 1;
-        if let Some(group) = asset.group().filter(|_| is_replicated) {
-            let (account, stream) = asset.key();
-            fill_group(engine, group, (&account, &stream), asset.is_leader(), sheet);
+        let is_replicated = asset.replica.assignment.read().replicas.len() > 1;
+        if let Some(group) = asset.replica.group().filter(|_| is_replicated) {
+            let (account, stream) = asset.replica.key();
+            fill_group(
+                engine,
+                group,
+                (&account, &stream),
+                asset.replica.is_leader(),
+                sheet,
+            );
         }
     }
 }
@@ -72,8 +78,8 @@ fn fill_streams(assets: &[Arc<LocalStream>], sheet: &mut Sheet) {
     let (mut file, mut memory) = (0, 0);
     let mut other = [0; 3];
     for (at, asset) in assets.iter().enumerate() {
-        let (account, stream) = asset.key();
-        let (state, consumers, storage) = asset.read(|machine| {
+        let (account, stream) = asset.replica.key();
+        let (state, consumers, storage) = asset.replica.read(|machine| {
             let consumers = machine.consumers().len() as u64;
             (machine.store().state(), consumers, machine.config().storage)
         });
@@ -111,7 +117,7 @@ fn fill_consumers(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Shee
     let mut shown = 0;
     let mut other: Option<ConsumerNumbers> = None;
     for asset in assets {
-        let (account, stream) = asset.key();
+        let (account, stream) = asset.replica.key();
         for numbers in engine.consumer_numbers(asset) {
             if shown < MAX_CONSUMERS {
                 shown += 1;

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::NodeId;
+use engine::Engine;
+use engine::Replica;
 use engine::meta::{Assignment, META_GROUP};
-use engine::{Engine, LocalStream};
 
 use super::ledger::{Existence, Records, Stream};
 use crate::broker::ACCOUNT;
@@ -141,9 +142,9 @@ fn replicas(engine: &Engine, streams: &[Assignment]) -> Comparison {
             ids(&stream.replicas)
         );
         if stream.replicas.contains(&here) {
-            let replica = engine.replica(ACCOUNT, name);
-            let replica = replica.ok_or_else(|| format!("{name} has no replica here"))?;
-            replica_state(&replica, stream).map_err(|it| format!("{name} {it}"))?;
+            let local = engine.replica(ACCOUNT, name);
+            let local = local.ok_or_else(|| format!("{name} has no replica here"))?;
+            replica_state(&local.replica, stream).map_err(|it| format!("{name} {it}"))?;
             groups.insert(stream.group_id());
         }
     }
@@ -163,7 +164,7 @@ fn replicas(engine: &Engine, streams: &[Assignment]) -> Comparison {
     Ok(())
 }
 
-fn replica_state(replica: &LocalStream, stream: &Assignment) -> Comparison {
+fn replica_state(replica: &Replica, stream: &Assignment) -> Comparison {
     require!(
         replica.failure().is_none(),
         "has failed: {:?}",
@@ -271,16 +272,16 @@ fn messages(cluster: &Cluster, stream: &Assignment, record: &Stream) -> Comparis
     let name = &stream.config.name;
     let mut copies = Vec::new();
     for node in &stream.replicas {
-        let replica = cluster.brokers[node]
+        let local = cluster.brokers[node]
             .engine()
             .and_then(|it| it.replica(ACCOUNT, name));
-        let replica = replica.ok_or("a replica is missing")?;
+        let local = local.ok_or("a replica is missing")?;
         require!(
-            replica.read(|it| it.is_complete() && !it.is_frozen()),
+            local.replica.read(|it| it.is_complete() && !it.is_frozen()),
             "{name} is incomplete or frozen on broker {}",
             node.0
         );
-        let stored = crate::observer::view(&replica).messages.into_iter();
+        let stored = crate::observer::view(&local.replica).messages.into_iter();
         let stored: BTreeMap<_, _> = stored.map(|(seq, it)| (seq, it.payload)).collect();
         let mut acknowledged = record.messages.iter().filter(|_| !record.lost_quorum);
         if let Some((seq, _)) = acknowledged.find(|(seq, payload)| stored.get(seq) != Some(payload))

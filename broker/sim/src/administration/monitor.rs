@@ -39,17 +39,18 @@ pub async fn run(engines: Engines, ledger: Ledger, world: World) {
 impl Monitor {
     fn check_revisions(&mut self, engine: &Engine, records: &mut Records, trace: &Trace) {
         let site = topology::site(engine.env().node());
-        for replica in engine.replicas() {
-            let (index, revision) =
-                replica.read(|it| (it.applied_index(), revision_of(it.config())));
-            let (Some(group), Some(revision)) = (replica.group(), revision) else {
+        for local in engine.replicas() {
+            let (index, revision) = local
+                .replica
+                .read(|it| (it.applied_index(), revision_of(it.config())));
+            let (Some(group), Some(revision)) = (local.replica.group(), revision) else {
                 continue;
             };
             let seen = self.revisions.entry((site, group.id())).or_default();
             if index == 0 || seen.insert(index, revision).is_some() {
                 continue;
             }
-            let name = replica.key().1;
+            let name = local.replica.key().1;
             let record = records.stream(&name);
             let before = seen.range(..index).next_back().map(|(_, it)| *it);
             if let Some(before) = before.filter(|before| *before > revision)

@@ -35,7 +35,7 @@ fn applied(cluster: &Cluster, stream: &str) -> (u64, u64) {
         let replicas = cluster
             .engines_at(site)
             .filter_map(|engine| engine.replica(ACCOUNT, stream));
-        let indexes = replicas.filter_map(|replica| Some(replica.group()?.applied_index()));
+        let indexes = replicas.filter_map(|local| Some(local.replica.group()?.applied_index()));
         sums.1 += indexes.max().unwrap_or(0);
     }
     sums

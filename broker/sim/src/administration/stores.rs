@@ -40,9 +40,9 @@ pub fn casualties(cluster: &Cluster, stores: &[NodeId]) -> Option<BTreeSet<Strin
             });
             casualties.extend(broken.map(|it| it.config.name.clone()));
         });
-        for replica in engine.replicas() {
-            if replica.group()?.voter_sets().iter().any(is_broken) {
-                casualties.insert(replica.key().1);
+        for local in engine.replicas() {
+            if local.replica.group()?.voter_sets().iter().any(is_broken) {
+                casualties.insert(local.replica.key().1);
             }
         }
     }

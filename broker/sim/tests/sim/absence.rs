@@ -46,8 +46,8 @@ fn a_stream_gets_more_replicas_though_one_of_the_brokers_is_away() {
         perform(&mut client, "STREAM.UPDATE.S", &config(3)).await;
         let voters = |cluster: &Cluster, node: NodeId| {
             let asset = cluster.brokers[&node].engine()?.replica(ACCOUNT, "S")?;
-            let voters = asset.group()?.members().voters.len();
-            (asset.read(|machine| machine.store().last_seq()) == 1).then_some(voters)
+            let voters = asset.replica.group()?.members().voters.len();
+            (asset.replica.read(|machine| machine.store().last_seq()) == 1).then_some(voters)
         };
         for of in [&nodes[1..], &nodes[..]] {
             let all_have = || of.iter().all(|node| voters(cluster, *node) == Some(3));
@@ -81,7 +81,7 @@ fn replicated_streams_are_made_without_a_broker_that_joins_them_later() {
         let is_whole = |name: &String| {
             let engine = cluster.brokers[&away].engine();
             let asset = engine.and_then(|engine| engine.replica(ACCOUNT, name));
-            asset.is_some_and(|asset| asset.read(|machine| machine.store().last_seq()) == 1)
+            asset.is_some_and(|asset| asset.replica.read(|machine| machine.store().last_seq()) == 1)
         };
         for _ in 0..LOOKS {
             if names.iter().all(is_whole) {

@@ -194,13 +194,13 @@ impl Site<'_> {
 
     fn read<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> T {
         let replica = self.engine(self.leader()).replica(ACCOUNT, STREAM);
-        replica.expect("a replica").read(read)
+        replica.expect("a replica").replica.read(read)
     }
 
     async fn move_leader(&self, to: NodeId) {
         if self.leader() != to {
             let replica = self.engine(self.leader()).replica(ACCOUNT, STREAM);
-            let group = replica.and_then(|replica| replica.group().cloned());
+            let group = replica.and_then(|replica| replica.replica.group().cloned());
             group
                 .expect("a group")
                 .transfer_leader(Some(to))

@@ -53,9 +53,9 @@ fn its_streams_are_those_of_the_cluster_and_get_replicas() {
         until("all replicas have the messages", || {
             let has_all = |node| {
                 let replica = cluster.brokers[node].engine()?.replica(ACCOUNT, "S")?;
-                let is_complete = replica.group()?.voter_sets()
+                let is_complete = replica.replica.group()?.voter_sets()
                     == [nodes.iter().copied().collect()]
-                    && replica.read(|machine| machine.store().last_seq()) == 7;
+                    && replica.replica.read(|machine| machine.store().last_seq()) == 7;
                 is_complete.then_some(())
             };
             nodes.iter().try_for_each(has_all)

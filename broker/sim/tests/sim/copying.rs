@@ -259,10 +259,10 @@ fn the_next_leader_completes_an_interrupted_promotion() {
             .api("STREAM.UPDATE.M", &promoted, Duration::ZERO)
             .await;
         let detached = async move {
-            while asset.config().mirror.is_some() {
+            while asset.replica.config().mirror.is_some() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
-            assert!(asset.config().subjects.is_empty());
+            assert!(asset.replica.config().subjects.is_empty());
         };
         tokio::time::timeout(PATIENCE, detached)
             .await

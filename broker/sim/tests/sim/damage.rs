@@ -51,7 +51,7 @@ fn group_of(cluster: &Cluster) -> u64 {
         .filter_map(|broker| broker.engine());
     let mut assets = engines.filter_map(|engine| engine.replica(ACCOUNT, STREAM));
     let asset = assets.next().expect("somebody has the stream");
-    asset.assignment.read().group
+    asset.replica.assignment.read().group
 }
 
 /// The brokers that hold the stream.
@@ -76,7 +76,13 @@ fn files(fs: &SimFs, dir: &Path, end: &str) -> Vec<PathBuf> {
 /// Has a broker store the stream's messages in its files, crashes it and flips a bit in the middle of them.
 async fn damage_messages(cluster: &mut Cluster, node: NodeId) {
     let asset = engine(cluster, node).replica(ACCOUNT, STREAM);
-    assert!(asset.expect("it holds the stream").checkpoint().await);
+    assert!(
+        asset
+            .expect("it holds the stream")
+            .replica
+            .checkpoint()
+            .await
+    );
     let dir = format!("/store/streams/{:016x}", group_of(cluster));
     cluster.crash(node).await;
     let fs = &cluster.brokers[&node].fs;
@@ -97,8 +103,10 @@ fn last_messages(cluster: &Cluster) -> Option<Vec<(u64, Bytes)>> {
         .filter_map(|broker| broker.engine());
     let last = engines.map(|engine| {
         let asset = engine.replica(ACCOUNT, STREAM)?;
-        let is_working = engine.offline_replicas().is_empty() && asset.failure().is_none();
-        let message = asset.read(|machine| machine.store().get(machine.store().last_seq()));
+        let is_working = engine.offline_replicas().is_empty() && asset.replica.failure().is_none();
+        let message = asset
+            .replica
+            .read(|machine| machine.store().get(machine.store().last_seq()));
         let message = message.ok().flatten().filter(|_| is_working)?;
         Some((message.seq, message.payload))
     });
@@ -168,7 +176,7 @@ fn a_stream_with_a_damaged_message_can_be_replicated() {
         until("it is open again", || last_seq(cluster, node) == 3).await;
         // Without a log that goes back to the damaged message, the others get a snapshot.
         let asset = engine(cluster, node).replica(ACCOUNT, STREAM);
-        assert!(asset.expect("it is open").checkpoint().await);
+        assert!(asset.expect("it is open").replica.checkpoint().await);
         tokio::time::sleep(LOOK).await;
         until_ready(cluster).await;
         perform(&mut client, "STREAM.UPDATE.S", &config(3)).await;
@@ -182,9 +190,14 @@ fn a_stream_with_a_damaged_message_can_be_replicated() {
             let asset = engine(cluster, node)
                 .replica(ACCOUNT, STREAM)
                 .expect("it is there");
-            let is_readable = |seq| asset.read(|machine| machine.store().get(seq)).is_ok();
+            let is_readable = |seq| {
+                asset
+                    .replica
+                    .read(|machine| machine.store().get(seq))
+                    .is_ok()
+            };
             assert_eq!([1, 2, 3].map(is_readable), [true, false, true]);
-            assert_eq!(asset.read(|machine| machine.store().damaged()), [2]);
+            assert_eq!(asset.replica.read(|machine| machine.store().damaged()), [2]);
         }
         // Each subject gets a marker when its message expires, whose content is needed for that elsewhere.
         tokio::time::sleep(MAX_AGE).await;
@@ -196,7 +209,7 @@ fn a_stream_with_a_damaged_message_can_be_replicated() {
             let asset = engine(cluster, node)
                 .replica(ACCOUNT, STREAM)
                 .expect("it is there");
-            let (marker, count) = asset.read(|machine| {
+            let (marker, count) = asset.replica.read(|machine| {
                 let store = machine.store();
                 (store.last_for(b"s.2"), store.state().messages)
             });
@@ -208,7 +221,9 @@ fn a_stream_with_a_damaged_message_can_be_replicated() {
 /// The last sequence of a broker's replica, 0 if it has none.
 fn last_seq(cluster: &Cluster, node: NodeId) -> u64 {
     let asset = engine(cluster, node).replica(ACCOUNT, STREAM);
-    asset.map_or(0, |asset| asset.read(|machine| machine.store().last_seq()))
+    asset.map_or(0, |asset| {
+        asset.replica.read(|machine| machine.store().last_seq())
+    })
 }
 
 /// Where a text is in the log of a broker.

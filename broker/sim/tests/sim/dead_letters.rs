@@ -94,7 +94,9 @@ fn answer(client: &mut Client, to: Bytes, verb: &'static str) {
 fn read<T>(cluster: &Cluster, stream: &str, look: impl Fn(&StreamMachine) -> T) -> Vec<T> {
     let brokers = cluster.brokers.values();
     let replicas = brokers.filter_map(|broker| broker.engine()?.replica(ACCOUNT, stream));
-    replicas.map(|replica| replica.read(&look)).collect()
+    replicas
+        .map(|replica| replica.replica.read(&look))
+        .collect()
 }
 
 async fn until_origin_is_empty(cluster: &mut Cluster, last_seq: u64) {

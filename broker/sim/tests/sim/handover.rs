@@ -48,7 +48,10 @@ fn a_leader_that_stops_hands_over_to_its_last_follower() {
             .expect("it has a replica");
         engine(cluster, leader).shutdown().await;
         cluster.crash(leader).await;
-        assert_eq!(replica.group().and_then(|group| group.leader()), Some(heir));
+        assert_eq!(
+            replica.replica.group().and_then(|group| group.leader()),
+            Some(heir)
+        );
     });
 }
 

@@ -33,7 +33,7 @@ fn leader(cluster: &Cluster) -> Option<NodeId> {
     let leads = |node: &NodeId| {
         let engine = cluster.brokers.get(node).and_then(|broker| broker.engine());
         let asset = engine.and_then(|engine| engine.replica(ACCOUNT, "S"));
-        asset.is_some_and(|asset| asset.is_leader())
+        asset.is_some_and(|asset| asset.replica.is_leader())
     };
     cluster.nodes().into_iter().find(leads)
 }
@@ -171,6 +171,7 @@ async fn exists_after(cluster: &Cluster, millis: u64) -> bool {
     let asset = engine.and_then(|engine| engine.replica(ACCOUNT, "S"));
     asset
         .expect("it has a leader")
+        .replica
         .read(|machine| machine.consumers().contains_key("C"))
 }
 

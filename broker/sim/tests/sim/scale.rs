@@ -284,7 +284,7 @@ fn pending_counts_stay_exact_whatever_happens_to_the_stream() {
                             .iter()
                             .any(|filter| subject::matches(filter.as_bytes(), subject))
                 };
-                let expected = leader.read(|machine| {
+                let expected = leader.replica.read(|machine| {
                     (next..=machine.store().last_seq())
                         .filter_map(|seq| machine.store().subject_of(seq))
                         .filter(wants)
@@ -326,12 +326,14 @@ fn a_replica_that_missed_purged_entries_is_sent_only_the_missing_messages() {
                 .replica(ACCOUNT, "S")
                 .unwrap()
         };
-        assert!(replica(cluster, leader).checkpoint().await);
+        assert!(replica(cluster, leader).replica.checkpoint().await);
         let before = cluster.world.network.sent_bytes();
         cluster.start(away);
         sleep(4 * PATIENCE).await;
         assert_eq!(
-            replica(cluster, away).read(|machine| machine.store().state().messages),
+            replica(cluster, away)
+                .replica
+                .read(|machine| machine.store().state().messages),
             201
         );
         let sent = cluster.world.network.sent_bytes() - before;
@@ -352,7 +354,7 @@ fn a_narrow_link_delays_a_burst_but_costs_no_election_and_no_other_request() {
             .replica(ACCOUNT, "S")
             .unwrap();
         let (term, end) = (
-            replica.group().unwrap().term(),
+            replica.replica.group().unwrap().term(),
             Instant::now() + Duration::from_secs(120),
         );
         cluster.world.network.limit_bandwidth(400_000);
@@ -394,7 +396,7 @@ fn a_narrow_link_delays_a_burst_but_costs_no_election_and_no_other_request() {
         for _ in 1..COUNT {
             messages.next(end).await.unwrap();
         }
-        assert_eq!(replica.group().unwrap().term(), term);
+        assert_eq!(replica.replica.group().unwrap().term(), term);
     });
 }
 

@@ -50,6 +50,7 @@ impl Pages {
         let from_seq = self.next_seq;
         let batch = self
             .replica
+            .replica
             .read(|machine| machine.store().read_batch(from_seq, BATCH))?;
         let last_seq = self.contents.state.last_seq;
         let is_last = batch.last().is_none_or(|message| message.seq >= last_seq);

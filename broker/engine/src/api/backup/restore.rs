@@ -29,6 +29,7 @@ use crate::leader::LocalStream;
 use crate::level::Level;
 use crate::meta::ReplyTo;
 use crate::meta::allowance::replicas_of;
+use crate::replica::Replica;
 use crate::replica::advisory::{self, Transfer};
 
 /// How long a client may be silent.
@@ -42,32 +43,33 @@ const ABANDON_RETRY: Duration = Duration::from_secs(1);
 
 /// On the leader of a stream that waits for its backup: makes the stream complete, or gives it up.
 /// Returns only if it is complete.
-pub async fn run(api: &Arc<Api>, replica: &Arc<LocalStream>) {
-    let restoration = replica.read(|machine| machine.restoration());
+pub async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) {
+    let restoration = local.replica.read(|machine| machine.restoration());
     if restoration == Restoration::Complete {
         return;
     }
-    let client = replica.take_announcements().into_iter().next();
+    let client = local.replica.take_announcements().into_iter().next();
     match (restoration, &client) {
-        (Restoration::Awaited, Some(client)) if receive(api, replica, client).await => return,
+        (Restoration::Awaited, Some(client)) if receive(api, local, client).await => return,
         // A memory stream is empty after its server was started again, like others.
-        (Restoration::Awaited, None) if replica.group().is_none() => {
-            replica
+        (Restoration::Awaited, None) if local.replica.group().is_none() => {
+            local
+                .replica
                 .request(Action::Restore(Restore::End { last_seq: 0 }))
                 .await;
             return;
         }
         _ => {}
     }
-    abandon(&api.cluster, replica).await;
+    abandon(&api.cluster, &local.replica).await;
 }
 
 /// True if all of the backup came.
-async fn receive(api: &Arc<Api>, replica: &Arc<LocalStream>, client: &ReplyTo) -> bool {
+async fn receive(api: &Arc<Api>, local: &Arc<LocalStream>, client: &ReplyTo) -> bool {
     let env = &api.cluster.env;
-    let (account, stream) = replica.key();
+    let (account, stream) = local.replica.key();
     let mut transfer = Transfer::new(env.now_ns(), client.client.clone());
-    advisory::restore_begun(replica, &transfer);
+    advisory::restore_begun(&local.replica, &transfer);
     let deliver_subject = format!("$JS.SNAPSHOT.RESTORE.{stream}.{:016x}", env.random.draw());
     let (chunks, mut waiting) = mpsc::channel(WAITING_CHUNKS);
     let handler = Arc::new(Chunks { chunks });
@@ -81,7 +83,7 @@ async fn receive(api: &Arc<Api>, replica: &Arc<LocalStream>, client: &ReplyTo) -
     };
     answer(client.subject.clone().into(), response.clone());
     crate::api::audit::tell_late(&api.cluster.env, client, &response);
-    let mut session = Session::new(api, replica);
+    let mut session = Session::new(api, local);
     let outcome = loop {
         let Ok(Some(chunk)) = tokio::time::timeout(SILENCE_MAX, waiting.recv()).await else {
             break Err((None, Failure::Silence));
@@ -106,13 +108,13 @@ async fn receive(api: &Arc<Api>, replica: &Arc<LocalStream>, client: &ReplyTo) -
     match outcome {
         Ok(reply) => {
             advisory::stream_action(&api.cluster.env, &account, &stream, ActionKind::Create);
-            advisory::restore_complete(replica, &transfer);
+            advisory::restore_complete(&local.replica, &transfer);
             if env.is_clustered() {
                 // A server that stands alone tells nothing of them.
-                advisory::consumers_created(replica);
+                advisory::consumers_created(&local.replica);
             }
             let info = CreateResponse {
-                info: stream_info(&api.cluster, replica),
+                info: stream_info(&api.cluster, local),
                 did_create: false,
             };
             answer(reply, api::respond(create_response, &info));
@@ -120,7 +122,7 @@ async fn receive(api: &Arc<Api>, replica: &Arc<LocalStream>, client: &ReplyTo) -
         }
         Err((reply, failure)) => {
             tracing::warn!(account, stream, %failure, "stream restore failed");
-            advisory::restore_complete(replica, &transfer);
+            advisory::restore_complete(&local.replica, &transfer);
             if let Some(reply) = reply {
                 answer(reply, api::refuse(create_response, &failure.into()));
             }
@@ -130,7 +132,7 @@ async fn receive(api: &Arc<Api>, replica: &Arc<LocalStream>, client: &ReplyTo) -
 }
 
 /// Has the stream deleted. Never ends, since that ends the stream's leadership.
-async fn abandon(cluster: &Arc<Cluster>, replica: &LocalStream) {
+async fn abandon(cluster: &Arc<Cluster>, replica: &Replica) {
     loop {
         let given_up = replica.request(Action::Restore(Restore::Abandon)).await;
         if let Some(Ok(_)) = given_up {
@@ -193,7 +195,7 @@ impl From<Failure> for ApiError {
 
 /// The part of a backup that has come and is not in the stream's log yet.
 struct Session<'a> {
-    replica: &'a LocalStream,
+    local: &'a LocalStream,
     reader: BackupReader,
     restoring: Restoring,
     messages: Vec<CopiedMessage>,
@@ -201,13 +203,13 @@ struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    fn new(api: &Arc<Api>, replica: &'a LocalStream) -> Self {
-        let replicas = replica.read(|machine| replicas_of(machine.config()));
-        let limits = consumer_limits(api, replica, replicas, false);
+    fn new(api: &Arc<Api>, local: &'a LocalStream) -> Self {
+        let replicas = local.replica.read(|machine| replicas_of(machine.config()));
+        let limits = consumer_limits(api, &local.replica, replicas, false);
         Session {
-            replica,
+            local,
             reader: BackupReader::new(ENTRY_BYTES_MAX),
-            restoring: Restoring::new(replica.config(), limits),
+            restoring: Restoring::new(local.replica.config(), limits),
             messages: Vec::new(),
             message_bytes: 0,
         }
@@ -217,7 +219,9 @@ impl<'a> Session<'a> {
         self.reader.push(bytes);
         while let Some(item) = self.reader.next_item().map_err(RestoreError::from)? {
             // Every replica has to know `Restore::Remove`.
-            if matches!(item, Item::Legacy(_)) && !self.replica.env.level.allows(Level::V2).await {
+            if matches!(item, Item::Legacy(_))
+                && !self.local.replica.env.level.allows(Level::V2).await
+            {
                 return Err(Failure::Upgrading);
             }
             match self.restoring.item(item)? {
@@ -264,13 +268,15 @@ impl<'a> Session<'a> {
     }
 
     async fn store(&self, part: Restore) -> Result<(), Failure> {
-        if !self.replica.share().fits(1) || self.replica.is_full() {
-            return Err(Failure::Refused(match self.replica.config().storage {
-                Storage::File => ApiError::STORAGE_RESOURCES_EXCEEDED,
-                Storage::Memory => ApiError::MEMORY_RESOURCES_EXCEEDED,
-            }));
+        if !self.local.replica.share().fits(1) || self.local.replica.is_full() {
+            return Err(Failure::Refused(
+                match self.local.replica.config().storage {
+                    Storage::File => ApiError::STORAGE_RESOURCES_EXCEEDED,
+                    Storage::Memory => ApiError::MEMORY_RESOURCES_EXCEEDED,
+                },
+            ));
         }
-        match self.replica.request(Action::Restore(part)).await {
+        match self.local.replica.request(Action::Restore(part)).await {
             Some(outcome) => outcome.map(drop).map_err(Failure::Refused),
             None => Err(Failure::Interrupted),
         }

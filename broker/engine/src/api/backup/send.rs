@@ -17,6 +17,7 @@ use crate::bus::{Handler, Incoming, Outgoing};
 use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::leader::LocalStream;
+use crate::replica::Replica;
 use crate::replica::advisory::{self, Transfer};
 
 /// How long a client may take to confirm a chunk.
@@ -79,20 +80,20 @@ impl Failure {
 /// Sends all of a backup, and tells that it began and ended.
 pub async fn send(
     cluster: Arc<Cluster>,
-    replica: Arc<LocalStream>,
+    local: Arc<LocalStream>,
     request: SnapshotRequest,
     contents: Contents,
     transfer: Transfer,
 ) {
-    advisory::snapshot_begun(&replica, &contents.state, &transfer);
+    advisory::snapshot_begun(&local.replica, &contents.state, &transfer);
     let deliver = Bytes::from(request.deliver_subject.clone());
-    let mut pages = Pages::new(replica.clone(), contents);
-    let outcome = stream_out(&cluster.env, &replica, &request, &mut pages).await;
+    let mut pages = Pages::new(local.clone(), contents);
+    let outcome = stream_out(&cluster.env, &local.replica, &request, &mut pages).await;
     let headers = match &outcome {
         Ok(()) => Builder::with_status(204, ""),
         Err(failure) => {
             let (code, description) = failure.status();
-            let (account, stream) = replica.key();
+            let (account, stream) = local.replica.key();
             tracing::warn!(account, stream, %failure, "stream backup aborted");
             Builder::with_status(code, &description)
         }
@@ -101,14 +102,18 @@ pub async fn send(
         headers: headers.build().into(),
         ..Outgoing::new(deliver, Bytes::new())
     };
-    replica.env.bus.publish(&replica.account(), &[end]);
+    local
+        .replica
+        .env
+        .bus
+        .publish(&local.replica.account(), &[end]);
     let error = outcome.err().map(|failure| failure.to_string());
-    advisory::snapshot_complete(&replica, &transfer, error.unwrap_or_default());
+    advisory::snapshot_complete(&local.replica, &transfer, error.unwrap_or_default());
 }
 
 async fn stream_out(
     env: &Arc<Env>,
-    replica: &Arc<LocalStream>,
+    replica: &Replica,
     request: &SnapshotRequest,
     pages: &mut Pages,
 ) -> Result<(), Failure> {
@@ -150,11 +155,7 @@ async fn stream_out(
 }
 
 /// The next part of a backup, for which messages may have to come from the archive.
-async fn next_chunk(
-    replica: &LocalStream,
-    pages: &mut Pages,
-    bytes: usize,
-) -> Result<Bytes, Failure> {
+async fn next_chunk(replica: &Replica, pages: &mut Pages, bytes: usize) -> Result<Bytes, Failure> {
     loop {
         match pages.next(bytes) {
             Err(messages::Error::Archived { seq }) => replica.bring_back(seq).await?,

@@ -14,13 +14,14 @@ pub(crate) async fn store(
     registry: &Registry,
     request: StoreDeadLetters,
 ) -> Option<DeadLetterReceipt> {
-    let replica = registry.get(&request.account, &request.target)?;
-    if replica.leadership().is_none() || replica.env.level.get() < Level::V2 {
+    let local = registry.get(&request.account, &request.target)?;
+    if local.leadership().is_none() || local.replica.env.level.get() < Level::V2 {
         return None;
     }
-    let outcome = match admit(&replica, &request.batch) {
+    let outcome = match admit(&local.replica, &request.batch) {
         Ok(()) => {
-            replica
+            local
+                .replica
                 .request(Action::StoreDeadLetters(request.batch))
                 .await?
         }

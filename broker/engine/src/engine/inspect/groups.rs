@@ -36,14 +36,15 @@ impl Engine {
             group,
         });
         let replicas = self.cluster.registry.all().into_iter();
-        let of_streams = replicas.filter_map(|replica| {
-            let group = replica
+        let of_streams = replicas.filter_map(|local| {
+            let group = local
+                .replica
                 .group()
                 .filter(|group| group.is_replicated())?
                 .clone();
             Some(RaftGroup {
-                account: replica.account(),
-                name: crate::cluster::info::raft_group_name(replica.assignment.read().group),
+                account: local.replica.account(),
+                name: crate::cluster::info::raft_group_name(local.replica.assignment.read().group),
                 group,
             })
         });
@@ -57,11 +58,11 @@ impl Engine {
             name: "JetStream API queue".to_owned(),
             pending: self.waiting_requests(),
         }];
-        for replica in self.cluster.registry.all() {
-            let Some(leadership) = replica.leadership() else {
+        for local in self.cluster.registry.all() {
+            let Some(leadership) = local.leadership() else {
                 continue;
             };
-            let (account, stream) = replica.key();
+            let (account, stream) = local.replica.key();
             let (messages, requests) = leadership.inbox.waiting();
             for (what, pending) in [("messages", messages), ("requests", requests)] {
                 let name = format!("[ACC:{account}] stream '{stream}' {what}");

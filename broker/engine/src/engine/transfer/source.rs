@@ -15,6 +15,7 @@ use crate::federation::Federation;
 use crate::federation::wire::{Conclude, transfer_subject};
 use crate::leader::LocalStream;
 use crate::meta::Departure;
+use crate::replica::Replica;
 use std::sync::Arc;
 
 /// How long the target may take to apply a part, and those before it.
@@ -31,12 +32,12 @@ enum Failure {
 }
 
 /// Returns once the copy is close behind the stream.
-pub(super) async fn catch_up(api: &Api, replica: &LocalStream, departure: &Departure) {
+pub(super) async fn catch_up(api: &Api, local: &LocalStream, departure: &Departure) {
     // Without a log, what an earlier run of this server sent is of messages that are gone.
-    let mut resumes = replica.group().is_some();
+    let mut resumes = local.replica.group().is_some();
     loop {
         let attempt = async {
-            let mut session = Session::open(api, replica, departure, PART_TIMEOUT).await?;
+            let mut session = Session::open(api, local, departure, PART_TIMEOUT).await?;
             if session.progress.is_complete || session.progress.has_begun && !resumes {
                 return Err(Failure::Fatal("the memory stream was reset".into()));
             }
@@ -55,35 +56,35 @@ pub(super) async fn catch_up(api: &Api, replica: &LocalStream, departure: &Depar
             Ok(()) => return,
             Err(Failure::Interrupted) => sleep(RETRY).await,
             Err(Failure::Fatal(reason)) => {
-                conclude(&api.federation, replica, departure, Some(reason)).await
+                conclude(&api.federation, &local.replica, departure, Some(reason)).await
             }
         }
     }
 }
 
 /// Completes the copy of a frozen stream, and has the move committed or cancelled. Never ends.
-pub(super) async fn cut_over(api: &Api, replica: &LocalStream, departure: &Departure) {
+pub(super) async fn cut_over(api: &Api, local: &LocalStream, departure: &Departure) {
     let deadline = Instant::now() + FROZEN_PATIENCE;
     let failure = loop {
-        match complete(api, replica, departure).await {
+        match complete(api, local, departure).await {
             Ok(()) => break None,
             Err(Failure::Fatal(reason)) => break Some(reason),
             Err(Failure::Interrupted) if Instant::now() < deadline => sleep(RETRY).await,
             Err(Failure::Interrupted) => break Some("the target did not complete the copy".into()),
         }
     };
-    conclude(&api.federation, replica, departure, failure).await;
+    conclude(&api.federation, &local.replica, departure, failure).await;
 }
 
-async fn complete(api: &Api, replica: &LocalStream, departure: &Departure) -> Result<(), Failure> {
-    let mut session = Session::open(api, replica, departure, FROZEN_PATIENCE).await?;
+async fn complete(api: &Api, local: &LocalStream, departure: &Departure) -> Result<(), Failure> {
+    let mut session = Session::open(api, local, departure, FROZEN_PATIENCE).await?;
     if session.progress.is_complete {
         return Ok(());
     }
     session.send_messages().await?;
-    let closing = || replica.read(|machine| machine.closing_actions());
+    let closing = || local.replica.read(|machine| machine.closing_actions());
     let (mut commands, mut bytes) = (Vec::new(), 0);
-    for action in crate::blocking::run(replica.is_large(), closing) {
+    for action in crate::blocking::run(local.replica.is_large(), closing) {
         let command = encode_action(action);
         if bytes + command.len() > MAX_BATCH_BYTES && !commands.is_empty() {
             session.send(std::mem::take(&mut commands)).await?;
@@ -103,7 +104,7 @@ async fn complete(api: &Api, replica: &LocalStream, departure: &Departure) -> Re
 /// Tells the meta leader until the change of ownership ends this task.
 async fn conclude(
     federation: &Arc<Federation>,
-    replica: &LocalStream,
+    replica: &Replica,
     to: &Departure,
     failure: Option<String>,
 ) {
@@ -188,8 +189,8 @@ impl<'a> Session<'a> {
 
     /// Sends the messages that the copy lacks, at least up to the one that is the last now. Nothing may be unconfirmed.
     async fn send_messages(&mut self) -> Result<(), Failure> {
-        let replica = self.replica;
-        let state = replica.read(|machine| machine.store().state());
+        let local = self.replica;
+        let state = local.replica.read(|machine| machine.store().state());
         let mut sent_seq = self.progress.last_seq;
         if !self.progress.has_begun {
             let first_seq = state.first_seq;
@@ -198,10 +199,13 @@ impl<'a> Session<'a> {
         }
         let bytes_max = MAX_BATCH_BYTES / 2;
         while sent_seq < state.last_seq {
-            let messages = match replica.read(|it| it.messages_after(sent_seq, bytes_max)) {
+            let messages = match local
+                .replica
+                .read(|it| it.messages_after(sent_seq, bytes_max))
+            {
                 Ok(messages) => messages,
                 Err(messages::Error::Archived { seq }) => {
-                    (replica.bring_back(seq).await).map_err(|_| Failure::Interrupted)?;
+                    (local.replica.bring_back(seq).await).map_err(|_| Failure::Interrupted)?;
                     continue;
                 }
                 Err(error) => return Err(Failure::Fatal(error.to_string())),

@@ -14,10 +14,10 @@ use crate::api::backup::listening::Listening;
 use crate::bus::Outgoing;
 use crate::engine::federation::Mailbox;
 use crate::federation::wire::{json, transfer_subject};
-use crate::leader::LocalStream;
+use crate::replica::Replica;
 
 /// Never ends.
-pub(super) async fn run(api: &Api, replica: &LocalStream, id: u64) {
+pub(super) async fn run(api: &Api, replica: &Replica, id: u64) {
     // A standalone server opens its streams before it has a system account.
     while api.federation.membership().is_none() {
         tokio::time::sleep(super::RETRY).await;
@@ -43,7 +43,7 @@ pub(super) async fn run(api: &Api, replica: &LocalStream, id: u64) {
     }
 }
 
-async fn apply(replica: &LocalStream, commands: Vec<Bytes>) -> Reply {
+async fn apply(replica: &Replica, commands: Vec<Bytes>) -> Reply {
     if commands.is_empty() && !replica.confirm_leader().await {
         return Reply::Interrupted;
     }
