@@ -548,7 +548,7 @@ fn is_counted(server: &str, observed: &Observed, found: &Found) -> bool {
     is_away
         || !is_known
         || found.pods.contains_key(server)
-        || observed.reliance.contains_key(server)
+        || observed.stop_safety.contains_key(server)
 }
 
 /// One hash for the configurations of all servers.

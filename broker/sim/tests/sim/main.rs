@@ -1,10 +1,8 @@
 //! Scenarios and seeded runs on the simulated cluster. They are one program, because each program has to be linked.
 
 mod absence;
-mod alone;
 mod backups;
 mod clocks;
-mod company;
 mod copying;
 mod damage;
 mod dead_letters;
@@ -16,3 +14,5 @@ mod readers;
 mod requests;
 mod scale;
 mod simulation;
+mod to_cluster;
+mod to_standalone;

@@ -28,12 +28,13 @@ impl CatchingUp {
     pub fn of(pods: &BTreeMap<String, Pod>, observed: &Observed) -> CatchingUp {
         let mut all = CatchingUp::default();
         for (server, pod) in pods {
-            let (Some(started), Some(reliance)) = (started(pod), observed.reliance.get(server))
+            let (Some(started), Some(stop_safety)) =
+                (started(pod), observed.stop_safety.get(server))
             else {
                 continue;
             };
             let noted = pod.annotations().get(names::CAUGHT_UP_ANNOTATION);
-            match (noted == Some(&started.to_string()), reliance.current) {
+            match (noted == Some(&started.to_string()), stop_safety.current) {
                 (true, _) => {}
                 (false, true) => all.done.push((server.clone(), started.to_string())),
                 (false, false) => all.still.push((server.clone(), started)),
@@ -61,7 +62,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::observe::Reliance;
+    use crate::cluster::observe::StopSafety;
 
     #[test]
     fn a_server_catches_up_once_after_each_start() {
@@ -76,12 +77,12 @@ mod tests {
                 "status": {"containerStatuses": [broker]},
             });
             let pod = serde_json::from_value(pod).expect("a pod");
-            let reliance = Reliance {
+            let stop_safety = StopSafety {
                 current,
-                ..Reliance::default()
+                ..StopSafety::default()
             };
             let observed = Observed {
-                reliance: [("shop-0".to_owned(), reliance)].into(),
+                stop_safety: [("shop-0".to_owned(), stop_safety)].into(),
                 ..Observed::default()
             };
             CatchingUp::of(&[("shop-0".to_owned(), pod)].into(), &observed)

@@ -59,9 +59,9 @@ fn turn(servers: &[Server], now: Timestamp) -> Option<&Server> {
 /// Whether a server that has, or was given, the configuration is not ready, or has not caught up.
 fn is_unwell(server: &Server) -> bool {
     let is_behind = server
-        .reliance
+        .stop_safety
         .as_ref()
-        .is_some_and(|reliance| !reliance.current);
+        .is_some_and(|stop_safety| !stop_safety.current);
     match server.config {
         ConfigState::Current => server.pod != PodState::Ready || is_behind,
         ConfigState::Unknown => server.was_offered && server.pod != PodState::Ready,

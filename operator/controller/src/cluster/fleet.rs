@@ -10,7 +10,7 @@ use kube::ResourceExt;
 use super::build::{self, Sizes};
 use super::dereference::Found;
 use super::names;
-use super::observe::{Observed, Reliance};
+use super::observe::{Observed, StopSafety};
 use super::trouble::Trouble;
 use super::validate::ValidCluster;
 
@@ -32,7 +32,7 @@ pub struct Server {
     pub config: ConfigState,
     /// It was asked to read the configuration that it should have.
     pub was_offered: bool,
-    pub reliance: Option<Reliance>,
+    pub stop_safety: Option<StopSafety>,
     pub leads_meta: bool,
     /// Its id in the system account.
     pub id: Option<String>,
@@ -112,7 +112,7 @@ pub fn assess(
                 was_offered: pod
                     .zip(hash)
                     .is_some_and(|(pod, hash)| asked(pod, hash).is_some()),
-                reliance: observed.reliance.get(&name).cloned(),
+                stop_safety: observed.stop_safety.get(&name).cloned(),
                 leads_meta: observed.meta_leader.as_ref() == Some(&name),
                 id: answers.map(|answers| answers.id.clone()),
                 name,

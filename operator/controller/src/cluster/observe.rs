@@ -19,7 +19,7 @@ pub struct Observed {
     /// By the server's name; servers that did not answer are missing.
     pub servers: BTreeMap<String, Answers>,
     /// What relies on each server, also on those that did not answer.
-    pub reliance: BTreeMap<String, Reliance>,
+    pub stop_safety: BTreeMap<String, StopSafety>,
     /// Servers that have a pod, and that the others say are none of theirs.
     pub strangers: BTreeSet<String>,
     pub meta_leader: Option<String>,
@@ -69,7 +69,7 @@ struct Links {
 /// What relies on a server: the page `safez`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub struct Reliance {
+pub struct StopSafety {
     /// Every replicated stream and the meta group go on without it.
     pub safe: bool,
     /// It has everything that the leaders of its groups have.
@@ -204,11 +204,11 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
     let asked = pods.keys().map(|server| {
         let first = leader.into_iter().chain(address_of(server));
         let asked: Vec<IpAddr> = first.chain(answering.iter().copied()).collect();
-        async move { (server, reliance(server, &asked).await) }
+        async move { (server, stop_safety(server, &asked).await) }
     });
-    for (server, reliance) in join_all(asked).await {
-        match reliance {
-            Some(Ok(reliance)) => drop(observed.reliance.insert(server.clone(), reliance)),
+    for (server, stop_safety) in join_all(asked).await {
+        match stop_safety {
+            Some(Ok(stop_safety)) => drop(observed.stop_safety.insert(server.clone(), stop_safety)),
             Some(Err(Stranger)) => drop(observed.strangers.insert(server.clone())),
             None => {}
         }
@@ -251,12 +251,12 @@ impl Varz {
 struct Stranger;
 
 /// Asks the first of them, and the next if that one does not answer.
-async fn reliance(server: &str, asked: &[IpAddr]) -> Option<Result<Reliance, Stranger>> {
+async fn stop_safety(server: &str, asked: &[IpAddr]) -> Option<Result<StopSafety, Stranger>> {
     let path = format!("/safez?server={server}");
     // One that knows the server but cannot tell is no reason to ask all others.
     for address in asked.iter().take(2) {
         match pages::read(*address, PORT, &path, UNAVAILABLE).await {
-            Ok(reliance) => return Some(Ok(reliance)),
+            Ok(stop_safety) => return Some(Ok(stop_safety)),
             Err(pages::Error::Status(NOT_FOUND)) => return Some(Err(Stranger)),
             Err(error) => tracing::debug!(server, %error, "safe-to-stop check (/safez) failed"),
         }

@@ -69,9 +69,9 @@ pub fn decide(servers: &[Server], config: &BTreeSet<String>, rules: Rules) -> De
             .all(|other| other.name == server.name || other.pod == PodState::Ready);
         // One that runs without becoming ready gives nothing that stopping it would take away.
         let goes_on = server
-            .reliance
+            .stop_safety
             .as_ref()
-            .is_some_and(|reliance| reliance.safe);
+            .is_some_and(|stop_safety| stop_safety.safe);
         // A failing sidecar makes all pods unready at once, although their brokers work.
         let has_failing_sidecar = matches!(server.trouble, Some(Trouble::Container { .. }));
         let may_stop = match has_failing_sidecar {
@@ -110,9 +110,9 @@ pub fn postponed(server: &Server, next: &Next, is_time: bool) -> Option<Decision
 
 /// A server that misses something, or does not say.
 fn catching_up(servers: &[Server]) -> Option<Decision> {
-    servers.iter().find_map(|server| match &server.reliance {
+    servers.iter().find_map(|server| match &server.stop_safety {
         None => Some(wait(server, "its replication status is unknown")),
-        Some(reliance) if !reliance.current => Some(wait(server, "it is catching up")),
+        Some(stop_safety) if !stop_safety.current => Some(wait(server, "it is catching up")),
         Some(_) => None,
     })
 }
@@ -122,10 +122,10 @@ fn next(waiting: &[&Server], anyway: bool) -> Decision {
     let Some(server) = waiting.iter().max_by(|a, b| order(a).cmp(&order(b))) else {
         return Decision::Done;
     };
-    match &server.reliance {
-        Some(reliance) if reliance.safe => {}
+    match &server.stop_safety {
+        Some(stop_safety) if stop_safety.safe => {}
         _ if anyway => {}
-        Some(reliance) => return wait(server, &blockers(reliance)),
+        Some(stop_safety) => return wait(server, &blockers(stop_safety)),
         None => return wait(server, "its safe-to-stop check (/safez) returned no result"),
     }
     Decision::Restart {
@@ -134,15 +134,15 @@ fn next(waiting: &[&Server], anyway: bool) -> Decision {
 }
 
 /// Streams that keep a server from being stopped, without numbers that change all the time.
-pub fn blockers(reliance: &super::observe::Reliance) -> String {
+pub fn blockers(stop_safety: &super::observe::StopSafety) -> String {
     const SHOWN: usize = 3;
-    let names: Vec<&str> = reliance
+    let names: Vec<&str> = stop_safety
         .blockers
         .iter()
         .take(SHOWN)
         .map(|blocker| blocker.stream.as_str())
         .collect();
-    let more = match reliance.blockers.len() {
+    let more = match stop_safety.blockers.len() {
         0..=SHOWN => "",
         _ => " and others",
     };

@@ -143,8 +143,8 @@ impl Inputs<'_> {
             })
         };
         let is_healthy = |broker: &String| {
-            let reliance = self.observed.reliance.get(broker);
-            self.observed.servers.contains_key(broker) && reliance.is_some_and(|one| one.current)
+            let stop_safety = self.observed.stop_safety.get(broker);
+            self.observed.servers.contains_key(broker) && stop_safety.is_some_and(|one| one.current)
         };
         status.image == self.valid.image
             && expected.iter().all(holds)

@@ -128,28 +128,28 @@ fn leave(cluster: &ValidCluster, server: &str, total: u16, observed: &Observed) 
     }
     // It never joined, or was removed: nothing is on it that the others know of. Brokers that can not say
     // so would call every server a stranger.
-    let can_tell = observed.meta_leader.is_some() && !observed.reliance.is_empty();
+    let can_tell = observed.meta_leader.is_some() && !observed.stop_safety.is_empty();
     if can_tell && observed.strangers.contains(&server) {
         return None;
     }
-    let Some(reliance) = observed.reliance.get(&server) else {
+    let Some(stop_safety) = observed.stop_safety.get(&server) else {
         let why = "no broker reports which replicas it holds".to_owned();
         return Some(Next::Wait { server, why });
     };
-    if cluster.spec.scale_down.policy == ScaleDownPolicy::Refuse && reliance.replicas > 0 {
+    if cluster.spec.scale_down.policy == ScaleDownPolicy::Refuse && stop_safety.replicas > 0 {
         let why =
             "it holds stream replicas; move them, or set scaleDown.policy: Evacuate".to_owned();
         return Some(Next::Refused { server, why });
     }
-    if !reliance.evacuating {
+    if !stop_safety.evacuating {
         return Some(Next::Evacuate { server });
     }
-    if reliance.replicas > 0 || reliance.leaders > 0 {
+    if stop_safety.replicas > 0 || stop_safety.leaders > 0 {
         let why = "its stream replicas are moving to other brokers".to_owned();
         return Some(Next::Wait { server, why });
     }
     // Of two servers neither is ever dispensable, until one is removed.
-    if reliance.safe || total == 2 {
+    if stop_safety.safe || total == 2 {
         return Some(Next::Remove { server });
     }
     let why = "the remaining brokers would lose quorum without it".to_owned();
@@ -194,7 +194,7 @@ fn old_claims(pool: &ValidPool, has: u16, found: &Found) -> Vec<String> {
 /// Whether the brokers say that they count on the server no longer.
 fn has_left(server: &str, observed: &Observed) -> bool {
     observed.meta_leader.is_some()
-        && !observed.reliance.contains_key(server)
+        && !observed.stop_safety.contains_key(server)
         && !observed.offline.iter().any(|offline| offline == server)
 }
 
@@ -217,9 +217,9 @@ fn has_no_place(cluster: &ValidCluster, sizes: &Sizes, server: &str) -> bool {
 /// Servers whose evacuation is wanted no longer.
 fn kept(observed: &Observed, leaving: Option<&str>) -> Vec<String> {
     let evacuating = observed
-        .reliance
+        .stop_safety
         .iter()
-        .filter(|(_, reliance)| reliance.evacuating)
+        .filter(|(_, stop_safety)| stop_safety.evacuating)
         .map(|(server, _)| server.clone());
     evacuating
         .filter(|server| Some(server.as_str()) != leaving)

@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::super::fleet::{ConfigState, PodState, Server};
-use super::super::observe::{Blocker, Reliance};
+use super::super::observe::{Blocker, StopSafety};
 use super::super::trouble::Trouble;
 use super::{Decision, Rules, decide, postponed};
 use crate::cluster::scale::Next;
@@ -18,10 +18,10 @@ fn server(ordinal: u16) -> Server {
         pod: PodState::Ready,
         outdated: true,
         config: ConfigState::Current,
-        reliance: Some(Reliance {
+        stop_safety: Some(StopSafety {
             safe: true,
             current: true,
-            ..Reliance::default()
+            ..StopSafety::default()
         }),
         ..Server::default()
     }
@@ -91,18 +91,22 @@ fn nothing_is_touched_while_one_is_away_starts_or_catches_up() {
     servers[2].pod = PodState::Down;
     waits_for(&servers, 2);
     let mut servers = three();
-    servers[2].reliance.as_mut().expect("it is known").current = false;
+    servers[2]
+        .stop_safety
+        .as_mut()
+        .expect("it is known")
+        .current = false;
     assert_eq!(waits_for(&servers, 2), "it is catching up");
-    servers[2].reliance = None;
+    servers[2].stop_safety = None;
     waits_for(&servers, 2);
 }
 
 #[test]
 fn a_server_that_streams_need_is_left_alone() {
     let mut servers = three();
-    let reliance = servers[2].reliance.as_mut().expect("it is known");
-    reliance.safe = false;
-    reliance.blockers = vec![Blocker {
+    let stop_safety = servers[2].stop_safety.as_mut().expect("it is known");
+    stop_safety.safe = false;
+    stop_safety.blockers = vec![Blocker {
         stream: "ORDERS".into(),
         reason: "1 current replicas without it, 2 are needed".into(),
     }];
@@ -118,7 +122,7 @@ fn a_server_that_streams_need_is_left_alone() {
 fn a_broken_version_is_replaced_where_it_is_down_already() {
     let mut servers = three();
     servers[2].pod = PodState::Down;
-    servers[2].reliance = None;
+    servers[2].stop_safety = None;
     assert_eq!(decided(&servers), restart(2));
     // It is down and would be restarted as well: the one that has the newest version is waited for.
     servers[2].outdated = false;
@@ -135,7 +139,7 @@ fn one_that_runs_without_becoming_ready_is_replaced_if_the_others_go_on() {
     servers[0].pod = PodState::Starting;
     waits_for(&servers, 0);
     servers[0].pod = PodState::Ready;
-    servers[1].reliance.as_mut().expect("it is known").safe = false;
+    servers[1].stop_safety.as_mut().expect("it is known").safe = false;
     waits_for(&servers, 1);
 }
 
@@ -154,7 +158,7 @@ fn too_few_servers_for_a_quorum_are_restarted_one_after_the_other() {
     let mut servers = three();
     servers.truncate(2);
     for server in &mut servers {
-        server.reliance.as_mut().expect("it is known").safe = false;
+        server.stop_safety.as_mut().expect("it is known").safe = false;
     }
     assert_eq!(decided(&servers), restart(1));
     servers[1].pod = PodState::Starting;
@@ -177,6 +181,6 @@ fn pods_with_a_failing_sidecar_are_replaced_one_by_one() {
     waits_for(&servers, 0);
     servers[0].pod = PodState::Ready;
     assert_eq!(decided(&servers), restart(1));
-    servers[1].reliance = Some(Reliance::default());
+    servers[1].stop_safety = Some(StopSafety::default());
     waits_for(&servers, 1);
 }

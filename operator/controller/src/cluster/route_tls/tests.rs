@@ -9,7 +9,7 @@ use crate::cluster::build::tests::{fixture, found, options};
 use crate::cluster::build::{Sizes, build};
 use crate::cluster::certificates::Certificates;
 use crate::cluster::conditions;
-use crate::cluster::observe::Reliance;
+use crate::cluster::observe::StopSafety;
 use crate::cluster::validate::validate;
 
 const BROKERS: [&str; 3] = ["shop-0", "shop-1", "shop-2"];
@@ -36,12 +36,15 @@ impl Model {
         for broker in BROKERS.map(str::to_owned) {
             let pod = json!({"spec": {"nodeName": "n1", "containers": []}});
             let pod = serde_json::from_value(pod).unwrap();
-            let reliance = Reliance {
+            let stop_safety = StopSafety {
                 current: true,
-                ..Reliance::default()
+                ..StopSafety::default()
             };
             model.found.pods.insert(broker.clone(), pod);
-            model.observed.reliance.insert(broker.clone(), reliance);
+            model
+                .observed
+                .stop_safety
+                .insert(broker.clone(), stop_safety);
             model.load(&broker);
             model.found.members.push(broker);
         }

@@ -5,7 +5,7 @@ use kube::api::ObjectMeta;
 
 use super::super::build::tests::found;
 use super::super::dereference::Found;
-use super::super::observe::{Observed, Reliance};
+use super::super::observe::{Observed, StopSafety};
 use super::super::validate::{ValidCluster, ValidPool};
 use super::{Next, SERVERS_ANNOTATION, plan};
 use api::cluster::ScaleDownPolicy;
@@ -71,22 +71,22 @@ fn has(servers: u16, running: i32) -> Found {
     found
 }
 
-fn observed(server: &str, reliance: Reliance) -> Observed {
+fn observed(server: &str, stop_safety: StopSafety) -> Observed {
     Observed {
-        reliance: BTreeMap::from([(server.to_owned(), reliance)]),
+        stop_safety: BTreeMap::from([(server.to_owned(), stop_safety)]),
         ..Observed::default()
     }
 }
 
 fn holding(replicas: u64, evacuating: bool) -> Observed {
-    let reliance = Reliance {
+    let stop_safety = StopSafety {
         safe: true,
         current: true,
         replicas,
         evacuating,
-        ..Reliance::default()
+        ..StopSafety::default()
     };
-    observed("shop-4", reliance)
+    observed("shop-4", stop_safety)
 }
 
 /// The cluster says that this one is none of its servers.
@@ -94,7 +94,7 @@ fn without(server: &str) -> Observed {
     Observed {
         strangers: [server.to_owned()].into(),
         meta_leader: Some("shop-0".into()),
-        ..observed("shop-0", Reliance::default())
+        ..observed("shop-0", StopSafety::default())
     }
 }
 
@@ -201,16 +201,16 @@ fn the_next_server_leaves_when_the_one_before_is_gone() {
 #[test]
 fn of_two_servers_one_is_removed_although_both_are_needed_until_then() {
     let mut both = holding(0, true);
-    let mut reliance = both.reliance.remove("shop-4").expect("it is there");
-    reliance.safe = false;
+    let mut stop_safety = both.stop_safety.remove("shop-4").expect("it is there");
+    stop_safety.safe = false;
     let of_two = plan(
         &cluster(1),
         &has(2, 2),
-        &observed("shop-1", reliance.clone()),
+        &observed("shop-1", stop_safety.clone()),
     );
     let server = "shop-1".to_owned();
     assert_eq!(of_two.next, Next::Remove { server });
-    let of_five = plan(&cluster(4), &has(5, 5), &observed("shop-4", reliance));
+    let of_five = plan(&cluster(4), &has(5, 5), &observed("shop-4", stop_safety));
     assert!(matches!(of_five.next, Next::Wait { .. }));
 }
 
@@ -225,21 +225,21 @@ fn a_server_that_nobody_knows_about_stays() {
     stranger.meta_leader = Some("shop-0".into());
     assert_eq!(size(&plan(&cluster(3), &has(5, 5), &stranger)), 5);
     stranger
-        .reliance
-        .insert("shop-0".into(), Reliance::default());
+        .stop_safety
+        .insert("shop-0".into(), StopSafety::default());
     assert_eq!(size(&plan(&cluster(3), &has(5, 5), &stranger)), 4);
-    let leading = Reliance {
+    let leading = StopSafety {
         safe: true,
         leaders: 1,
         evacuating: true,
-        ..Reliance::default()
+        ..StopSafety::default()
     };
     let leading = plan(&cluster(3), &has(5, 5), &observed("shop-4", leading));
     assert_eq!(size(&leading), 5);
     let needed = plan(
         &cluster(3),
         &has(5, 5),
-        &observed("shop-4", Reliance::default()),
+        &observed("shop-4", StopSafety::default()),
     );
     assert_eq!(size(&needed), 5);
 }

@@ -140,7 +140,7 @@ fn expiring(situation: &Situation<'_>, now: Timestamp) -> Claim {
 
 /// A server that has no room confirms nothing.
 fn full_volume(servers: &[Server], type_: &'static str, holds: bool) -> Option<Claim> {
-    let is_full = |server: &&Server| server.reliance.as_ref().is_some_and(|found| found.full);
+    let is_full = |server: &&Server| server.stop_safety.as_ref().is_some_and(|found| found.full);
     let server = servers.iter().find(is_full)?;
     let message = format!(
         "the volume of broker {} is full, so it cannot acknowledge writes: raise storage.size or delete \
@@ -243,7 +243,7 @@ fn catching_up(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
 
 fn safe(situation: &Situation<'_>) -> Claim {
     for server in situation.servers {
-        let Some(reliance) = &server.reliance else {
+        let Some(stop_safety) = &server.stop_safety else {
             let message = format!(
                 "the safe-to-stop check (/safez) returned no result for broker {}",
                 server.name
@@ -255,8 +255,8 @@ fn safe(situation: &Situation<'_>) -> Claim {
                 message,
             };
         };
-        if !reliance.safe {
-            let message = format!("broker {}: {}", server.name, roll::blockers(reliance));
+        if !stop_safety.safe {
+            let message = format!("broker {}: {}", server.name, roll::blockers(stop_safety));
             return Claim::new(SAFE_TO_RESTART, false, "InUse", message);
         }
     }

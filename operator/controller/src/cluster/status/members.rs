@@ -34,16 +34,19 @@ fn member(former: Option<&Member>, situation: &Situation<'_>, server: &Server) -
             .map(|pool| valid.tags(pool, &server.name))
             .unwrap_or_default(),
         healthy: server.pod == PodState::Ready,
-        streams: server.reliance.as_ref().map(|reliance| reliance.replicas),
+        streams: server
+            .stop_safety
+            .as_ref()
+            .map(|stop_safety| stop_safety.replicas),
         storage_used: stored_bytes.map(|bytes| {
             let former = former.and_then(|former| former.storage_used);
             Quantity::from_bytes(BYTES.follow(former.map(Quantity::bytes), bytes))
         }),
         up_to_date: !server.outdated && server.config == ConfigState::Current,
         evacuating: server
-            .reliance
+            .stop_safety
             .as_ref()
-            .is_some_and(|reliance| reliance.evacuating),
+            .is_some_and(|stop_safety| stop_safety.evacuating),
     }
 }
 

@@ -6,7 +6,7 @@ use super::*;
 use crate::cluster::apply::Applied;
 use crate::cluster::build::tests::{built, route_tls, valid};
 use crate::cluster::catching_up::CatchingUp;
-use crate::cluster::observe::{Blocker, Observed, Reliance};
+use crate::cluster::observe::{Blocker, Observed, StopSafety};
 use crate::cluster::route_tls::RouteTls;
 use crate::cluster::scale::Plan;
 use crate::cluster::validate::ValidCluster;
@@ -34,10 +34,10 @@ impl World {
             name: format!("shop-{ordinal}"),
             pod: PodState::Ready,
             config: ConfigState::Current,
-            reliance: Some(Reliance {
+            stop_safety: Some(StopSafety {
                 safe: true,
                 current: true,
-                ..Reliance::default()
+                ..StopSafety::default()
             }),
             ..Server::default()
         };
@@ -61,9 +61,9 @@ impl World {
         }
     }
 
-    fn reliance(&mut self, server: usize) -> &mut Reliance {
-        let reliance = self.servers[server].reliance.as_mut();
-        reliance.expect("it is known")
+    fn stop_safety(&mut self, server: usize) -> &mut StopSafety {
+        let stop_safety = self.servers[server].stop_safety.as_mut();
+        stop_safety.expect("it is known")
     }
 
     /// Encrypts, with certificates that end in so many days.
@@ -238,9 +238,9 @@ const TABLE: &[Row] = &[
     (
         "a stream needs a server",
         |world| {
-            let reliance = world.reliance(2);
-            reliance.safe = false;
-            reliance.blockers = vec![Blocker::default()];
+            let stop_safety = world.stop_safety(2);
+            stop_safety.safe = false;
+            stop_safety.blockers = vec![Blocker::default()];
         },
         SAFE_TO_RESTART,
         NO,
@@ -262,7 +262,7 @@ const TABLE: &[Row] = &[
     ),
     (
         "a full volume",
-        |world| world.reliance(1).full = true,
+        |world| world.stop_safety(1).full = true,
         STALLED,
         YES,
         "VolumeFull",
@@ -456,7 +456,7 @@ fn conditions_say_what_is_the_matter() {
 #[test]
 fn a_full_volume_is_told_with_what_helps() {
     let mut world = World::new();
-    world.reliance(1).full = true;
+    world.stop_safety(1).full = true;
     let claim = full_volume(&world.servers, STALLED, true).expect("one is full");
     assert!(claim.message.contains("shop-1") && claim.message.contains("storage.size"));
 }
