@@ -201,6 +201,11 @@ impl Formation {
         format!("{connected} of {expected} servers are connected, quorum is {needed}")
     }
 
+    /// The peers that it takes for connected.
+    pub fn peers(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.keys().copied()
+    }
+
     /// Takes in what happened at `now_ms` (any monotonic clock).
     pub fn on_event(&mut self, event: Event, now_ms: u64) -> Vec<Action> {
         self.now_ms = now_ms;

@@ -243,6 +243,8 @@ impl Driver {
     fn tick(&mut self) {
         if self.formation.membership().is_none() {
             self.handle(Event::Expected(self.engine.env().peers.expected_servers()));
+        } else {
+            self.forget_disconnected();
         }
         self.say_status();
         self.engine.cluster.announce_fenced_stores();
@@ -292,6 +294,15 @@ impl Driver {
             self.engine.cluster.tasks.spawn(async move {
                 call.await;
             });
+        }
+    }
+
+    /// A greeting may be handled after its sender has disconnected. The sender would keep its name for good.
+    fn forget_disconnected(&mut self) {
+        let connected = self.engine.cluster.peers_up.lock().clone();
+        let gone = self.formation.peers().filter(|it| !connected.contains(it));
+        for peer in gone.collect::<Vec<_>>() {
+            self.handle(Event::Disconnected(peer));
         }
     }
 
