@@ -50,9 +50,9 @@ pub async fn volume_lost(world: &mut World) -> anyhow::Result<Outcome> {
     world.brokers_ready(brokers.len()).await;
     wait(LATER, "the broker has all that it had", async || {
         let page = world.page(NAMESPACE, server, 8222, "safez").await?;
-        let reliance: Value = serde_json::from_str(&page)?;
-        let has_all = reliance["current"] == true && reliance["replicas"] != 0;
-        ensure!(has_all, "{reliance}");
+        let report: Value = serde_json::from_str(&page)?;
+        let has_all = report["current"] == true && report["replicas"] != 0;
+        ensure!(has_all, "{report}");
         Ok(())
     })
     .await;
