@@ -319,10 +319,11 @@ impl StreamMachine {
                     let next_ns = cron.next_ns(stepped_ns, stepped_ns);
                     entry.due_ns.max(next_ns.unwrap_or(i64::MAX))
                 }
-                Some(cron) if step_ns <= -LARGE_STEP_NS => entry
+                // A small step back must not repeat the last firing.
+                Some(_) if (1 - LARGE_STEP_NS..0).contains(&step_ns) => entry.due_ns,
+                Some(cron) => entry
                     .due_ns
                     .min(cron.next_ns(wall_ns, wall_ns).unwrap_or(i64::MAX)),
-                Some(_) => entry.due_ns,
                 None => continue,
             };
             self.schedules.set(&subject, entry.seq, due_ns);
