@@ -115,7 +115,9 @@ impl Engine {
             .consensus
             .local(META_GROUP, self.cluster.meta.clone())
             .await?;
-        self.cluster.meta.attach(group);
+        self.cluster
+            .meta
+            .attach(group, &self.cluster.env.executions);
         self.run_meta(start.changes).await;
         self.cluster
             .tasks

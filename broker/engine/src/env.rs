@@ -15,6 +15,7 @@ use crate::batches::Batches;
 use crate::budget::Memory;
 use crate::bus::Bus;
 use crate::clock::SteadyClock;
+use crate::executions::Executions;
 use crate::foreign::ForeignStore;
 use crate::level::{ActiveLevel, Level};
 use crate::random::Random;
@@ -135,6 +136,7 @@ pub struct Env {
     pub peers: Arc<dyn PeerCalls>,
     pub batches: Batches,
     pub memory: Memory,
+    pub executions: Executions,
     /// Where old segments go, if anywhere.
     pub archive: Option<Arc<Archive>>,
     /// For names and ids.

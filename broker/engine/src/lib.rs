@@ -24,6 +24,7 @@ mod cluster;
 mod encrypt;
 mod engine;
 pub mod env;
+mod executions;
 mod federation;
 pub mod foreign;
 mod format;

@@ -43,6 +43,7 @@ use crate::blocking;
 use crate::budget::Holding;
 use crate::clock::StreamClock;
 use crate::env::Env;
+use crate::executions::{Recorder, RequestId};
 use crate::meta::allowance::{TierUsage, replicas_of};
 
 use crate::meta::allowance::Usage;
@@ -75,6 +76,8 @@ pub struct Replica {
     assigned_at: Mutex<Instant>,
     state: RwLock<State>,
     proposals: Mutex<Proposals>,
+    /// Only in a cluster.
+    recorder: OnceLock<Recorder>,
     role: watch::Sender<Role>,
     /// Counts changes of the role.
     role_count: AtomicU64,
@@ -181,6 +184,7 @@ impl Replica {
             assigned_at: Mutex::new(Instant::now()),
             state: RwLock::new(state),
             role: watch::Sender::new(Role::Follower { leader: None }),
+            recorder: OnceLock::new(),
             role_count: AtomicU64::new(0),
             elected: Mutex::default(),
             leadership_ended: Mutex::default(),
@@ -204,6 +208,10 @@ impl Replica {
 
     /// Joins the replica to its group.
     pub fn attach(&self, group: Group) {
+        if group.is_replicated() {
+            self.recorder
+                .get_or_init(|| self.env.executions.recorder(&group));
+        }
         self.log.set(Log::Group(group)).ok();
     }
 
@@ -412,17 +420,21 @@ impl Replica {
 
     /// Proposes an action and waits until it is applied; `None` if that will not be known.
     pub async fn request(&self, action: Action) -> Option<Result<Answer, ApiError>> {
-        self.decide(action).await.ok()
+        self.decide(None, action).await.ok()
     }
 
-    /// The same. Says why there is no outcome.
-    pub async fn decide(&self, action: Action) -> Decision {
+    /// The same for a client's request, which every replica then knows as executed. Says why there is no outcome.
+    pub(crate) async fn execute(&self, request: RequestId, action: Action) -> Decision {
+        self.decide(Some(request), action).await
+    }
+
+    async fn decide(&self, request: Option<RequestId>, action: Action) -> Decision {
         if !action.is_readable() {
             return Ok(Err(ApiError::BAD_REQUEST));
         }
         let mut roles = self.role_changes();
         let (sender, outcome) = oneshot::channel();
-        match self.propose(action, Some(Waiter::Request(sender))) {
+        match self.propose(action, Some(Waiter::Request(request, sender))) {
             Ok(()) => {}
             Err(ProposeError::NotLeader { .. } | ProposeError::Closed) => {
                 return Err(Undecided::Refused);

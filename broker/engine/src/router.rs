@@ -4,7 +4,6 @@
 //! [retried](retry) until a deadline, after which its client gets an error. The kinds of traffic differ in what may
 //! safely be repeated: API [`requests`], [`publishes`], [`pulls`] and direct [`gets`].
 
-mod executions;
 mod gets;
 mod job;
 pub(crate) mod lookup;
@@ -48,7 +47,6 @@ pub struct Router {
     pub queue: RequestQueue,
     parking: Arc<parking::Parking>,
     awaiting_interest: Arc<Semaphore>,
-    executions: executions::Executions,
     pub proposed: proposed::Proposed,
 }
 
@@ -62,7 +60,6 @@ impl Router {
             cluster,
             parking: parking::Parking::new(),
             awaiting_interest: Arc::new(Semaphore::new(AWAITING_INTEREST_MAX)),
-            executions: executions::Executions::default(),
             proposed: proposed::Proposed::default(),
         })
     }

@@ -96,6 +96,7 @@ fn server(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>) -> (Eng
         batches: Batches::default(),
         archive,
         memory: Default::default(),
+        executions: Default::default(),
         random: Random::new(1),
         level: Default::default(),
         system: Default::default(),

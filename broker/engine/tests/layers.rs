@@ -3,8 +3,8 @@
 use std::path::Path;
 
 /// Each may use those before it.
-const ORDER: &str = "blocking budget bus clock encrypt foreign format level random tasks batches archive env meta peer \
-                     replica leader identity cluster recovery health federation router api engine testing lib";
+const ORDER: &str = "blocking budget bus clock encrypt executions foreign format level random tasks batches archive env \
+                     meta peer replica leader identity cluster recovery health federation router api engine testing lib";
 
 fn check(path: &Path, layer: &str) {
     if path.is_dir() {

@@ -131,6 +131,7 @@ impl JetStream {
             }),
             batches: Batches::new(batch_limits(&options.jetstream.limits.batch)),
             memory: sizing.engine(),
+            executions: Default::default(),
             random: Random::new(rand::random()),
             level,
             // Before any stream leads: session stores and the targets of moves listen there.

@@ -258,6 +258,7 @@ impl Broker {
             peers: port,
             batches: Batches::default(),
             memory: Default::default(),
+            executions: Default::default(),
             random: Random::new(self.dice("names").draw()),
             level: Default::default(),
             system: Default::default(),

@@ -50,7 +50,7 @@ pub async fn create(
     let Some(lock) = ConsumerLock::acquire(local, &body.config.name).await else {
         return Outcome::Leaderless;
     };
-    match create_locked(api, local, request, body, &lock).await {
+    match create_locked(api, local, job, request, body, &lock).await {
         Outcome::Response(response) => {
             let asked = wire::headers::get(&job.headers, IDENTITY);
             let headers = asked.map_or(Vec::new(), |_| identity_header(&local.replica));
@@ -67,6 +67,7 @@ pub async fn create(
 async fn create_locked(
     api: &Arc<Api>,
     local: &Arc<LocalStream>,
+    job: &Job,
     request: &ApiRequest<'_>,
     body: CreateRequest,
     lock: &ConsumerLock,
@@ -85,7 +86,7 @@ async fn create_locked(
         }
         Prepared::Change { name, action } => {
             let is_new = matches!(action, Action::CreateConsumer { .. });
-            match local.replica.decide(action).await {
+            match local.replica.execute(job.id(), action).await {
                 Ok(Ok(_)) => {
                     if is_new {
                         crate::replica::advisory::consumer_created(&local.replica, &name);
@@ -104,7 +105,7 @@ async fn create_locked(
             asked,
             action,
         } => {
-            match local.replica.decide(action).await {
+            match local.replica.execute(job.id(), action).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return error.into(),
                 Err(undecided) => return undecided.into(),
@@ -377,7 +378,11 @@ pub async fn delete(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_
     if let Err(error) = dead_letters::check_deletion(local, &name).await {
         return error.into();
     }
-    match local.replica.decide(Action::DeleteConsumer { name }).await {
+    match local
+        .replica
+        .execute(job.id(), Action::DeleteConsumer { name })
+        .await
+    {
         Ok(Ok(_)) => {
             tell_events(local);
             Outcome::respond(request.verb, &SUCCESS)
@@ -410,10 +415,13 @@ pub async fn pause(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>
     let until = body.pause_until.unwrap_or_default();
     match local
         .replica
-        .decide(Action::UpdateConsumer {
-            name: name.clone(),
-            config: Box::new(config),
-        })
+        .execute(
+            job.id(),
+            Action::UpdateConsumer {
+                name: name.clone(),
+                config: Box::new(config),
+            },
+        )
         .await
     {
         Ok(Ok(_)) => {

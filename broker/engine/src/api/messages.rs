@@ -49,7 +49,7 @@ pub async fn delete(replica: &Replica, job: &Job) -> Outcome {
         seq: request.seq,
         no_erase: request.no_erase,
     };
-    match replica.decide(action).await {
+    match replica.execute(job.id(), action).await {
         Ok(Ok(_)) => Outcome::respond(Verb::StreamMsgDelete, &SUCCESS),
         Ok(Err(error)) => error.into(),
         Err(undecided) => undecided.into(),

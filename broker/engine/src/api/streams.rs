@@ -167,7 +167,7 @@ pub async fn purge(replica: &Replica, job: &Job) -> Outcome {
         Ok(purge) => purge,
         Err(error) => return error.into(),
     };
-    match replica.decide(Action::Purge(purge)).await {
+    match replica.execute(job.id(), Action::Purge(purge)).await {
         Ok(Ok(Answer::Purged { purged })) => Outcome::respond(
             Verb::StreamPurge,
             &PurgeResponse {

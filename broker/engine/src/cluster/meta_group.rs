@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::cluster::meta_plan::{Plan, Underway};
+use crate::executions::{Executions, Recorder};
 use crate::level::Level;
 use crate::meta::{Assignment, MetaCommand, MetaEvent, MetaState, StreamKey};
 use encoding::{Checkpoint, Held};
@@ -59,6 +60,7 @@ pub struct MetaGroup {
     elected: Mutex<Option<Instant>>,
     leadership_ended: Mutex<Option<Instant>>,
     group: RwLock<Option<Group>>,
+    recorder: RwLock<Option<Recorder>>,
     /// Requests that wait for their command. The API's limit on requests in progress bounds them.
     watchers: Mutex<Vec<(Bytes, oneshot::Sender<()>)>>,
     this: Weak<MetaGroup>,
@@ -95,6 +97,7 @@ impl MetaGroup {
             elected: Mutex::default(),
             leadership_ended: Mutex::default(),
             group: RwLock::default(),
+            recorder: RwLock::default(),
             watchers: Mutex::default(),
         });
         Ok((group, receiver))
@@ -113,7 +116,8 @@ impl MetaGroup {
         *self.stored_level.lock()
     }
 
-    pub fn attach(&self, group: Group) {
+    pub(crate) fn attach(&self, group: Group, executions: &Executions) {
+        *self.recorder.write() = Some(executions.recorder(&group));
         *self.group.write() = Some(group);
     }
 
@@ -307,6 +311,11 @@ impl Machine for MetaGroup {
         }
         held.applied = index;
         underway.settle(&command);
+        if let Some(request) = command.reply().and_then(|to| to.request)
+            && let Some(recorder) = &*self.recorder.read()
+        {
+            recorder.applied(index, request);
+        }
         let event = held.state.apply(command);
         // Under the lock: whoever reads the new state finds its event in the channel.
         self.changes.send(Change::Applied(event)).ok();

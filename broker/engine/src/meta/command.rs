@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::directory::DirectoryChange;
 use super::{Assignment, Ownership, ServerFacts, StreamKey};
 
+use crate::executions::RequestId;
 use crate::level::Level;
 
 /// Where to send the answer of an API request once its command is applied.
@@ -17,6 +18,9 @@ use crate::level::Level;
 pub struct ReplyTo {
     pub account: String,
     pub subject: String,
+    /// Older releases ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<RequestId>,
     /// Who asks, as the server describes clients.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub client: Value,

@@ -56,7 +56,7 @@ async fn reopen_meta(cluster: &Arc<Cluster>) {
         open_meta(cluster, Start::Join).await;
     } else {
         match cluster.env.consensus.local(META_GROUP, meta.clone()).await {
-            Ok(group) => meta.attach(group),
+            Ok(group) => meta.attach(group, &cluster.env.executions),
             Err(error) => tracing::error!(%error, "cannot open the meta group"),
         }
     }
@@ -72,7 +72,7 @@ pub(crate) async fn open_meta(cluster: &Arc<Cluster>, start: Start) {
             .replicated(META_GROUP, start.clone(), meta.clone())
             .await
         {
-            Ok(group) => return meta.attach(group),
+            Ok(group) => return meta.attach(group, &cluster.env.executions),
             Err(OpenError::Damaged(_)) => {
                 tracing::error!(
                     "meta group log is corrupt; asking the other servers to let this replica rejoin"

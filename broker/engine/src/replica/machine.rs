@@ -21,6 +21,7 @@ use super::error::store_error;
 use super::events::ChangeEvent;
 use super::{Replica, State, is_large, snapshot};
 use crate::bus::Outgoing;
+use crate::executions::RequestId;
 use crate::level::Level;
 use crate::replica::proposals::{Decision, Undecided, Waiter};
 
@@ -75,7 +76,7 @@ impl Machine for Replica {
                         traces,
                     });
                 }
-                (_, Some(Waiter::Request(requester))) => {
+                (_, Some(Waiter::Request(_, requester))) => {
                     requester.send(Err(Undecided::Refused)).ok();
                 }
                 (Action::Copy(copied), _) => {
@@ -255,6 +256,12 @@ impl Replica {
                     self.fail(&mut state, reason);
                     break;
                 }
+                if let Some(id) = command.proposal
+                    && let Some(request) = RequestId::from_proposal_number(id.number)
+                    && let Some(recorder) = self.recorder.get()
+                {
+                    recorder.applied(index, request);
+                }
                 let mut waiter = command
                     .proposal
                     .and_then(|id| self.proposals.lock().take(id));
@@ -342,7 +349,7 @@ impl Outcome {
                 self.unanswered.push(unanswered);
             }
             Some(Waiter::Confirmations(replies)) => self.messages.extend(replies),
-            Some(Waiter::Request(sender)) => request = Some(sender),
+            Some(Waiter::Request(_, sender)) => request = Some(sender),
             None => {}
         }
         // Nobody waits for what schedules make and other streams bring.

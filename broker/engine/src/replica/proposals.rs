@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use super::batch::Unanswered;
 use crate::bus::Outgoing;
+use crate::executions::RequestId;
 use crate::replica::traces::Traces;
 
 /// Who waits for a command to be applied.
@@ -18,8 +19,8 @@ pub enum Waiter {
     Publishers(Vec<Option<Bytes>>, Unanswered, Traces),
     /// What clients are told then: their consumer acknowledgement counts, their consumer is reset.
     Confirmations(Vec<Outgoing>),
-    /// An API request.
-    Request(oneshot::Sender<Decision>),
+    /// An API request, or a request of the server itself.
+    Request(Option<RequestId>, oneshot::Sender<Decision>),
 }
 
 /// What the log made of an API request.
@@ -56,10 +57,17 @@ impl Proposals {
 
     pub fn register(&mut self, waiter: Waiter) -> ProposalId {
         self.last += 1;
-        self.waiting.insert(self.last, waiter);
+        let number = match &waiter {
+            Waiter::Request(Some(request), _) => Some(request.proposal_number()),
+            _ => None,
+        };
+        // A client may repeat a request that is still in flight.
+        let number = number.filter(|number| !self.waiting.contains_key(number));
+        let number = number.unwrap_or(self.last);
+        self.waiting.insert(number, waiter);
         ProposalId {
             origin: self.origin,
-            number: self.last,
+            number,
         }
     }
 

@@ -12,6 +12,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::bus::Incoming;
+use crate::executions::RequestId;
 use crate::meta::{Audit, ReplyTo};
 use crate::peer::{Forwarded, ForwardedRequest, RequestKey};
 
@@ -71,6 +72,11 @@ impl Job {
         }
     }
 
+    /// Clients use a new reply subject for each request.
+    pub fn id(&self) -> RequestId {
+        RequestId::of(&(&self.account, &self.subject, &self.reply, &self.payload))
+    }
+
     pub fn audit(&self) -> Audit {
         Audit {
             subject: self.subject.clone(),
@@ -122,6 +128,7 @@ impl Job {
         ReplyTo {
             account: self.account.clone(),
             subject: self.reply.clone(),
+            request: Some(self.id()),
             client: self.client.clone(),
             audit: self.is_audited.then(|| Box::new(self.audit())),
         }

@@ -2,7 +2,7 @@
 //!
 //! Every server hears every request and only the leader answers. While there is none, each server parks the request. During
 //! a handover it may reach the next leader too early and the last one too late, so the last one forwards it. A
-//! leader executes only the first copy that it gets, and a new one first asks whether its predecessor executed it.
+//! leader executes only the first copy that it gets, and a new one first asks whether another replica knows it as executed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +49,7 @@ impl Router {
             return Some(job);
         }
         if job.routing.waits_until.is_none() {
-            job.routing.is_repeat = self.executions.hear(&job);
+            job.routing.is_repeat = self.cluster.env.executions.hear(job.id());
             job.routing.is_delayed = job.routing.arrived.elapsed() >= FAILOVER_MIN;
         }
         if cluster.is_unavailable() || !answering(cluster, &job.account, &request).is_empty() {
@@ -124,8 +124,8 @@ impl Router {
     /// Has a request answered by whoever leads next: the others kept silent when it came, because this server led.
     pub fn forward(self: &Arc<Self>, mut job: Job) {
         if std::mem::take(&mut job.routing.is_claimed) {
-            self.executions.replace(&job, false);
-        } else if !job.routing.is_repeat && self.executions.contains(&job) {
+            self.cluster.env.executions.replace(job.id(), false);
+        } else if !job.routing.is_repeat && self.cluster.env.executions.contains(job.id()) {
             return;
         }
         let deadline = *job
@@ -193,11 +193,11 @@ impl Router {
         });
     }
 
-    /// Whether this server executed a request that a new leader has got too.
+    /// Whether a request that a new leader has got too was executed, as far as this server knows.
     pub fn has_executed(&self, request: &ForwardedRequest) -> bool {
         request
             .job()
-            .is_some_and(|job| self.executions.contains(&job))
+            .is_some_and(|job| self.cluster.env.executions.contains(job.id()))
     }
 
     /// Why a new leader must not execute a request, if an earlier one did or may have.
@@ -254,7 +254,7 @@ impl Router {
                 false => Admission::Serve,
             };
         }
-        if self.executions.replace(job, true) && !job.routing.is_repeat {
+        if self.cluster.env.executions.replace(job.id(), true) && !job.routing.is_repeat {
             return Admission::Duplicate;
         }
         job.routing.is_claimed = true;

@@ -9,6 +9,7 @@ mod dead_letters;
 mod handover;
 mod interruptions;
 mod jepsen;
+mod late_copies;
 mod mqtt;
 mod readers;
 mod requests;

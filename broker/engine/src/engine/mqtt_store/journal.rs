@@ -129,7 +129,7 @@ impl<'a> Journal<'a> {
     async fn decide(&self, action: Action) -> Result<Answer, Failure> {
         loop {
             let (sender, decision) = oneshot::channel();
-            let waiter = Some(Waiter::Request(sender));
+            let waiter = Some(Waiter::Request(None, sender));
             match (self.replica).propose_as(self.role_count, Group::propose, action.clone(), waiter)
             {
                 Ok(()) => {
