@@ -67,6 +67,8 @@ pub(crate) struct Replica {
     /// Told whenever a leader sends something. Only [`Self::wake`] listens: openraft names the last leader after a
     /// start, whether or not that is still there.
     heard: Notify,
+    /// Told when a rival candidate of the same term should yield to this one.
+    split_vote: Notify,
     /// Counts what leaders have sent to be stored here.
     taken: AtomicU64,
     stop: Stop,
@@ -178,8 +180,13 @@ impl Replica {
             Request::Vote(rpc) | Request::PreVote(rpc) if rpc.last_log_id < self.former_end => {
                 refuse(Refused::Busy)
             }
-            Request::Vote(rpc) => match self.vote_for(rpc).await {
-                Ok(response) => vote_answer(&response),
+            Request::Vote(rpc) => match self.vote_for(rpc.clone()).await {
+                Ok(response) => {
+                    if roles::wins_split_vote(self.options.node, &rpc, &response) {
+                        self.split_vote.notify_one();
+                    }
+                    vote_answer(&response)
+                }
                 Err(_) => stopped(),
             },
             Request::PreVote(rpc) => {

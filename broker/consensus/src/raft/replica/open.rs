@@ -84,6 +84,7 @@ impl Replica {
             electing: Mutex::default(),
             changing: Mutex::default(),
             heard: Notify::new(),
+            split_vote: Notify::new(),
             taken: AtomicU64::new(0),
             stop,
             receiver: Receiver::default(),
@@ -94,6 +95,7 @@ impl Replica {
 
     async fn take_part(self: &Arc<Self>, start: Start) {
         self.stop.spawn(self.clone().watch_roles());
+        self.stop.spawn(self.clone().resolve_split_votes());
         if !self.may_campaign() {
             self.raft.runtime_config().elect(false);
             self.stop.spawn(self.clone().campaign_once_caught_up());

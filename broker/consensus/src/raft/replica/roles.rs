@@ -123,6 +123,27 @@ impl Replica {
         }
     }
 
+    /// Campaigns again soon after a split vote. Election timeouts are checked at ticks, so two replicas whose ticks
+    /// coincide would otherwise split one vote in four, for seconds each time.
+    pub(super) async fn resolve_split_votes(self: Arc<Self>) {
+        loop {
+            let split = async {
+                self.split_vote.notified().await;
+                tokio::time::sleep(TAKE_OVER_TURN + self.options.timing.slow_link_delay()).await;
+            };
+            tokio::select! {
+                biased;
+                () = self.stop.stopped() => return,
+                () = split => {}
+            }
+            let state = self.raft.server_metrics().borrow_watched().state;
+            if state == ServerState::Candidate {
+                // With a pre-vote, which does not disturb a winner that has not been heard yet.
+                self.raft.trigger().elect(true).await.ok();
+            }
+        }
+    }
+
     /// To somebody who asks for votes, because it has not heard of this leader.
     pub(super) async fn show_leadership(&self) {
         if matches!(self.role(), Role::Leader { .. }) {
@@ -269,6 +290,18 @@ impl Replica {
     }
 }
 
+/// Whether `node` refused a candidate because it is one itself in that term, and is the one of the two to try again.
+pub(super) fn wins_split_vote(
+    node: NodeId,
+    rival: &VoteRequest<Types>,
+    own: &VoteResponse<Types>,
+) -> bool {
+    let (ours, theirs) = (&own.vote.leader_id, &rival.vote.leader_id);
+    (ours.term, ours.voted_for) == (theirs.term, node)
+        && !own.vote.committed
+        && (own.last_log_id, node) > (rival.last_log_id, theirs.voted_for)
+}
+
 /// How many members have their turn before this one.
 fn turn(group: GroupId, node: NodeId, members: &BTreeSet<NodeId>) -> Option<u64> {
     let count = members.len() as u64;
@@ -292,6 +325,17 @@ fn role_of(metrics: &RaftServerMetrics<Types>) -> Role {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_of_two_candidates_of_a_term_tries_again() {
+        let wins = |own: u64, own_term, rival: u64| {
+            let request = VoteRequest::new(Vote::new(3, NodeId(rival)), None);
+            let response = VoteResponse::new(Vote::new(own_term, NodeId(own)), None, false);
+            wins_split_vote(NodeId(own), &request, &response)
+        };
+        assert!(wins(2, 3, 1) && !wins(1, 3, 2));
+        assert!(!wins(2, 4, 1), "the rival is of an older term");
+    }
 
     #[test]
     fn every_member_has_a_turn_of_its_own_and_the_first_differs_by_group() {
