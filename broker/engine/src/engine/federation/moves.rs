@@ -1,5 +1,5 @@
 //! The meta leaders' part in a move between clusters. The source records each decision before it tells the target, and
-//! repeats itself until the target confirms; the target never decides anything.
+//! repeats itself until the target confirms. The target only drops a copy whose move is evidently over.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use jetstream::ApiError;
 use crate::api::{Api, assignment, departures, federated};
 use crate::federation::rules::{Claim, Refusal};
 use crate::federation::wire::{Abort, Activate, Arrival, Prepared};
+use crate::meta::directory::EntryState;
 use crate::meta::{Assignment, MetaCommand, MetaState, Ownership, Phase, StreamKey};
 
 const LOOK: Duration = Duration::from_millis(50);
@@ -19,7 +20,7 @@ const LOOK: Duration = Duration::from_millis(50);
 const RETRY: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(api: Arc<Api>) {
-    let (mut leaving, mut seen_at) = (Vec::new(), None);
+    let (mut moving, mut seen_at) = (Vec::new(), None);
     let (mut steps, mut running) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
         tokio::select! {
@@ -32,14 +33,15 @@ pub(super) async fn run(api: Arc<Api>) {
         }
         let applied = Some(api.cluster.meta.applied_index());
         if std::mem::replace(&mut seen_at, applied) != applied {
-            leaving = api.cluster.meta.read(|meta| {
+            moving = api.cluster.meta.read(|meta| {
                 let streams = meta.streams().iter();
-                let streams = streams.filter(|stream| stream.departure().is_some());
+                let streams = streams.filter(|stream| stream.is_changing_cluster());
                 streams.cloned().collect()
             });
         }
-        for stream in &leaving {
-            let step = stream.departure().map(|it| (it.id, it.phase as u8));
+        for stream in &moving {
+            let departure = stream.departure().map(|it| (it.id, it.phase as u8));
+            let step = (stream.group, departure);
             if running.insert(step) {
                 let (api, stream) = (&api, stream.clone());
                 steps.push(async move {
@@ -54,7 +56,7 @@ pub(super) async fn run(api: Arc<Api>) {
 
 async fn advance(api: &Api, stream: &Assignment) {
     let Some(departure) = stream.departure() else {
-        return;
+        return drop_if_abandoned(api, stream).await;
     };
     let (federation, key, id, to) = (&api.federation, stream.key(), departure.id, &departure.to);
     if !federation.is_member(to) {
@@ -93,6 +95,28 @@ async fn advance(api: &Api, stream: &Assignment) {
                 _ => {}
             }
         }
+    }
+}
+
+/// On the target: deletes a copy while another cluster serves the stream and is not moving it. A delayed call can create
+/// one after its move has ended, and no source would ever abort it.
+async fn drop_if_abandoned(api: &Api, copy: &Assignment) {
+    let serving = || {
+        api.federation.directory(|directory| {
+            let mut holders = directory.holders(&copy.account, &copy.config.name);
+            let serving = holders.find(|(_, entry)| {
+                (entry.created_ns, entry.state) == (copy.created_ns, EntryState::Serving)
+            });
+            serving.map(|(cluster, _)| cluster.clone())
+        })
+    };
+    if let Some(cluster) = serving()
+        && api.federation.sync(&cluster).await
+        && serving() == Some(cluster)
+        && remove(api, copy).await
+    {
+        let (account, stream) = copy.key();
+        tracing::info!(account, stream, "deleted the copy of a move that has ended");
     }
 }
 
