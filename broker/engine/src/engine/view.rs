@@ -115,6 +115,12 @@ impl Engine {
 
     /// Lists up to `listed` streams of each kind.
     pub fn quorum_report(&self, listed: usize) -> QuorumReport {
-        quorum::report(&self.cluster, &self.api.losses, listed)
+        let federation = &self.api.federation;
+        let mut unreachable_clusters = federation.members();
+        unreachable_clusters.retain(|cluster| !federation.is_reachable(cluster));
+        QuorumReport {
+            unreachable_clusters,
+            ..quorum::report(&self.cluster, &self.api.losses, listed)
+        }
     }
 }

@@ -35,6 +35,9 @@ pub struct QuorumReport {
     pub meta_index: u64,
     /// The voters of the meta group.
     pub members: Vec<Member>,
+    /// The other clusters of the super-cluster that this server does not hear.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreachable_clusters: Vec<String>,
     /// Streams that have fewer replicas than they ask for, or are still adding some.
     pub under_replicated: usize,
     /// Streams of which this server has a replica, and streams of which it has none.

@@ -25,7 +25,11 @@ async fn complaint_of(engine: &Engine) -> Option<String> {
     }
     let quorum = engine.quorum_report(0);
     let are_online = quorum.members.iter().all(|member| member.online);
-    if quorum.under_replicated > 0 || quorum.lost_quorum.is_some() || !are_online {
+    if quorum.under_replicated > 0
+        || !quorum.unreachable_clusters.is_empty()
+        || quorum.lost_quorum.is_some()
+        || !are_online
+    {
         return Some(format!("{quorum:?}"));
     }
     match engine.stop_safety(None).await {
