@@ -1,13 +1,15 @@
 //! What must hold once the faults have ended: streams serve, brokers converge, and health reports tell the truth.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use consensus::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::convergence::{self, Streams};
 use super::ledger::Ledger;
-use super::{Administrator, Operation, health, traffic};
+use super::{Administrator, Change, Operation, health, traffic};
 use crate::broker::ACCOUNT;
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -109,13 +111,15 @@ impl Administrator {
         }
     }
 
-    /// Does what only an administrator can: approves a fence, and cancels an evacuation that leaves a stream too few brokers.
+    /// Does what only an administrator can: approves a fence, cancels an evacuation that leaves a stream too few brokers, and
+    /// scales down a stream whose lost replicas `max_ha_assets` leaves no room for.
     fn unblock(&mut self, cluster: &Cluster) {
         for site in cluster.sites() {
             let fence = self.offered_fence(cluster, site);
             for operation in fence
                 .into_iter()
                 .chain(impossible_evacuation(cluster, site))
+                .chain(impossible_replacement(cluster, site))
             {
                 self.submit(operation);
             }
@@ -137,6 +141,37 @@ fn impossible_evacuation(cluster: &Cluster, site: u64) -> Option<Operation> {
         // Any of the others may have reached `max_ha_assets`.
         let is_limited = leader.env().offer().ceilings.max_replicated_streams > 0;
         (is_stuck || is_limited).then_some(Operation::Evacuate { node, cancel: true })
+    })
+}
+
+fn impossible_replacement(cluster: &Cluster, site: u64) -> Option<Operation> {
+    let leader = cluster.brokers[&cluster.meta_leader(site)?].engine()?;
+    let most = leader.env().offer().ceilings.max_replicated_streams;
+    let nodes = cluster.nodes_at(site);
+    leader.meta().read(|meta| {
+        if most == 0
+            || !meta
+                .servers()
+                .keys()
+                .eq(nodes.iter().collect::<BTreeSet<_>>())
+        {
+            return None;
+        }
+        meta.streams().of(ACCOUNT).find_map(|stream| {
+            let tags = stream.config.placement.iter().flat_map(|it| &it.tags);
+            let can_hold = |node: &&NodeId| {
+                tags.clone().all(|tag| topology::tags(**node).contains(tag))
+                    && (stream.replicas.contains(node)
+                        || meta.streams().load(**node).replicated < most)
+            };
+            let possible = nodes.iter().filter(can_hold).count() as i64;
+            (1..stream.config.num_replicas)
+                .contains(&possible)
+                .then(|| Operation::Update {
+                    stream: stream.config.name.clone(),
+                    change: Change::Scale(possible as u64),
+                })
+        })
     })
 }
 
