@@ -150,8 +150,10 @@ impl MetaState {
             MetaCommand::PutServer { node, facts } => {
                 let start = facts.start;
                 let before = self.servers.insert(node, facts);
-                // A server that was started again is there to be used.
-                if before.is_some_and(|before| before.start != start) {
+                // A server that was started again is there to be used, unless it is being removed.
+                if before.is_some_and(|before| before.start != start)
+                    && !self.retiring.contains(&node)
+                {
                     self.evacuating.remove(&node);
                 }
                 MetaEvent::ServerChanged

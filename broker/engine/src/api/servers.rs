@@ -162,14 +162,19 @@ pub async fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         Ok(node) => node,
         Err(error) => return error.into(),
     };
-    if !body.cancel
-        && let Err(error) = check_movable(cluster, node, |_| true)
-    {
+    if body.cancel {
+        return match membership::cancel_evacuation(cluster, node).await {
+            Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
+            Err(ChangeError::InProgress) => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into(),
+            Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
+        };
+    }
+    if let Err(error) = check_movable(cluster, node, |_| true) {
         return error.into();
     }
     let command = MetaCommand::SetEvacuating {
         node,
-        evacuating: !body.cancel,
+        evacuating: true,
     };
     let commit = cluster.meta.plan().commit(&command);
     match changes::committed(commit).await {

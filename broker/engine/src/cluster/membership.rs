@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | Admission | The server's record | Learner; record; voter, in place of its namesake |
 //! | Replacement | Two records with one name | Reassign the old store's streams; delete its record |
-//! | Removal | [`MetaCommand::SetRetiring`] | Reassign its streams; if it runs, wait until they have left; remove the voter; delete its record |
+//! | Removal | [`MetaCommand::SetRetiring`] | If it runs, evacuate it and wait; remove the voter; reassign its streams; delete its record |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -171,6 +171,8 @@ async fn try_admit(cluster: &Arc<Cluster>, node: NodeId, name: &str) -> Result<(
 
 /// Removes a server at an administrator's request. At feature level 3 a running server's replicas may still be leaving
 /// on return. Below it nothing records the request, which must be repeated until the removal is complete.
+///
+/// A request for a server that is offline does not wait for its replicas.
 pub(crate) async fn remove(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), ChangeError> {
     let turn = tokio::time::timeout(DRAIN_POLL, cluster.membership_turn.lock()).await;
     let _turn = turn.map_err(|_| ChangeError::InProgress)?;
@@ -185,6 +187,15 @@ pub(crate) async fn remove(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), C
         }
         false => Ok(()),
     };
+    let is_online = cluster.is_online(node);
+    let was_evacuating = cluster.meta.read(|meta| meta.is_evacuating(node));
+    if is_online {
+        tracing::info!(
+            server = cluster.server_name(node),
+            "removing server once its replicas have left it"
+        );
+    }
+    set_evacuating(cluster, node, is_online).await?;
     set_retiring(true).await?;
     let deadline = Instant::now() + DRAIN_WAIT;
     loop {
@@ -194,7 +205,12 @@ pub(crate) async fn remove(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), C
             }
             Ok(Removal::Draining) if !is_recorded => return Err(ChangeError::InProgress),
             Ok(_) => return Ok(()),
-            Err(error @ ChangeError::Away(_)) => return set_retiring(false).await.and(Err(error)),
+            Err(error @ ChangeError::Away(_)) => {
+                set_retiring(false).await?;
+                return set_evacuating(cluster, node, was_evacuating)
+                    .await
+                    .and(Err(error));
+            }
             // The request is recorded, so it may still take effect.
             Err(_) if is_recorded => return Err(ChangeError::NotLeader { leader: None }),
             Err(error) => return Err(error),
@@ -202,8 +218,47 @@ pub(crate) async fn remove(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), C
     }
 }
 
+/// Ends a server's evacuation, and the removal that it may be part of. Too late once the server has lost its vote.
+pub(crate) async fn cancel_evacuation(cluster: &Cluster, node: NodeId) -> Result<(), ChangeError> {
+    if !cluster.meta.read(|meta| meta.retiring().contains(&node)) {
+        let command = MetaCommand::SetEvacuating {
+            node,
+            evacuating: false,
+        };
+        let commit = cluster.meta.plan().commit(&command);
+        return committed(commit).await;
+    }
+    let turn = tokio::time::timeout(DRAIN_WAIT, cluster.membership_turn.lock()).await;
+    let _turn = turn.map_err(|_| ChangeError::InProgress)?;
+    if !Standing::of(cluster).is_voter(node) {
+        return Err(ChangeError::InProgress);
+    }
+    let command = MetaCommand::SetRetiring {
+        node,
+        retiring: false,
+    };
+    let commit = cluster.meta.plan().commit(&command);
+    committed(commit).await?;
+    set_evacuating(cluster, node, false).await
+}
+
+async fn set_evacuating(
+    cluster: &Cluster,
+    node: NodeId,
+    evacuating: bool,
+) -> Result<(), ChangeError> {
+    if cluster.meta.read(|meta| meta.is_evacuating(node)) == evacuating {
+        return Ok(());
+    }
+    let commit = cluster
+        .meta
+        .plan()
+        .commit(&MetaCommand::SetEvacuating { node, evacuating });
+    committed(commit).await
+}
+
 enum Removal {
-    /// The server runs and still holds replicas.
+    /// The server still holds replicas.
     Draining,
     Complete,
 }
@@ -220,11 +275,16 @@ async fn continue_removal(
     keep_out(cluster, node);
     let group = cluster.meta.group().ok_or(ChangeError::Closed)?;
     // Outside the meta group it would learn of no later change, and keep serving the streams that it leads.
-    if successor.is_none() && cluster.is_online(node) && final_voters(&group).contains(&node) {
-        let mut plan = cluster.meta.plan();
-        let reassigned = reassign_streams(cluster, &mut plan, node, None);
-        reassigned.map_err(|_| ChangeError::NotLeader { leader: None })?;
-        if plan.load(node).replicas.streams > 0 {
+    if successor.is_none() && final_voters(&group).contains(&node) {
+        if cluster.is_online(node) {
+            // It may have been offline when its removal was requested.
+            set_evacuating(cluster, node, true).await?;
+            let reassigned = reassign_streams(cluster, &mut cluster.meta.plan(), node, None);
+            reassigned.map_err(|_| ChangeError::NotLeader { leader: None })?;
+        }
+        // The evacuation records that it ran, so a lost connection does not cut the drain short.
+        let is_draining = cluster.meta.read(|meta| meta.is_evacuating(node));
+        if is_draining && cluster.meta.plan().load(node).replicas.streams > 0 {
             return Ok(Removal::Draining);
         }
     }

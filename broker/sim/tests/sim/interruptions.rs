@@ -8,6 +8,7 @@ use engine::meta::Assignment;
 use sim::administration::{Administrator, Change, Operation, steps};
 use sim::broker::ACCOUNT;
 use sim::cluster::Cluster;
+use sim::network::{Kind, Way};
 use sim::run::Plan;
 use sim::scenario::{play_plan, until, until_ready};
 use sim::topology;
@@ -111,13 +112,19 @@ fn interrupt(
             None => true,
         };
         if let Some(node) = begun.removed.filter(|_| !is_acknowledged) {
-            until_ready(cluster).await;
+            until("there is a meta leader", || cluster.meta_leader(0)).await;
             let mut groups = cluster
                 .engines_at(0)
                 .filter_map(|engine| engine.meta().group());
             if groups.all(|group| group.members().voters.contains(&node)) {
                 administrator.submit(Operation::RemoveServer { node });
             }
+        }
+        if let Some(node) = begun
+            .removed
+            .filter(|node| cluster.brokers.contains_key(node))
+        {
+            retire(cluster, node).await;
         }
         let mut violations = administrator.heal_and_check(cluster).await;
         let stream = assignment(cluster);
@@ -135,6 +142,27 @@ fn interrupt(
         );
     });
     is_interrupted
+}
+
+fn is_listed(cluster: &Cluster, node: NodeId) -> bool {
+    let mut others = cluster
+        .engines_at(0)
+        .filter(|engine| engine.env().node() != node);
+    others.any(|engine| {
+        engine
+            .meta()
+            .read(|meta| meta.servers().contains_key(&node))
+    })
+}
+
+/// Stops a running broker for good once it has been removed.
+async fn retire(cluster: &mut Cluster, node: NodeId) {
+    until("the broker is removed", || {
+        (!is_listed(cluster, node)).then_some(())
+    })
+    .await;
+    cluster.crash(node).await;
+    cluster.brokers.remove(&node);
 }
 
 fn brokers(count: u64) -> Plan {
@@ -227,6 +255,87 @@ fn removal_of_a_server() {
             ..Begun::by(request, move |stream| !stream.replicas.contains(&node))
         }
     });
+}
+
+#[test]
+fn removal_of_a_running_server() {
+    crash_after_each_step(&brokers(4), async |administrator, cluster| {
+        administrator.create(STREAM, 3, 0).await;
+        let node = holders(cluster)[0];
+        let request = administrator.submit(Operation::RemoveServer { node });
+        Begun {
+            removed: Some(node),
+            ..Begun::by(request, move |stream| !stream.replicas.contains(&node))
+        }
+    });
+}
+
+/// Begins to remove the broker with a stream's only replica, and crashes it before the replica has left.
+async fn crash_while_draining(administrator: &mut Administrator, cluster: &mut Cluster) -> NodeId {
+    administrator.create(STREAM, 1, 0).await;
+    let node = holders(cluster)[0];
+    while cluster.meta_leader(0) == Some(node) {
+        administrator
+            .perform(Operation::MetaStepDown { site: 0 })
+            .await;
+        until_ready(cluster).await;
+    }
+    for to in cluster.nodes() {
+        for kind in [Kind::Consensus, Kind::Entries, Kind::Snapshots] {
+            cluster.world.network.drop_connection(Way {
+                from: node,
+                to,
+                kind,
+            });
+        }
+    }
+    administrator
+        .perform(Operation::RemoveServer { node })
+        .await;
+    cluster.crash(node).await;
+    tokio::time::sleep(IDLE).await;
+    assert!(
+        is_listed(cluster, node),
+        "it was removed with the only replica"
+    );
+    node
+}
+
+#[test]
+fn a_draining_server_that_restarts_hands_over_its_only_replica() {
+    let plan = brokers(4);
+    play_plan(&plan, async |cluster| {
+        let mut administrator = Administrator::start(cluster, &plan).await;
+        let node = crash_while_draining(&mut administrator, cluster).await;
+        cluster.heal().await;
+        retire(cluster, node).await;
+        assert_eq!(administrator.heal_and_check(cluster).await, [""; 0]);
+    });
+}
+
+#[test]
+fn a_drain_can_be_cancelled_or_cut_short() {
+    let plan = brokers(4);
+    for is_cancelled in [true, false] {
+        play_plan(&plan, async |cluster| {
+            let mut administrator = Administrator::start(cluster, &plan).await;
+            let node = crash_while_draining(&mut administrator, cluster).await;
+            if is_cancelled {
+                administrator
+                    .perform(Operation::Evacuate { node, cancel: true })
+                    .await;
+                assert_eq!(administrator.heal_and_check(cluster).await, [""; 0]);
+            } else {
+                administrator
+                    .perform(Operation::RemoveServer { node })
+                    .await;
+                until("the broker is removed", || {
+                    (!is_listed(cluster, node)).then_some(())
+                })
+                .await;
+            }
+        });
+    }
 }
 
 #[test]
