@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{MachineError, NodeId};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use storage::format::{Format, NewerFormat};
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -85,13 +85,13 @@ async fn ask_peers(cluster: &Cluster, votes: &mut Votes) -> i64 {
     let env = &cluster.env;
     loop {
         let peers = peers_up(cluster);
-        votes.collect(env, peers.clone()).await;
-        let trusted_ns = match env.level.get() >= Level::V3 {
-            true => {
-                let ask = |peer| rpc::call(&*env.peers, peer, &rpc::TrustedTime {}, RPC_TIMEOUT);
-                let answers = join_all(peers.into_iter().map(ask)).await;
-                answers.into_iter().flatten().min()
-            }
+        let has_trusted_time = env.level.get() >= Level::V3;
+        let ask = |peer: &NodeId| rpc::call(&*env.peers, *peer, &rpc::TrustedTime {}, RPC_TIMEOUT);
+        let answers = join_all(peers.iter().filter(|_| has_trusted_time).map(ask));
+        // At the same time, or one silent peer would use up `START_TIMEOUT`.
+        let ((), answers) = join(votes.collect(env, peers.clone()), answers).await;
+        let trusted_ns = match has_trusted_time {
+            true => answers.into_iter().flatten().min(),
             false => (!votes.clocks.is_empty()).then(|| env.now_ns()),
         };
         match trusted_ns {
