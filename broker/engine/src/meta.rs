@@ -127,14 +127,18 @@ impl MetaState {
         was_given && !held.any(|stream| stream.group == group)
     }
 
-    /// For a forced recovery: leaves one server with the only replicas of the streams that it has, and drops
+    /// For a forced recovery: leaves one server with the only replicas of the `kept` streams, and drops
     /// the other streams. Each stream keeps the replica count that it asks for.
-    pub(crate) fn keep_only(&mut self, node: NodeId, has: impl Fn(&Assignment) -> bool) {
+    pub(crate) fn keep_only<'a>(
+        &mut self,
+        node: NodeId,
+        kept: impl Iterator<Item = &'a Assignment>,
+    ) {
         self.servers.retain(|server, _| *server == node);
         self.evacuating.clear();
         self.retiring.clear();
-        let streams = std::mem::take(&mut self.streams);
-        for stream in streams.iter().filter(|stream| has(stream)) {
+        self.streams = Streams::default();
+        for stream in kept {
             self.streams.insert(Assignment {
                 replicas: vec![node],
                 founders: vec![node],

@@ -38,8 +38,8 @@ pub(super) async fn run(api: &Arc<Api>, local: &LocalStream) {
 async fn claim(cluster: &Cluster, replica: &Replica, assignment: &Assignment) -> bool {
     let logged = replica.read(|machine| machine.assignment_version());
     let is_versioned = assignment.version > 0 || cluster.env.level.get() >= Level::V3;
-    // Below level 3 only the meta leader can tell. It also has the last word after a forced recovery, which may leave
-    // the log with a version that the meta state never received.
+    // Below level 3 only the meta leader can tell. It also has the last word after a forced recovery, in which a corrupt
+    // replica can keep a version that the meta state never received.
     if !is_versioned || assignment.version < logged {
         let is_current = read_index::catch_up(cluster).await
             && cluster.meta.assignment(&assignment.key()).as_ref() == Some(assignment);

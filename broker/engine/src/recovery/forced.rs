@@ -3,7 +3,7 @@
 //! The new cluster ID is stored first, with a mark that makes every later start finish the job. Each step can be
 //! repeated. Everything in the survivor's logs counts as committed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::Arc;
 
@@ -58,12 +58,12 @@ pub(crate) async fn finish(
         env.consensus.leave_others(META_GROUP, meta.clone()).await?;
     }
     let streams: Vec<Assignment> = meta.read(|meta| meta.streams().iter().cloned().collect());
-    let mut kept = BTreeSet::new();
+    let mut kept = BTreeMap::new();
     for stream in &streams {
         let (account, name) = stream.key();
         let is_kept = detach(env, stream).await;
         if is_kept.map_err(|error| format!("stream {account} > {name}: {error}"))? {
-            kept.insert(stream.group);
+            kept.insert(stream.group, as_logged(env, stream));
         } else {
             tracing::error!(
                 account,
@@ -72,7 +72,7 @@ pub(crate) async fn finish(
             );
         }
     }
-    meta.rewrite(|meta| meta.keep_only(env.node(), |stream| kept.contains(&stream.group)))?;
+    meta.rewrite(|meta| meta.keep_only(env.node(), kept.values()))?;
     env.consensus.admit_others(META_GROUP, meta.clone()).await?;
     env.consensus.sync_kind(META_GROUP).await?;
     identity.is_recovering = false;
@@ -83,6 +83,22 @@ pub(crate) async fn finish(
         "forced recovery finished; streams regain their replicas as servers join"
     );
     Ok(())
+}
+
+/// The assignment with the configuration in the stream's log, if that is newer: the survivor's meta log may have lagged.
+fn as_logged(env: &Arc<Env>, stream: &Assignment) -> Assignment {
+    let replica = Replica::open(env.clone(), stream.clone()).ok();
+    let logged = replica.map(|it| it.read(|it| (it.assignment_version(), it.config().clone())));
+    match logged.filter(|(version, _)| *version > stream.version) {
+        Some((version, config)) => Assignment {
+            version,
+            ..stream.changed_to(Assignment {
+                config,
+                ..stream.clone()
+            })
+        },
+        None => stream.clone(),
+    }
 }
 
 /// Makes a stream's group local; opening the stream makes it a replicated one again. False if nothing of it is here.
@@ -105,5 +121,48 @@ async fn detach(env: &Arc<Env>, stream: &Assignment) -> Result<bool, Failure> {
     match env.consensus.leave_others(group, replica).await {
         Ok(()) | Err(OpenError::Damaged(_)) => Ok(true),
         Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use jetstream::command::Action;
+    use jetstream::{Command, StreamConfig};
+
+    use super::*;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn the_newer_of_the_assigned_and_the_logged_configuration_is_kept() {
+        let (engine, _start) = testing::lone_server();
+        let config = |max_msgs| StreamConfig {
+            name: "S".into(),
+            max_msgs,
+            ..StreamConfig::default()
+        };
+        let assigned = |version| Assignment {
+            version,
+            ..testing::assignment(config(1))
+        };
+        let replica = Replica::open(engine.env().clone(), assigned(1)).unwrap();
+        let actions = [
+            Action::SetAssignmentVersion(2),
+            Action::UpdateConfig(Box::new(config(2))),
+        ];
+        for (index, action) in (1..).zip(actions) {
+            let command = Command {
+                time_ns: 1,
+                proposal: None,
+                action,
+            };
+            replica.apply(index, command.encode());
+        }
+        Machine::checkpoint(&*replica, Bytes::new()).unwrap();
+        drop(replica);
+
+        let kept = as_logged(engine.env(), &assigned(1));
+        assert_eq!((kept.version, kept.config.max_msgs), (2, 2));
+        assert_eq!(as_logged(engine.env(), &assigned(3)), assigned(3));
     }
 }
