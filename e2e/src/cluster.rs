@@ -179,6 +179,10 @@ fn is_listed(jsz: &Value, asked: &Broker, other: &Broker) -> bool {
     if meta.is_null() {
         return jsz.is_object() && asked.setup.routes.is_none();
     }
+    if other.setup.routes.is_none() {
+        // A standalone server of another region.
+        return true;
+    }
     let leader = meta["leader"].as_str().unwrap_or_default();
     let is_online = |peer: &Value| peer["name"] == *name && peer["offline"] != true;
     let is_follower = match meta["replicas"].as_array() {
