@@ -88,6 +88,7 @@ pub struct BackupReader {
     has_begun: bool,
     has_ended: bool,
     entry_bytes_max: u64,
+    file_bytes_max: u64,
     legacy: Option<Box<LegacyReader>>,
     retained: Option<Retained>,
 }
@@ -136,6 +137,7 @@ impl BackupReader {
             has_begun: false,
             has_ended: false,
             entry_bytes_max,
+            file_bytes_max: u64::MAX,
             legacy: None,
             retained: None,
         }
@@ -171,6 +173,26 @@ impl BackupReader {
         }
     }
 
+    /// Changes the limit of [`BackupReader::new`], and applies it to the files of an older backup too.
+    pub fn limit_entries(&mut self, entry_bytes_max: u64) {
+        self.entry_bytes_max = entry_bytes_max;
+        self.file_bytes_max = entry_bytes_max;
+    }
+
+    /// The decompressed bytes that it holds, or will hold once the entry that has begun is complete.
+    pub fn reserved_bytes(&self) -> u64 {
+        let is_archive = self.has_begun && self.legacy.is_none();
+        let head = Head::read(&self.waiting)
+            .ok()
+            .flatten()
+            .filter(|_| is_archive);
+        let announced = head.map_or(0, |head| {
+            head.lengths.into_iter().fold(0, u64::saturating_add)
+        });
+        let of_file = self.legacy.as_ref().map_or(0, |it| it.buffered_bytes());
+        announced.max(self.waiting.len() as u64 + of_file)
+    }
+
     /// Adds bytes of the backup. They are kept until the entries in them are taken.
     pub fn push(&mut self, bytes: &[u8]) {
         self.input.push(bytes);
@@ -191,6 +213,13 @@ impl BackupReader {
                 let reader = self.legacy.get_or_insert_default();
                 if let Some(part) = reader.next_part(&mut self.waiting)? {
                     return Ok(Some(Item::Legacy(part)));
+                }
+                let (size_bytes, limit_bytes) = (reader.buffered_bytes(), self.file_bytes_max);
+                if size_bytes > limit_bytes {
+                    return Err(Error::TooLarge {
+                        size_bytes,
+                        limit_bytes,
+                    });
                 }
             } else if is_legacy == Some(false)
                 && let Some(entry) = self.take_entry()?

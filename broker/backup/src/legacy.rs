@@ -140,6 +140,10 @@ impl LegacyReader {
         }
     }
 
+    pub(crate) fn buffered_bytes(&self) -> u64 {
+        self.content.len() as u64
+    }
+
     pub(crate) fn has_ended(&self) -> bool {
         self.has_ended
     }

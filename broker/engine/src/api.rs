@@ -30,6 +30,7 @@ use consensus::BoxFuture;
 use jetstream::ApiError;
 use jetstream::api::{self, ApiRequest, Verb};
 use serde::Serialize;
+use tokio::sync::Semaphore;
 
 use crate::bus::{Handler, Outgoing, SubscriptionId};
 use crate::cluster::Cluster;
@@ -44,7 +45,7 @@ use crate::recovery::streams::Losses;
 use crate::replica::Replica;
 use crate::replica::Undecided;
 use crate::router::{Admission, Job, RequestQueue, Router, lookup};
-use tokio::sync::Semaphore;
+use budget::Budget;
 
 pub use changes::check_consumers_here;
 pub use consumers::{consumer_info, limits as consumer_limits};
@@ -60,7 +61,7 @@ pub struct Api {
     pub(crate) federation: Arc<Federation>,
     pub(crate) losses: Arc<Losses>,
     /// Permits to send a backup.
-    backups: Arc<Semaphore>,
+    backups: Arc<Budget>,
     /// See [`offline::MAX_WAITING`].
     refusals: Arc<Semaphore>,
 }
@@ -73,7 +74,7 @@ impl Api {
             cluster,
             accounts: Arc::default(),
             losses: Arc::default(),
-            backups: Arc::new(Semaphore::new(backup::AT_ONCE)),
+            backups: Budget::new(backup::AT_ONCE),
             refusals: Arc::new(Semaphore::new(offline::MAX_WAITING)),
         })
     }

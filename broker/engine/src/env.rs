@@ -12,12 +12,12 @@ use storage::wal::Wal;
 
 use crate::archive::Archive;
 use crate::batches::Batches;
-use crate::budget::Memory;
 use crate::bus::Bus;
 use crate::clock::SteadyClock;
 use crate::executions::Executions;
 use crate::foreign::ForeignStore;
 use crate::level::{ActiveLevel, Level};
+use crate::memory::Memory;
 use crate::random::Random;
 
 /// Facts about this server that do not change while it runs.

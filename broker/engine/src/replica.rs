@@ -40,11 +40,11 @@ use tokio::time::Instant;
 
 use crate::batches::OpenBatches;
 use crate::blocking;
-use crate::budget::Holding;
 use crate::clock::StreamClock;
 use crate::env::Env;
 use crate::executions::{Recorder, RequestId};
 use crate::meta::allowance::{TierUsage, replicas_of};
+use budget::Holding;
 
 use crate::meta::allowance::Usage;
 use crate::meta::{Assignment, ReplyTo, StreamKey};
@@ -180,6 +180,7 @@ impl Replica {
             batches: env.batches.fast(),
             acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
             proposals: Mutex::new(Proposals::new(node.0 ^ env.options.start_id)),
+            memory: env.memory.state.holding(&assignment.account),
             assignment: RwLock::new(assignment),
             assigned_at: Mutex::new(Instant::now()),
             state: RwLock::new(state),
@@ -192,7 +193,6 @@ impl Replica {
             log: OnceLock::new(),
             directory,
             staging: Mutex::default(),
-            memory: Holding::new(&env.memory.state),
             checkpoint_bytes: AtomicU64::new(0),
             missing: Mutex::default(),
             lost_voters: Mutex::default(),
@@ -219,6 +219,11 @@ impl Replica {
     pub fn attach_volatile(&self) {
         self.log.set(Log::Volatile(Mutex::new(0))).ok();
         self.role.send_replace(Role::Leader { term: 1 });
+    }
+
+    /// Its account's share of the memory for state.
+    pub(crate) fn memory_share(&self) -> &Arc<budget::Share> {
+        self.memory.share()
     }
 
     /// Whether its log is open.

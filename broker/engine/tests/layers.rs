@@ -3,7 +3,7 @@
 use std::path::Path;
 
 /// Each may use those before it.
-const ORDER: &str = "blocking budget bus clock encrypt executions foreign format level random tasks batches archive env \
+const ORDER: &str = "blocking memory bus clock encrypt executions foreign format level random tasks batches archive env \
                      meta peer replica leader identity cluster recovery health federation router api engine testing lib";
 
 fn check(path: &Path, layer: &str) {

@@ -1,7 +1,7 @@
 //! Divides the memory limit and the volume among buffers, caches and the write-ahead log. See `docs/limits.md`.
 
 use consensus::Limits;
-use engine::budget::Memory;
+use engine::memory::Memory;
 use storage::wal;
 
 const MIB: u64 = 1 << 20;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use budget::Budget;
 use jetstream::api::Verb;
 use jetstream::api::account::{AccountInfo, AccountLimits, ApiStats, Tier};
 use jetstream::config::{Limits, Storage};
@@ -132,7 +133,7 @@ pub fn check_tier(
 }
 
 /// Whether the buffers of one more stream fit beside the state. In a cluster this server stands for all of them.
-fn has_memory_for_stream(cluster: &Cluster, plan: &Plan<'_>) -> bool {
+fn has_memory_for_stream(cluster: &Cluster, plan: &Plan<'_>, account: &str) -> bool {
     /// Measured on idle streams that were written to. Most of it is the Raft group.
     const REPLICATED_BYTES: u64 = 256 << 10;
     const STANDALONE_BYTES: u64 = 48 << 10;
@@ -141,8 +142,14 @@ fn has_memory_for_stream(cluster: &Cluster, plan: &Plan<'_>) -> bool {
         false => STANDALONE_BYTES,
     };
     let state = &cluster.env.memory.state;
-    (plan.load(cluster.env.node()).replicas.streams as u64 * each)
-        < state.limit().saturating_sub(state.used())
+    let buffers = Budget::new(state.limit().saturating_sub(state.used()));
+    let all = plan.load(cluster.env.node()).replicas.streams;
+    let promises = plan.promises(account).into_values();
+    let own = all.min(promises.map(|tier| tier.streams).sum());
+    let (ours, others) = (buffers.holding(account), buffers.holding(""));
+    ours.set(own as u64 * each);
+    others.set((all - own) as u64 * each);
+    !ours.share().is_exhausted()
 }
 
 /// Whether the account may have this stream, new or in place of `old`.
@@ -167,7 +174,7 @@ pub fn check_room_for_stream(
     if old.is_none() && exceeds(others.streams as u128 + 1, limits.max_streams) {
         return Err(ApiError::MAXIMUM_STREAMS_LIMIT);
     }
-    if old.is_none() && !has_memory_for_stream(&api.cluster, plan) {
+    if old.is_none() && !has_memory_for_stream(&api.cluster, plan, account) {
         return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
     }
     let old = old.filter(|old| allowance.counts_together(replicas_of(old), replicas));

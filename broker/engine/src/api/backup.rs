@@ -9,5 +9,5 @@ mod pages;
 pub mod restore;
 pub mod send;
 
-/// Backups that this server sends or receives at the same time.
-pub const AT_ONCE: usize = 16;
+/// Backups that this server sends at the same time. Those that it receives are bounded by memory.
+pub const AT_ONCE: u64 = 16;

@@ -28,9 +28,10 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome 
     if !subject::is_valid_publish(request.deliver_subject.as_bytes()) {
         return ApiError::SNAPSHOT_DELIVER_SUBJECT_INVALID.into();
     }
-    let Ok(slot) = api.backups.clone().try_acquire_owned() else {
+    let slot = api.backups.holding(&job.account);
+    if !slot.try_add(1) {
         return ApiError::stream_snapshot("too many concurrent backups, try again later").into();
-    };
+    }
     let now_ns = api.cluster.env.now_ns();
     let (config, contents) = local.replica.read(|machine| {
         let mut contents = Contents::of(machine, !request.no_consumers, now_ns);

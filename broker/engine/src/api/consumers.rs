@@ -192,7 +192,7 @@ fn prepare(
                 return Err(ApiError::CONSUMER_DOES_NOT_EXIST);
             }
             let config = rules::validate_create(config, &facts, &limits)?;
-            if replica.env.memory.state.is_overdrawn() {
+            if replica.memory_share().is_overdrawn() {
                 return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
             }
             let action = Action::CreateConsumer {

@@ -13,9 +13,9 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 
 use super::{Api, Job, serve};
-use crate::budget::Holding;
 use crate::meta::StreamKey;
 use crate::router::lookup;
+use budget::Holding;
 
 /// Requests of one lane that are handled at the same time. They begin in their order.
 const BEGUN_MAX: usize = 64;
@@ -72,7 +72,7 @@ fn enqueue(api: &Arc<Api>, lanes: &Lanes, job: Job) -> Option<Job> {
         ));
         Lane {
             jobs: VecDeque::new(),
-            memory: Holding::new(&api.cluster.env.memory.queues),
+            memory: api.cluster.env.memory.queues.holding(&key.0),
             arrived,
         }
     });

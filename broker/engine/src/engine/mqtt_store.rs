@@ -17,10 +17,10 @@ use wire::mqtt::{STATE, StoreQueue};
 
 use self::inbox::{Frames, Inbox, Messages};
 use self::journal::{Failure, Journal};
-use crate::budget::Holding;
 use crate::bus::{Handler, Outgoing, SubscriptionId};
 use crate::leader::Leadership;
 use crate::replica::Replica;
+use budget::Holding;
 
 /// Pause before a store whose journal failed starts over.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
@@ -61,7 +61,7 @@ async fn serve(
     let limits = env.offer().ceilings.mqtt;
     let mut store = crate::blocking::run(true, || Store::new(id, state, limits, now_ms()));
     let mut port = Port::open(replica, id);
-    let memory = Holding::new(&env.memory.state);
+    let memory = Holding::new(replica.memory_share());
     let (mut inputs, mut warner) = (VecDeque::new(), Warner::default());
     let mut next_tick = Instant::now() + TICK;
     loop {
@@ -73,8 +73,11 @@ async fn serve(
             store.tick();
         }
         let is_starved =
-            !replica.share().fits(1) || env.memory.state.is_exhausted() || replica.is_full();
-        store.set_limits(env.offer().ceilings.mqtt, is_starved);
+            !replica.share().fits(1) || memory.share().is_exhausted() || replica.is_full();
+        let mut limits = env.offer().ceilings.mqtt;
+        let ceiling = usize::try_from(memory.ceiling()).unwrap_or(usize::MAX);
+        limits.max_state_bytes = limits.max_state_bytes.min(ceiling);
+        store.set_limits(limits, is_starved);
         let mut round = store.run(&mut inputs, now_ms());
         if let Some(rule) = round.violation {
             return Err(Failure::Invariant(rule));
@@ -151,7 +154,8 @@ struct Port<'a> {
 impl<'a> Port<'a> {
     fn open(replica: &'a Replica, id: u64) -> Port<'a> {
         let (env, account) = (&replica.env, replica.account());
-        let (inbox, queue) = (Arc::<Inbox>::default(), StoreQueue::new(id));
+        let inbox = Arc::new(Inbox::new(env.memory.queues.holding(&account)));
+        let queue = StoreQueue::new(id);
         let domain = &env.options.domain;
         let in_account = frame::account_subject(domain);
         let in_system = frame::system_subject(domain, &account);

@@ -26,11 +26,11 @@ use jetstream::timestamp::Timestamp;
 use messages::Filters;
 
 use super::interest::InterestWatch;
-use crate::budget::Holding;
 use crate::bus::Outgoing;
 use crate::leader::pacing::Pacer;
 use crate::replica::Replica;
 use crate::replica::events::{ChangeEvent, Mailbox};
+use budget::Holding;
 
 /// Pause before a message that could not be read is tried again, in nanoseconds.
 const READ_RETRY_NS: i64 = 100_000_000;

@@ -14,12 +14,12 @@ use jetstream::command::{MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::budget::{Budget, Holding};
 use crate::bus::{Bus, Follower, Incoming, Outgoing};
 use crate::env::Ceilings;
 use crate::peer::Forwarded;
 use crate::replica::batch::{PublishBatch, Settled, Unanswered, Unsettled};
 use crate::replica::traces::{Rehearsal, Traces};
+use budget::{Holding, Share};
 use jetstream::consumer::status;
 
 /// Most acknowledgements and pull requests waiting for one stream.
@@ -116,7 +116,7 @@ struct Lengths {
 }
 
 impl Inbox {
-    pub fn new(ceilings: &Ceilings, memory: &Arc<Budget>) -> Self {
+    pub fn new(ceilings: &Ceilings, memory: &Arc<Share>) -> Self {
         Inbox {
             max_messages: ceilings.max_buffered_messages,
             max_bytes: ceilings.max_buffered_bytes,
@@ -421,7 +421,7 @@ mod tests {
     fn a_batch_keeps_order_and_contents() {
         let inbox = Inbox::new(
             &Ceilings::default(),
-            &crate::budget::Memory::default().queues,
+            &budget::Budget::new(u64::MAX).share("A"),
         );
         inbox.publish(&incoming(b"a", b"one")).unwrap();
         inbox.publish(&incoming(b"b", b"two")).unwrap();
@@ -437,7 +437,7 @@ mod tests {
     fn a_read_waits_for_publishes_that_nobody_is_told_about() {
         let inbox = Inbox::new(
             &Ceilings::default(),
-            &crate::budget::Memory::default().queues,
+            &budget::Budget::new(u64::MAX).share("A"),
         );
         let silent = Incoming {
             reply: None,
@@ -470,7 +470,7 @@ mod tests {
     fn a_read_does_not_wait_for_publishes_that_are_acknowledged() {
         let inbox = Inbox::new(
             &Ceilings::default(),
-            &crate::budget::Memory::default().queues,
+            &budget::Budget::new(u64::MAX).share("A"),
         );
         inbox.publish(&incoming(b"a", b"one")).unwrap();
         inbox
@@ -483,7 +483,7 @@ mod tests {
     async fn who_asks_the_api_waits_for_publishes_that_nobody_is_told_about() {
         let inbox = Inbox::new(
             &Ceilings::default(),
-            &crate::budget::Memory::default().queues,
+            &budget::Budget::new(u64::MAX).share("A"),
         );
         inbox.publish(&incoming(b"a", b"zero")).unwrap();
         inbox.settle().await;
@@ -511,7 +511,7 @@ mod tests {
     fn batches_are_bounded() {
         let inbox = Inbox::new(
             &Ceilings::default(),
-            &crate::budget::Memory::default().queues,
+            &budget::Budget::new(u64::MAX).share("A"),
         );
         for _ in 0..MAX_BATCH_MESSAGES + 1 {
             inbox.publish(&incoming(b"a", b"x")).unwrap();
@@ -532,7 +532,7 @@ mod tests {
                 max_buffered_bytes: 100,
                 ..Ceilings::default()
             },
-            &crate::budget::Memory::default().queues,
+            &budget::Budget::new(u64::MAX).share("A"),
         );
         let publish = |size: usize| inbox.publish(&incoming(b"a", &vec![0; size]));
         assert_eq!(

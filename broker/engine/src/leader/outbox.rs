@@ -78,7 +78,7 @@ impl Proposal {
             refuse(replica, self, ApiError::INSUFFICIENT_RESOURCES);
             return false;
         }
-        let is_out_of_memory = replica.env.memory.state.is_exhausted();
+        let is_out_of_memory = replica.memory_share().is_exhausted();
         let is_out_of_ids = replica.read(|machine| machine.free_message_ids())
             < replica.publishes_in_flight() + self.messages().len();
         if !is_out_of_memory
@@ -91,7 +91,7 @@ impl Proposal {
         self.retain(replica, |message| {
             replica.read(|machine| {
                 if is_out_of_memory
-                    && (replica.env.memory.state.is_overdrawn() || machine.needs_memory(message))
+                    && (replica.memory_share().is_overdrawn() || machine.needs_memory(message))
                 {
                     return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
                 }

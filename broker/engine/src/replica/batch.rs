@@ -9,8 +9,8 @@ use jetstream::fast::subject_of_place;
 use tokio::sync::Notify;
 
 use super::traces::Traces;
-use crate::budget::Holding;
 use crate::bus::Follower;
+use budget::Holding;
 
 /// Publishes that go into one command, with the reply subjects of their publishers.
 #[derive(Debug, Default)]

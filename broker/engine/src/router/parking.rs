@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::budget::{Budget, Holding};
 use crate::meta::StreamKey;
+use budget::{Budget, Holding};
 
 /// Most bytes of all requests that wait. One stream gets at most half of what the others leave.
 const BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -39,7 +39,7 @@ impl Parking {
         let mut by_stream = self.by_stream.lock();
         let (holding, count) = by_stream
             .entry(stream.clone())
-            .or_insert_with(|| (Holding::new(&self.budget), 0));
+            .or_insert_with(|| (self.budget.holding(&stream.0), 0));
         if !holding.try_add(bytes) {
             if *count == 0 {
                 by_stream.remove(&stream);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backup::{BackupReader, Item};
+use budget::{Holding, Share};
 use bytes::Bytes;
 use jetstream::ApiError;
 use jetstream::api::advisory::ActionKind;
@@ -38,6 +39,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(4);
 const WAITING_CHUNKS: usize = 16;
 /// Most bytes of one entry: the largest message, or what a consumer has delivered.
 const ENTRY_BYTES_MAX: u64 = 64 * 1024 * 1024 + 64 * 1024;
+/// An entry of this size is taken however short memory is.
+const ENTRY_BYTES_MIN: u64 = 1024 * 1024 + 64 * 1024;
 /// How long until the meta leader is told again that a stream was given up.
 const ABANDON_RETRY: Duration = Duration::from_secs(1);
 
@@ -72,7 +75,11 @@ async fn receive(api: &Arc<Api>, local: &Arc<LocalStream>, client: &ReplyTo) -> 
     advisory::restore_begun(&local.replica, &transfer);
     let deliver_subject = format!("$JS.SNAPSHOT.RESTORE.{stream}.{:016x}", env.random.draw());
     let (chunks, mut waiting) = mpsc::channel(WAITING_CHUNKS);
-    let handler = Arc::new(Chunks { chunks });
+    let memory = env.memory.queues.share(&account);
+    let handler = Arc::new(Chunks {
+        chunks,
+        memory: memory.clone(),
+    });
     let listening = Listening::open(&env.bus, &account, &deliver_subject, handler);
     let response = RestoreResponse { deliver_subject };
     let response = api::respond(Verb::StreamRestore.response_name(), &response);
@@ -83,7 +90,7 @@ async fn receive(api: &Arc<Api>, local: &Arc<LocalStream>, client: &ReplyTo) -> 
     };
     answer(client.subject.clone().into(), response.clone());
     crate::api::audit::tell_late(&api.cluster.env, client, &response);
-    let mut session = Session::new(api, local);
+    let mut session = Session::new(api, local, &memory);
     let outcome = loop {
         let Ok(Some(chunk)) = tokio::time::timeout(SILENCE_MAX, waiting.recv()).await else {
             break Err((None, Failure::Silence));
@@ -150,15 +157,24 @@ async fn abandon(cluster: &Arc<Cluster>, replica: &Replica) {
 struct Chunk {
     reply: Option<Bytes>,
     payload: Bytes,
+    _memory: Holding,
 }
 
 struct Chunks {
     chunks: mpsc::Sender<Chunk>,
+    memory: Arc<Share>,
 }
 
 impl Handler for Chunks {
     fn deliver(&self, message: &Incoming<'_>) {
+        // One always fits, so that a restore goes on while publishes hold all of the memory.
+        if self.memory.is_exhausted() && self.chunks.capacity() < WAITING_CHUNKS {
+            return;
+        }
+        let memory = Holding::new(&self.memory);
+        memory.set(message.payload.len() as u64);
         let chunk = Chunk {
+            _memory: memory,
             reply: message.reply.map(Bytes::copy_from_slice),
             payload: Bytes::copy_from_slice(message.payload),
         };
@@ -197,18 +213,21 @@ impl From<Failure> for ApiError {
 struct Session<'a> {
     local: &'a LocalStream,
     reader: BackupReader,
+    /// For the entry that is being read.
+    memory: Holding,
     restoring: Restoring,
     messages: Vec<CopiedMessage>,
     message_bytes: usize,
 }
 
 impl<'a> Session<'a> {
-    fn new(api: &Arc<Api>, local: &'a LocalStream) -> Self {
+    fn new(api: &Arc<Api>, local: &'a LocalStream, memory: &Arc<Share>) -> Self {
         let replicas = local.replica.read(|machine| replicas_of(machine.config()));
         let limits = consumer_limits(api, &local.replica, replicas, false);
         Session {
             local,
             reader: BackupReader::new(ENTRY_BYTES_MAX),
+            memory: Holding::new(memory),
             restoring: Restoring::new(local.replica.config(), limits),
             messages: Vec::new(),
             message_bytes: 0,
@@ -217,7 +236,7 @@ impl<'a> Session<'a> {
 
     async fn chunk(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.reader.push(bytes);
-        while let Some(item) = self.reader.next_item().map_err(RestoreError::from)? {
+        while let Some(item) = self.next_item()? {
             // Every replica has to know `Restore::Remove`.
             if matches!(item, Item::Legacy(_))
                 && !self.local.replica.env.level.allows(Level::V2).await
@@ -238,6 +257,21 @@ impl<'a> Session<'a> {
             }
         }
         Ok(())
+    }
+
+    /// A few bytes of a chunk can announce and fill a large entry, so it is refused at its head unless there is memory for it.
+    fn next_item(&mut self) -> Result<Option<Item>, Failure> {
+        let allowed = self.memory.ceiling().max(self.memory.amount());
+        self.reader
+            .limit_entries(allowed.clamp(ENTRY_BYTES_MIN, ENTRY_BYTES_MAX));
+        let item = self.reader.next_item().map_err(RestoreError::from)?;
+        let reserved = self.reader.reserved_bytes();
+        let has_grown = reserved > self.memory.amount().max(ENTRY_BYTES_MIN);
+        self.memory.set(reserved);
+        match has_grown && self.memory.share().is_overdrawn() {
+            true => Err(ApiError::MEMORY_RESOURCES_EXCEEDED.into()),
+            false => Ok(item),
+        }
     }
 
     async fn end(&mut self) -> Result<(), Failure> {

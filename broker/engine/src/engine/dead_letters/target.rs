@@ -38,7 +38,7 @@ pub(crate) async fn store(
 
 /// The limits of the server and the account, as for a publish.
 fn admit(replica: &Replica, batch: &DeadLetterBatch) -> Result<(), ApiError> {
-    let (share, memory) = (replica.share(), &replica.env.memory.state);
+    let (share, memory) = (replica.share(), replica.memory_share());
     let messages = || batch.letters.iter().map(|(_, message)| message);
     let (bytes, needs_memory) = replica.read(|machine| {
         let bytes = messages().map(|message| machine.size_of(message)).sum();

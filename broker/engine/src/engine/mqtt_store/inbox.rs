@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use budget::Holding;
 use bytes::Bytes;
 use mqtt::frame::Assembler;
 use mqtt::session::{Message, QoS};
@@ -20,9 +21,12 @@ const MAX_BYTES_FOR_MESSAGES: usize = MAX_BYTES / 2;
 /// Edges whose frames are partly here. With more, or with more bytes of them than the above, all those frames are dropped.
 const MAX_INCOMPLETE_FRAMES: usize = 256;
 
-#[derive(Default)]
 pub(super) struct Inbox {
     waiting: Mutex<Waiting>,
+    /// For the inputs that wait, and those that were taken last.
+    memory: Holding,
+    /// For incomplete frames.
+    pieces: Holding,
     filled: Notify,
 }
 
@@ -36,11 +40,20 @@ struct Waiting {
 }
 
 impl Inbox {
+    pub fn new(memory: Holding) -> Inbox {
+        Inbox {
+            waiting: Mutex::default(),
+            pieces: Holding::new(memory.share()),
+            memory,
+            filled: Notify::new(),
+        }
+    }
+
     /// Moves everything into an empty queue. Returns how many messages were refused since the last call.
     pub fn take(&self, inputs: &mut VecDeque<Input>) -> u64 {
         let mut waiting = self.waiting.lock();
         *inputs = std::mem::take(&mut waiting.inputs);
-        waiting.bytes = 0;
+        self.memory.set(std::mem::take(&mut waiting.bytes) as u64);
         std::mem::take(&mut waiting.refused)
     }
 
@@ -52,7 +65,10 @@ impl Inbox {
 
     fn add(&self, input: Input, max_bytes: usize) -> bool {
         let mut waiting = self.waiting.lock();
-        if waiting.bytes >= max_bytes {
+        // One always fits, so that the store works while publishes hold all of the memory.
+        if waiting.inputs.is_empty() {
+            self.memory.add(input.size() as u64);
+        } else if waiting.bytes >= max_bytes || !self.memory.try_add(input.size() as u64) {
             return false;
         }
         waiting.bytes += input.size();
@@ -82,11 +98,14 @@ impl Handler for Frames {
             let incomplete = &mut self.inbox.waiting.lock().incomplete;
             let mut assembler = incomplete.remove(edge).unwrap_or_default();
             let bytes: usize = incomplete.values().map(Assembler::len).sum();
-            if incomplete.len() >= MAX_INCOMPLETE_FRAMES || bytes > MAX_BYTES {
+            let is_over = bytes > MAX_BYTES || bytes as u64 > self.inbox.pieces.ceiling();
+            if incomplete.len() >= MAX_INCOMPLETE_FRAMES || is_over {
                 incomplete.clear();
             }
             let frame = assembler.add(message.headers, message.payload);
             incomplete.extend((!assembler.is_empty()).then(|| (edge.to_vec(), assembler)));
+            let bytes: usize = incomplete.values().map(Assembler::len).sum();
+            self.inbox.pieces.set(bytes as u64);
             frame
         };
         if let Some(frame) = frame {

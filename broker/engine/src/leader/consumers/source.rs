@@ -12,10 +12,10 @@ use jetstream::consumer::{Action, Delivery, Setup};
 use messages::Filters;
 
 use super::{Consumer, Consumers};
-use crate::budget::Holding;
 use crate::leader::pacing::Pacer;
 use crate::level::Level;
 use crate::replica::Replica;
+use budget::Holding;
 
 impl Consumers {
     /// Reads the stream, after its changes have reached the feed.
@@ -81,7 +81,7 @@ impl Consumers {
                 delivery.catch_up(&news, &source, &mut Vec::new());
             }
             delivery.set_clock_offset(machine.timeline().offset_ns());
-            delivery.set_short_of_memory(replica.env.memory.state.is_short());
+            delivery.set_short_of_memory(replica.memory_share().is_short());
             if delivery.has_dead_letter_stream() {
                 delivery.allow_dead_letters(replica.env.level.get() >= Level::V2);
             }
@@ -213,7 +213,7 @@ impl Consumers {
                     filters,
                     paused_until,
                     pacer: Pacer::default(),
-                    memory: Holding::new(&replica.env.memory.state),
+                    memory: Holding::new(replica.memory_share()),
                     deadline_ns: None,
                     inactivity_check_ns: None,
                     is_expiring: false,

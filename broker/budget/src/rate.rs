@@ -1,0 +1,187 @@
+//! Token buckets, each of which holds one second of its rate.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+const BURST: Duration = Duration::from_secs(1);
+
+/// What is allowed in a second; 0 is no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rates {
+    pub messages: u64,
+    pub bytes: u64,
+    pub api_requests: u64,
+}
+
+impl Rates {
+    pub fn is_unlimited(&self) -> bool {
+        *self == Rates::default()
+    }
+
+    /// The stricter of both for each rate.
+    pub fn stricter(self, other: Rates) -> Rates {
+        let min = |a: u64, b: u64| {
+            [a, b]
+                .into_iter()
+                .filter(|rate| *rate > 0)
+                .min()
+                .unwrap_or(0)
+        };
+        Rates {
+            messages: min(self.messages, other.messages),
+            bytes: min(self.bytes, other.bytes),
+            api_requests: min(self.api_requests, other.api_requests),
+        }
+    }
+}
+
+/// What one message takes.
+#[derive(Clone, Copy, Debug)]
+pub struct Cost {
+    pub bytes: u64,
+    pub is_api_request: bool,
+}
+
+/// The buckets of an account, a user or a stream. Times are those of one monotonic clock.
+#[derive(Debug, Default)]
+pub struct Limiter {
+    is_limited: AtomicBool,
+    buckets: Mutex<Buckets>,
+}
+
+#[derive(Debug, Default)]
+struct Buckets {
+    rates: Rates,
+    /// When each bucket will be full again.
+    full_at: [Duration; 3],
+}
+
+impl Buckets {
+    /// The buckets that a message takes from, each with the time in which it regains that.
+    fn charged(&mut self, cost: Cost) -> impl Iterator<Item = (&mut Duration, Duration)> {
+        let amounts = [
+            (1, self.rates.messages),
+            (cost.bytes, self.rates.bytes),
+            (u64::from(cost.is_api_request), self.rates.api_requests),
+        ];
+        let buckets = self.full_at.iter_mut().zip(amounts);
+        buckets
+            .filter(|(_, (amount, rate))| *amount > 0 && *rate > 0)
+            .map(|(full_at, (amount, rate))| {
+                let nanos = amount.saturating_mul(1_000_000_000).div_ceil(rate);
+                (full_at, Duration::from_nanos(nanos))
+            })
+    }
+}
+
+impl Limiter {
+    /// Other rates begin with full buckets.
+    pub fn set_rates(&self, rates: Rates) {
+        let mut buckets = self.buckets.lock();
+        if buckets.rates != rates {
+            *buckets = Buckets {
+                rates,
+                ..Buckets::default()
+            };
+            self.is_limited.store(!rates.is_unlimited(), Relaxed);
+        }
+    }
+
+    #[inline]
+    pub fn is_limited(&self) -> bool {
+        self.is_limited.load(Relaxed)
+    }
+
+    /// Whether a new limiter would do the same.
+    pub fn is_idle(&self, now: Duration) -> bool {
+        self.buckets.lock().full_at.iter().all(|at| *at <= now)
+    }
+
+    /// Takes the tokens, and returns how long the message has to wait for them. So senders take turns, and a message that
+    /// is larger than a bucket only waits longer.
+    pub fn reserve(&self, cost: Cost, now: Duration) -> Duration {
+        let mut buckets = self.buckets.lock();
+        let waits = buckets.charged(cost).map(|(full_at, refill)| {
+            *full_at = now.max(*full_at) + refill;
+            full_at.saturating_sub(now + BURST)
+        });
+        waits.max().unwrap_or_default()
+    }
+
+    /// Takes the tokens if they are there. A message that is larger than a bucket needs a full one.
+    pub fn try_take(&self, cost: Cost, now: Duration) -> bool {
+        let mut buckets = self.buckets.lock();
+        let fits = (buckets.charged(cost))
+            .all(|(full_at, refill)| *full_at <= now || *full_at + refill <= now + BURST);
+        for (full_at, refill) in buckets.charged(cost).filter(|_| fits) {
+            *full_at = now.max(*full_at) + refill;
+        }
+        fits
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Duration = Duration::from_secs(100);
+
+    fn limiter(messages: u64, bytes: u64, api_requests: u64) -> Limiter {
+        let limiter = Limiter::default();
+        limiter.set_rates(Rates {
+            messages,
+            bytes,
+            api_requests,
+        });
+        limiter
+    }
+
+    fn message(bytes: u64) -> Cost {
+        Cost {
+            bytes,
+            is_api_request: false,
+        }
+    }
+
+    #[test]
+    fn a_second_passes_at_once_and_the_rest_at_the_rate() {
+        let limiter = limiter(4, 0, 0);
+        let waits = [(); 6].map(|()| limiter.reserve(message(1), NOW).as_millis());
+        assert_eq!(waits, [0, 0, 0, 0, 250, 500]);
+        assert!(!limiter.is_idle(NOW + BURST) && limiter.is_idle(NOW + 2 * BURST));
+    }
+
+    #[test]
+    fn a_message_larger_than_the_bucket_passes() {
+        assert_eq!(limiter(0, 100, 0).reserve(message(300), NOW), 2 * BURST);
+        let limiter = limiter(0, 100, 0);
+        assert!(limiter.try_take(message(300), NOW));
+        assert!(!limiter.try_take(message(1), NOW + BURST));
+        assert!(limiter.try_take(message(100), NOW + 3 * BURST));
+    }
+
+    #[test]
+    fn waiting_api_requests_do_not_delay_messages() {
+        let limiter = limiter(0, 0, 1);
+        let request = Cost {
+            bytes: 1,
+            is_api_request: true,
+        };
+        assert_eq!(
+            [(); 2].map(|()| limiter.reserve(request, NOW)),
+            [Duration::ZERO, BURST]
+        );
+        assert_eq!(limiter.reserve(message(1), NOW), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_refusal_takes_nothing() {
+        let limiter = limiter(2, 10, 0);
+        let taken = [6, 6, 4].map(|bytes| limiter.try_take(message(bytes), NOW));
+        assert_eq!(taken, [true, false, true]);
+    }
+}
