@@ -127,7 +127,12 @@ pub trait Bus: Send + Sync {
     fn unsubscribe(&self, id: SubscriptionId);
     /// Sends the messages in order.
     fn publish(&self, account: &str, messages: &[Outgoing]);
-    /// The same. Returns the positions of the messages that reached nobody; a bus that cannot tell names
+    /// Sends the wills of devices, which can reach no subject that is closed to clients.
+    fn publish_wills(&self, account: &str, wills: &[Outgoing]) {
+        self.publish(account, wills);
+    }
+
+    /// Like [`Bus::publish`]. Returns the positions of the messages that reached nobody; a bus that cannot tell names
     /// none.
     fn deliver(&self, account: &str, messages: &[Outgoing]) -> Vec<usize> {
         self.publish(account, messages);

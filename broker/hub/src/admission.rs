@@ -127,17 +127,6 @@ pub(crate) enum Refusal {
     Silent,
 }
 
-/// Counts the connection in its account, if there is room in the cluster. As in nats-server, this server's leafnodes count too.
-pub(crate) fn join(account: &Account) -> Result<(), Error> {
-    let max = usize::try_from(account.limits().max_connections).unwrap_or(usize::MAX);
-    let before = account.connections.fetch_add(1, Ordering::Relaxed) + account.elsewhere.total();
-    if max != usize::MAX && before + account.leaf_count() >= max {
-        account.connections.fetch_sub(1, Ordering::Relaxed);
-        return Err(Error::MaxAccountConnections);
-    }
-    Ok(())
-}
-
 /// Makes a connection end when its login does.
 pub(crate) fn set_expiry(connection: &Connection, login: &Login) {
     let deadline_ms = login.ends_at_s().map_or(u64::MAX, |at_s| {

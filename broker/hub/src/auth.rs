@@ -17,6 +17,10 @@ pub trait Authenticator: Send + Sync + 'static {
         self.auth_required()
     }
 
+    /// Whether there are users, even if one of them stands for clients that present nothing. The time to log in is limited then.
+    fn has_users(&self, kind: ConnectionKind) -> bool {
+        self.auth_required_of(kind)
+    }
     /// INFO carries a nonce for nkey and JWT signatures.
     fn nonce_required(&self) -> bool;
 

@@ -5,21 +5,19 @@
 
 mod follow;
 mod login;
-mod reply;
 
 use std::sync::{Arc, atomic::Ordering};
 
-use identity::Permissions;
 use routing::{
     account::Account,
     connection::Connection,
-    deliver::{self, Followed, Message, Unseen},
-    delivery::{Origin, OriginKind},
+    deliver::{Followed, Message, Unseen},
+    ingress::{self, Sender},
     protocol_log, reserved,
     subscription::{NewSub, Sub, Target},
     trace,
 };
-use subject::{MatchCache, Matches};
+use subject::Matches;
 use wire::{
     CloseReason, ConnectOptions, Error, Field,
     client::{Op, Parsed, Publish},
@@ -29,7 +27,7 @@ use wire::{
 
 use crate::{
     admission::Refusal,
-    drive::{Next, Protocol},
+    drive::{Next, Payer, Protocol},
     hub::Hub,
     info::kind_of,
     snapshot::Remains,
@@ -37,8 +35,6 @@ use crate::{
     watch::ClientEvent,
 };
 
-/// Recent matches one publisher remembers.
-const MATCHES_CACHED: usize = 256;
 /// Room for a short control message.
 const SHORT_BYTES: usize = 256;
 
@@ -46,9 +42,8 @@ pub(crate) struct Session {
     hub: Arc<Hub>,
     connection: Arc<Connection>,
     limits: wire::client::Limits,
-    account: Option<Arc<Account>>,
-    permissions: Permissions,
-    restricted: bool,
+    /// From the login on.
+    sender: Option<Sender>,
     max_subscriptions: usize,
     verbose: bool,
     pedantic: bool,
@@ -57,27 +52,38 @@ pub(crate) struct Session {
     told_connect_info: bool,
     /// There was a CONNECT.
     has_connected: bool,
-    cache: MatchCache<Sub>,
     in_messages: u64,
     in_bytes: u64,
 }
 
 impl Protocol for Session {
+    fn payer(&self) -> Payer<'_> {
+        let sender = self.sender.as_ref();
+        sender.map_or(Payer::Anonymous, |it| Payer::of(it.account(), &it.throttle))
+    }
+
     /// Acts on every complete operation of `buf`. Returns how many bytes are done with.
     fn process(&mut self, buf: &[u8]) -> (usize, Next) {
         let (messages, bytes) = (self.in_messages, self.in_bytes);
         let mut done = 0;
         let next = loop {
+            if self.sender.is_none()
+                && let Some(next) = self.before_login(&buf[done..])
+            {
+                break next;
+            }
             let limits = match buf.get(done) {
                 Some(b'C' | b'c') => &self.connect_limits(),
                 _ => &self.limits,
             };
             match wire::client::parse(&buf[done..], limits) {
                 Ok(Parsed::Complete { op, consumed }) => {
-                    if self.account.is_none()
-                        && let Some(next) = self.before_login(&op)
+                    if let (Op::Pub(publish), Some(sender)) = (&op, &mut self.sender)
+                        && let Some(pause) = sender
+                            .throttle
+                            .delay(&publish.subject, publish.message.len())
                     {
-                        break next;
+                        break Next::Wait(pause);
                     }
                     done += consumed;
                     match self.operate(op) {
@@ -139,10 +145,7 @@ impl Protocol for Session {
     fn end(&mut self) {
         self.connection.close(CloseReason::ClientClosed);
         let remains = Remains::of(&self.connection);
-        if let Some(account) = self.account.take() {
-            self.drop_subscriptions(&account);
-            account.connections.fetch_sub(1, Ordering::Relaxed);
-        }
+        self.leave_account();
         self.hub.forget_client(&self.connection, remains);
     }
 }
@@ -159,9 +162,7 @@ impl Session {
             hub,
             connection,
             limits,
-            account: None,
-            permissions: Permissions::default(),
-            restricted: false,
+            sender: None,
             max_subscriptions: usize::MAX,
             verbose: defaults.verbose,
             pedantic: defaults.pedantic,
@@ -169,15 +170,20 @@ impl Session {
             async_info: false,
             told_connect_info: false,
             has_connected: false,
-            cache: MatchCache::new(0),
             in_messages: 0,
             in_bytes: 0,
         }
     }
 
-    fn must_log_in(&self) -> bool {
-        let kind = kind_of(&self.connection);
-        self.hub.authenticator().auth_required_of(kind)
+    fn account(&self) -> Option<&Arc<Account>> {
+        self.sender.as_ref().map(Sender::account)
+    }
+
+    fn leave_account(&mut self) {
+        if let Some(sender) = self.sender.take() {
+            self.drop_subscriptions(sender.account());
+            sender.account().leave();
+        }
     }
 
     /// Publishes the counters, once per buffer.
@@ -192,7 +198,7 @@ impl Session {
         self.connection
             .in_bytes
             .store(self.in_bytes, Ordering::Relaxed);
-        if let Some(account) = &self.account {
+        if let Some(account) = self.account() {
             account.in_messages.fetch_add(messages, Ordering::Relaxed);
             account
                 .in_bytes
@@ -200,16 +206,30 @@ impl Session {
         }
     }
 
-    /// A client that nobody asked to log in may start with any operation: it is logged in with
-    /// default options then, and the operation is looked at again.
+    /// Decides by the verb alone, so that nothing is buffered for a stranger. A client that nobody asked to log in may start
+    /// with any operation: it is logged in with default options then, and the operation is looked at again.
     #[cold]
-    fn before_login(&self, op: &Op<'_>) -> Option<Next> {
-        match op {
-            Op::Connect(_) => None,
-            Op::Ping | Op::Pong | Op::Info(_) | Op::Ok | Op::Err(_) if !self.must_log_in() => None,
-            _ if self.must_log_in() => Some(self.fail(Error::AuthorizationViolation)),
-            _ => Some(Next::ImplicitLogin),
+    fn before_login(&self, input: &[u8]) -> Option<Next> {
+        let begins = |verb: &[u8]| {
+            input
+                .iter()
+                .zip(verb)
+                .all(|(a, b)| a.eq_ignore_ascii_case(b))
+        };
+        if begins(b"CONNECT") {
+            return None;
         }
+        let (authenticator, kind) = (self.hub.authenticator(), kind_of(&self.connection));
+        if authenticator.auth_required_of(kind) {
+            return Some(self.fail(Error::AuthorizationViolation));
+        }
+        let needs_account = [&b"PUB"[..], b"HPUB", b"SUB", b"UNSUB"]
+            .into_iter()
+            .any(begins);
+        // Where there are users, a ping logs in too, which ends the time limit for it.
+        let logs_in = needs_account || begins(b"PING") && authenticator.has_users(kind);
+        // One letter does not tell PUB from PONG.
+        (logs_in && input.len() > 1).then_some(Next::ImplicitLogin)
     }
 
     fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
@@ -227,7 +247,7 @@ impl Session {
             Op::Connect(json) => {
                 let mut options = ConnectOptions::parse(json)
                     .map_err(|_| Error::Malformed { verb: "CONNECT" })?;
-                if let Some(account) = &self.account {
+                if let Some(account) = self.account() {
                     self.keep_unmentioned(json, &mut options);
                     if self.has_connected {
                         // Whoever introduces itself anew begins anew.
@@ -268,7 +288,7 @@ impl Session {
         self.in_messages += 1;
         self.in_bytes += publish.message.len() as u64;
         if publish.header_len > 0
-            && let Some(account) = &self.account
+            && let Some(account) = self.account()
             && trace::request::is_possible(publish.headers(), account)
         {
             self.publish_if_followed(publish);
@@ -281,141 +301,41 @@ impl Session {
     /// Gives a message to everybody who may and wants to have it.
     #[inline]
     fn pass_on<F: Followed>(&mut self, publish: &Publish<'_>, followed: F) {
-        let Some(account) = &self.account else { return };
         if self.pedantic && !subject::is_valid_publish(&publish.subject) {
             self.complain(&Error::InvalidPublishSubject);
         }
-        // Permissions are about the subject that a message really goes to.
-        let is_checked = self.restricted || reserved::is_closed_to_clients(&publish.subject);
-        let elsewhere = match is_checked {
-            true => account.mapped(&publish.subject),
-            false => None,
+        let Some(sender) = &mut self.sender else {
+            return;
         };
-        let subject = elsewhere.as_deref().unwrap_or(&publish.subject);
-        if is_checked && !self.may_publish(subject) {
-            if let Some(trace) = followed.trace() {
-                trace.refused(follow::denied(subject));
-            }
-            return;
-        }
-        if let Some(reply) = publish.reply.as_deref()
-            && reserved::is_reply(reply)
-        {
-            self.refuse_reply(reply, followed.trace());
-            return;
-        }
-        self.ok();
-        let message = Message {
-            shown: None,
-            account,
-            subject: publish.subject,
-            reply: publish.reply,
-            header_len: publish.header_len,
-            body: publish.message,
-            origin: Origin {
-                kind: OriginKind::Client,
-                connection: self.connection.id,
-            },
-            way: None,
-            relayed: None,
-        };
-        if let Some(elsewhere) = &elsewhere {
-            self.publish_mapped(&message, elsewhere, followed);
-            return;
-        }
-        let generation = account.generation();
-        let matches = match self.cache.get(generation, &publish.subject) {
-            Some(matches) => matches,
-            None => {
-                // Mappings and matches are read together: a mapping that is set later makes the
-                // remembered match invalid. Subjects that are mapped away are never remembered.
-                let found = account.with_list(|list| match account.mapped(&publish.subject) {
-                    Some(elsewhere) => Err(elsewhere),
-                    None => Ok(self.cache.fill(list, &publish.subject)),
-                });
-                match found {
-                    Ok(matches) => matches,
-                    Err(elsewhere) => {
-                        // A mapping may have come since the permissions were asked.
-                        let subject = match self.restricted {
-                            true => publish.subject.as_bytes(),
-                            false => &elsewhere,
-                        };
-                        self.publish_mapped(&message, subject, followed);
-                        return;
-                    }
-                }
+        let accepted = || {
+            if self.verbose {
+                self.connection.send(SHORT_BYTES, encode::ok);
             }
         };
-        let delivered = deliver::deliver(&message, matches, followed);
-        if !delivered && self.no_responders && publish.reply.is_some() {
-            self.nobody_answers(&message);
+        let unanswered = |message: &Message<'_>| {
+            if self.no_responders && message.reply.is_some() {
+                tell_no_responders(&self.connection, message);
+            }
+        };
+        if let Err(refusal) = sender.publish(publish, followed, accepted, unanswered) {
+            self.refuse(&refusal, followed);
         }
     }
 
     #[cold]
-    fn publish_mapped<F: Followed>(&self, message: &Message<'_>, subject: &[u8], followed: F) {
-        if let Some(trace) = followed.trace()
-            && *subject != *message.subject
-        {
-            trace.mapped(subject);
+    fn refuse(&self, refusal: &ingress::Refusal, followed: impl Followed) {
+        let Some(error) = refusal.error() else { return };
+        if let Some(trace) = followed.trace() {
+            trace.refused(error.text().unwrap_or_default());
         }
-        // A mapping function may leave nothing of the subject.
-        let Some(subject) = Field::new(subject) else {
-            if self.no_responders {
-                self.nobody_answers(message);
-            }
-            return;
-        };
-        let message = Message {
-            subject,
-            ..*message
-        };
-        let delivered = deliver::deliver_uncached(&message, followed);
-        if !delivered && self.no_responders && message.reply.is_some() {
-            self.nobody_answers(&message);
-        }
-    }
-
-    /// Checks the publish permissions and tells the client if they forbid the message.
-    fn may_publish(&self, subject: &[u8]) -> bool {
-        if !self.is_for_servers(subject)
-            && (self.permissions.can_publish(subject) || self.connection.may_reply(subject))
-        {
-            return true;
-        }
-        let subject = String::from_utf8_lossy(subject).into_owned();
-        self.complain(&Error::PublishDenied { subject });
-        false
-    }
-
-    /// A request nobody is there to answer: the requester learns it at once. For the subscription by which it does that is
-    /// no message.
-    #[cold]
-    fn nobody_answers(&self, message: &Message<'_>) {
-        let Some(reply) = message.reply else { return };
-        let header = Builder::with_status(503, "")
-            .add("Nats-Subject", &*message.subject)
-            .build();
-        let mut matches = Matches::default();
-        message.account.match_into(&reply, &mut matches);
-        let own = matches.plain().iter().find(|sub| match &sub.target {
-            Target::Client(target) => Arc::ptr_eq(target, &self.connection),
-            _ => false,
-        });
-        if let Some(sid) = own.and_then(|sub| Field::new(sub.sid())) {
-            let size = SHORT_BYTES + reply.len() + sid.len() + header.len();
-            self.connection.send(size, |out| {
-                encode::hmsg(out, reply, sid, None, header.len(), &header);
-            });
-        }
+        self.complain(&error);
     }
 
     fn subscribe(&mut self, subject: &[u8], queue: Option<&[u8]>, sid: &[u8]) -> Result<(), Error> {
-        let Some(account) = self.account.clone() else {
+        let Some(sender) = &self.sender else {
             return Ok(());
         };
-        if let Err(error) = self.check_subscribe(&account, subject, queue, sid) {
+        if let Err(error) = self.check_subscribe(sender, subject, queue, sid) {
             self.complain(&error);
             return Ok(());
         }
@@ -424,33 +344,28 @@ impl Session {
             subject,
             queue: queue.unwrap_or_default(),
             sid,
-            deny: self.deny_for(subject, queue),
+            deny: sender.permissions().delivery_filter(subject, queue),
             weight: 1,
             gossip: true,
         });
         // A sid that is taken keeps its subscription; the client is not told.
         if self.connection.subs.lock().insert(sub.clone()) {
-            account.insert(&sub);
+            sender.account().insert(&sub);
         }
         self.ok();
         Ok(())
     }
 
-    /// The permissions that deliveries of this subscription must be checked against, if they must.
-    fn deny_for(&self, subject: &[u8], queue: Option<&[u8]>) -> Option<Permissions> {
-        let filters = self.permissions.filters_delivery(subject, queue);
-        filters.then(|| self.permissions.clone())
-    }
-
     fn check_subscribe(
         &self,
-        account: &Account,
+        sender: &Sender,
         subject: &[u8],
         queue: Option<&[u8]>,
         sid: &[u8],
     ) -> Result<(), Error> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        if queue.is_some_and(reserved::is_queue) || !self.permissions.can_subscribe(subject, queue)
+        if queue.is_some_and(reserved::is_queue)
+            || !sender.permissions().can_subscribe(subject, queue)
         {
             return Err(Error::SubscribeDenied {
                 subject: text(subject),
@@ -463,7 +378,10 @@ impl Session {
                 subject: text(subject),
             });
         }
-        if self.connection.subs.lock().len() >= self.subscriptions_allowed(account) {
+        let account = sender.account();
+        if self.connection.subs.lock().len() >= self.subscriptions_allowed(account)
+            || !account.has_memory()
+        {
             return Err(Error::MaxSubscriptions);
         }
         let is_field = |text| Field::new(text).is_some();
@@ -487,14 +405,14 @@ impl Session {
         }
         subs.remove(sid);
         drop(subs);
-        if let (true, Some(account)) = (sub.close(), &self.account) {
+        if let (true, Some(account)) = (sub.close(), self.account()) {
             account.remove(&sub);
         }
     }
 
     fn ping(&mut self) {
         self.connection.send(SHORT_BYTES, encode::pong);
-        if self.account.is_none() || self.told_connect_info || !self.async_info {
+        if self.sender.is_none() || self.told_connect_info || !self.async_info {
             return;
         }
         self.told_connect_info = true;
@@ -511,5 +429,27 @@ impl Session {
                 account.remove(&sub);
             }
         }
+    }
+}
+
+/// A request nobody is there to answer: the requester learns it at once. For the subscription by which it does that is
+/// no message.
+#[cold]
+fn tell_no_responders(connection: &Arc<Connection>, message: &Message<'_>) {
+    let Some(reply) = message.reply else { return };
+    let header = Builder::with_status(503, "")
+        .add("Nats-Subject", &*message.subject)
+        .build();
+    let mut matches = Matches::default();
+    message.account.match_into(&reply, &mut matches);
+    let own = matches.plain().iter().find(|sub| match &sub.target {
+        Target::Client(target) => Arc::ptr_eq(target, connection),
+        _ => false,
+    });
+    if let Some(sid) = own.and_then(|sub| Field::new(sub.sid())) {
+        let size = SHORT_BYTES + reply.len() + sid.len() + header.len();
+        connection.send(size, |out| {
+            encode::hmsg(out, reply, sid, None, header.len(), &header);
+        });
     }
 }

@@ -7,23 +7,26 @@ use std::{
     cell::RefCell,
     future::{Future, poll_fn},
     io::{self, ErrorKind},
-    pin::pin,
+    pin::{Pin, pin},
     sync::{Arc, atomic::Ordering},
     task::{Context, Poll, ready},
     time::Duration,
 };
 
+use budget::{Holding, Share};
 use bytes::BufMut;
 use routing::{
+    account::Account,
     batch::{self, Lag},
     connection::{Connection, NewConnection, Socket, wish},
+    ingress::Throttle,
     outbound::Writer,
     protocol_log,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWrite, Interest},
     net::TcpStream,
-    time::timeout,
+    time::{Sleep, timeout},
 };
 use wire::{CloseReason, ConnectOptions};
 
@@ -37,6 +40,18 @@ use crate::{
 /// Bytes read at once. Every read and write of a socket may wake its peer, which costs as much as
 /// copying tens of kilobytes; what one read sends to one target should still fit in a core's cache.
 const READ_BYTES: usize = 256 * 1024;
+/// The same before a login, under a rate limit, and while memory is short. The rest of a longer operation is read only once
+/// it has been charged to the account.
+const SMALL_READ_BYTES: usize = 4 * 1024;
+/// Time between two attempts to get that memory.
+const MEMORY_RETRY: Duration = Duration::from_millis(20);
+/// A longer wait is interrupted, to show the sweeper that the peer is not silent.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+/// A login that has taken so long ends if its peer has hung up. A quicker one is answered, since a script may close only
+/// its sending side.
+const ABANDONED_LOGIN: Duration = Duration::from_secs(1);
+/// The account that peers are charged to before their login. No real one has this name.
+const ANONYMOUS: &str = "";
 /// Operations longer than this are gathered in a buffer of their own size.
 const GATHER_BYTES: usize = 16 * 1024;
 /// A read of less has emptied its socket, and more is not on its way yet: after a larger one the next
@@ -66,14 +81,27 @@ pub(crate) enum Next {
     ImplicitLogin,
     /// Nothing is read until [`Protocol::events`] says otherwise; then the rest of the buffer.
     Pause,
-    /// So much time; then the rest of the buffer.
+    /// So much time, in which the connection is written but not read; then the rest of the buffer.
     Wait(Duration),
     /// Nothing: the connection ends.
     Close,
 }
 
+/// Who pays for what a connection has sent and this server has not acted on yet.
+pub(crate) enum Payer<'a> {
+    /// It has not logged in.
+    Anonymous,
+    Account {
+        memory: &'a Arc<Share>,
+        is_rate_limited: bool,
+    },
+    /// A trusted server, whose connection carries the messages of many and is never paused.
+    Nobody,
+}
+
 /// The protocol of one kind of connection.
 pub(crate) trait Protocol: Send {
+    fn payer(&self) -> Payer<'_>;
     /// Acts on every complete operation of `buf`. Returns how many bytes are done with.
     fn process(&mut self, buf: &[u8]) -> (usize, Next);
     /// Without options: the client was not asked to identify itself, and did not.
@@ -99,11 +127,19 @@ pub(crate) trait Protocol: Send {
     fn last_words(&mut self) {}
 }
 
+impl<'a> Payer<'a> {
+    pub fn of(account: &'a Account, throttle: &Throttle) -> Payer<'a> {
+        Payer::Account {
+            memory: &account.inbound,
+            is_rate_limited: throttle.is_limited(),
+        }
+    }
+}
+
 /// Why a turn ended without waiting for the socket.
 enum Turn {
     Login(Option<Box<ConnectOptions>>),
     LoginAgain,
-    Wait(Duration),
     End,
 }
 
@@ -151,6 +187,11 @@ pub(crate) struct Driver<P> {
     /// `leftover` was put aside complete or not: look at it before reading.
     unread: bool,
     is_paused: bool,
+    /// Nothing is read until it has elapsed.
+    waiting: Option<Pin<Box<Sleep>>>,
+    /// For `leftover`, if it is long or will be.
+    memory: Option<Box<Holding>>,
+    anonymous: Arc<Share>,
     mishaps: Arc<Mishaps>,
     guest: Guest,
 }
@@ -166,6 +207,9 @@ impl<P: Protocol> Driver<P> {
             needed: 0,
             unread: false,
             is_paused: false,
+            waiting: None,
+            memory: None,
+            anonymous: hub.memory().inbound.share(ANONYMOUS),
             mishaps: hub.mishaps.clone(),
             guest: hub.guests.welcome(),
         }
@@ -208,15 +252,13 @@ impl<P: Protocol> Driver<P> {
             let goes_on = match turn {
                 Turn::Login(options) => {
                     let login = self.protocol.login(options);
-                    Box::pin(unless_closed(&self.connection, login)).await
+                    let has_more = !matches!(&self.leftover[..], b"" | b"PING\r\n");
+                    let socket = self.socket.as_deref().filter(|_| !has_more);
+                    Box::pin(unless_closed(&self.connection, socket, login)).await
                 }
                 Turn::LoginAgain => {
                     let login = self.protocol.login_again();
-                    Box::pin(unless_closed(&self.connection, login)).await
-                }
-                Turn::Wait(pause) => {
-                    tokio::time::sleep(pause).await;
-                    Ok(())
+                    Box::pin(unless_closed(&self.connection, None, login)).await
                 }
                 Turn::End => break,
             };
@@ -301,6 +343,10 @@ impl<P: Protocol> Driver<P> {
             if self.is_paused {
                 return Poll::Pending;
             }
+            if let Some(waiting) = &mut self.waiting {
+                ready!(waiting.as_mut().poll(cx));
+                self.waiting = None;
+            }
             let step = if self.unread {
                 self.process_leftover()
             } else {
@@ -353,14 +399,26 @@ impl<P: Protocol> Driver<P> {
     }
 
     fn read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Step>> {
+        if self.needed > SMALL_READ_BYTES && !self.reserve() {
+            self.wait(MEMORY_RETRY);
+            return Poll::Ready(Ok(Step::Done));
+        }
         if self.needed > GATHER_BYTES {
             return self.read_long(cx);
         }
+        let read_bytes = match self.protocol.payer() {
+            Payer::Account {
+                memory,
+                is_rate_limited,
+            } if is_rate_limited || memory.is_short() => SMALL_READ_BYTES,
+            Payer::Anonymous => SMALL_READ_BYTES,
+            Payer::Account { .. } | Payer::Nobody => READ_BYTES,
+        };
         SCRATCH.with_borrow_mut(|scratch| {
             scratch.clear();
             scratch.extend_from_slice(&self.leftover);
             scratch.reserve(READ_BYTES);
-            let mut room = scratch.limit(READ_BYTES);
+            let mut room = scratch.limit(read_bytes);
             ready!(read_some(
                 self.socket.as_deref(),
                 &mut self.transport,
@@ -369,6 +427,35 @@ impl<P: Protocol> Driver<P> {
             ))?;
             Poll::Ready(Ok(self.process(scratch)))
         })
+    }
+
+    /// The holding for `leftover`; `None` if nobody pays.
+    fn memory(&mut self) -> Option<&Holding> {
+        let share = match self.protocol.payer() {
+            Payer::Anonymous => &self.anonymous,
+            Payer::Account { memory, .. } => memory,
+            Payer::Nobody => return None,
+        };
+        Some(
+            self.memory
+                .get_or_insert_with(|| Box::new(Holding::new(share))),
+        )
+    }
+
+    /// Whether the operation that has begun may be read to its end.
+    fn reserve(&mut self) -> bool {
+        let needed = self.needed as u64;
+        self.memory().is_none_or(|memory| {
+            let missing = needed.saturating_sub(memory.amount());
+            missing == 0 || memory.try_add(missing)
+        })
+    }
+
+    /// The peer's pongs wait too, which must not count against it.
+    fn wait(&mut self, pause: Duration) {
+        self.note_activity();
+        self.connection.pings_out.store(0, Ordering::Relaxed);
+        self.waiting = Some(Box::pin(tokio::time::sleep(pause.min(WAIT_MAX))));
     }
 
     /// Reads the rest of one long operation, and nothing behind it, into its own buffer.
@@ -406,34 +493,41 @@ impl<P: Protocol> Driver<P> {
             self.leftover = Vec::new();
         }
         self.needed = 0;
-        match next {
-            Next::Read { needed } => self.needed = needed,
-            Next::Login(options) => return self.leave_for_login(Some(options)),
-            Next::ImplicitLogin => return self.leave_for_login(None),
+        let step = match next {
+            Next::Read { needed } => {
+                self.needed = needed;
+                if done > 0 {
+                    self.memory = None;
+                }
+                if let Some(pause) = pause(lag, buf.len()).filter(|_| self.protocol.stalls()) {
+                    if lag == Lag::Critical {
+                        self.connection.stalls.fetch_add(1, Ordering::Relaxed);
+                    }
+                    self.wait(pause);
+                }
+                return Step::Done;
+            }
+            Next::Login(options) => Step::Leave(Turn::Login(Some(options))),
+            Next::ImplicitLogin => Step::Leave(Turn::Login(None)),
             Next::Pause => {
-                self.unread = !self.leftover.is_empty();
                 self.is_paused = true;
+                Step::Done
             }
             Next::Wait(pause) => {
-                self.unread = !self.leftover.is_empty();
-                return Step::Leave(Turn::Wait(pause));
+                self.wait(pause);
+                Step::Done
             }
-            Next::Close => return Step::Leave(Turn::End),
-        }
-        match pause(lag, buf.len()) {
-            Some(pause) if self.protocol.stalls() => {
-                if lag == Lag::Critical {
-                    self.connection.stalls.fetch_add(1, Ordering::Relaxed);
-                }
-                Step::Leave(Turn::Wait(pause))
-            }
-            _ => Step::Done,
-        }
-    }
-
-    fn leave_for_login(&mut self, options: Option<Box<ConnectOptions>>) -> Step {
+            Next::Close => Step::Leave(Turn::End),
+        };
         self.unread = !self.leftover.is_empty();
-        Step::Leave(Turn::Login(options))
+        self.memory = None;
+        let held = self.leftover.len();
+        if held > SMALL_READ_BYTES
+            && let Some(memory) = self.memory()
+        {
+            memory.set(held as u64);
+        }
+        step
     }
 
     fn note_activity(&self) {
@@ -479,20 +573,36 @@ enum Step {
     Leave(Turn),
 }
 
-/// A login may wait long for somebody else; a connection that is closed meanwhile does not.
+/// A login may wait long for somebody else; a connection that is closed meanwhile does not, and neither does a peer that hangs
+/// up on `socket`.
 async fn unless_closed(
     connection: &Connection,
+    socket: Option<&Plain>,
     login: impl Future<Output = Result<(), Next>>,
 ) -> Result<(), Next> {
-    let mut login = pin!(login);
-    poll_fn(|cx| {
+    let closed = poll_fn(|cx| {
         connection.register(cx.waker());
         match connection.is_closed() {
-            true => Poll::Ready(Err(Next::Close)),
-            false => login.as_mut().poll(cx),
+            true => Poll::Ready(()),
+            false => Poll::Pending,
         }
-    })
-    .await
+    });
+    let abandoned = async {
+        tokio::time::sleep(ABANDONED_LOGIN).await;
+        match socket {
+            Some(Plain(socket)) if socket.peek(&mut [0]).await.unwrap_or(0) == 0 => {}
+            _ => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        () = closed => Err(Next::Close),
+        outcome = login => outcome,
+        () = abandoned => {
+            connection.close(CloseReason::ClientClosed);
+            Err(Next::Close)
+        }
+    }
 }
 
 /// Reads at least one byte. The end of the stream is an error here.

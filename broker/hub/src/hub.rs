@@ -109,6 +109,7 @@ impl Hub {
             system_account: options.system_account.clone(),
             no_match_cache: options.no_match_cache,
             mesh: mesh.clone(),
+            memory: options.memory.clone(),
         });
         let hub = Arc::new(Hub {
             router,

@@ -61,6 +61,7 @@ pub use routing::delivery::{
 };
 pub use routing::lookups::Lookups;
 pub use routing::mappings::{Destination, Mapping, MappingError};
+pub use routing::memory::Memory;
 pub use routing::protocol_log::set_protocol_log;
 pub use routing::publisher::Publisher;
 pub use routing::sharing::{

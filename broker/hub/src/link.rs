@@ -13,6 +13,7 @@ use std::{
     io,
     net::IpAddr,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use routing::{
@@ -24,7 +25,7 @@ use routing::{
 use tokio::sync::watch;
 use wire::{
     Error, ServerInfo, encode,
-    route::{Op, Parsed},
+    route::{Message, Op, Parsed},
 };
 
 pub(crate) use self::handshake::{Handshake, within};
@@ -46,6 +47,10 @@ pub(crate) trait LinkSession {
     fn parse<'a>(&self, buf: &'a [u8]) -> Result<Parsed<'a>, Error>;
     /// Acts on any operation but pings and pongs.
     fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error>;
+    /// How long a message has to wait for a rate limit.
+    fn delay(&mut self, _: &Message<'_>) -> Option<Duration> {
+        None
+    }
     /// Notes why the link ends.
     fn note_error(&mut self, text: String);
 
@@ -56,6 +61,11 @@ pub(crate) trait LinkSession {
         let next = loop {
             let op = match self.parse(&buf[done..]) {
                 Ok(Parsed::Complete { op, consumed }) => {
+                    if let Op::Msg(message) = &op
+                        && let Some(pause) = self.delay(message)
+                    {
+                        break Next::Wait(pause);
+                    }
                     done += consumed;
                     op
                 }

@@ -123,7 +123,7 @@ impl Hub {
         connection.facts.lock().tls_first = greet && is_tls;
         let limits = self.limits();
         let door = Door::of(&connection);
-        if self.authenticator().auth_required_of(door.kind()) {
+        if self.authenticator().has_users(door.kind()) {
             let limit_ms = self.auth_timeout(door).as_millis() as u64;
             connection.deadline_ms.store(limit_ms, Ordering::Relaxed);
         }

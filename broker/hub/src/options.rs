@@ -36,6 +36,7 @@ pub struct Options {
     pub system_account: String,
     /// Publishers do not remember who got their last messages.
     pub no_match_cache: bool,
+    pub memory: routing::memory::Memory,
 }
 
 impl Default for Options {
@@ -52,6 +53,7 @@ impl Default for Options {
             gateway: None,
             system_account: "$SYS".to_owned(),
             no_match_cache: false,
+            memory: Default::default(),
         }
     }
 }

@@ -35,6 +35,9 @@ use crate::{DistinguishedName, Login, MalformedDeny, Permissions, nkey};
 /// The account of clients that no rule puts elsewhere.
 pub const GLOBAL_ACCOUNT: &str = "$G";
 
+/// The user of clients that present nothing, where only the system account is configured.
+pub const ANYBODY: &str = "anybody";
+
 /// How a client connected. Users may be limited to some of these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ConnectionKind {
@@ -387,6 +390,12 @@ impl Authenticator {
     /// Whether clients of this kind must authenticate.
     pub fn required_of(&self, kind: ConnectionKind) -> bool {
         self.required() || self.has_own_rules(kind) || self.has_leaf_users(kind)
+    }
+
+    /// Whether they must, or may act as a configured `no_auth_user`.
+    pub fn has_configured_users(&self, kind: ConnectionKind) -> bool {
+        self.announced_to(kind)
+            || self.required() && self.rules.no_auth_user.as_deref() != Some(ANYBODY)
     }
 
     fn has_own_rules(&self, kind: ConnectionKind) -> bool {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use budget::Rates;
+
 use crate::Permissions;
 use crate::jwt::UserClaims;
 
@@ -49,6 +51,8 @@ pub struct Limits {
     /// Headers plus payload of one message, in bytes.
     pub max_payload: Option<u64>,
     pub max_subscriptions: Option<u64>,
+    /// Shared by the user's connections on one server.
+    pub rates: Rates,
 }
 
 impl Limits {
@@ -61,6 +65,7 @@ impl Limits {
         Limits {
             max_payload: min(self.max_payload, other.max_payload),
             max_subscriptions: min(self.max_subscriptions, other.max_subscriptions),
+            rates: self.rates.stricter(other.rates),
         }
     }
 }

@@ -233,6 +233,11 @@ impl Permissions {
             })
     }
 
+    /// These permissions, if deliveries of this subscription must be checked against them.
+    pub fn delivery_filter(&self, subject: &[u8], queue: Option<&[u8]>) -> Option<Permissions> {
+        self.filters_delivery(subject, queue).then(|| self.clone())
+    }
+
     /// Whether a message on this literal subject may be delivered to the connection.
     #[inline]
     pub fn can_deliver(&self, subject: &[u8], queue: Option<&[u8]>) -> bool {

@@ -17,6 +17,7 @@ mod tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ahash::AHashSet;
 use wire::mqtt::StoreQueue;
@@ -55,6 +56,10 @@ pub trait Host {
     /// Whether the store is so far behind that no request should be added.
     fn is_congested(&self) -> bool;
 
+    /// How long a PUBLISH of this size has to wait for a rate limit. If at all, it is offered again next.
+    fn delay(&mut self, bytes: usize) -> Option<Duration>;
+    /// Whether the account has memory for another subscription.
+    fn has_memory(&self) -> bool;
     /// The subject that an account mapping puts in place of this one.
     fn map(&self, subject: &[u8]) -> Option<Vec<u8>>;
     fn may_publish(&mut self, subject: &[u8], reply: &[u8]) -> bool;
@@ -112,6 +117,8 @@ pub enum Step {
     Pause,
     /// A moment for the store to catch up.
     Congested,
+    /// So much time, for a rate limit.
+    Throttled(Duration),
     /// The client sent DISCONNECT.
     Disconnected,
     /// [`Machine::close`] with this error.
@@ -238,6 +245,11 @@ impl Machine {
                 };
                 if self.needs_store(&packet) && host.is_congested() {
                     return (done, Step::Congested);
+                }
+                if matches!(packet, Packet::Publish(_))
+                    && let Some(pause) = host.delay(size)
+                {
+                    return (done, Step::Throttled(pause));
                 }
                 done += size;
                 match self.act(&packet, buffers, host) {

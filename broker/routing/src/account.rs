@@ -11,6 +11,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use budget::{Holding, Share};
 use parking_lot::{Mutex, RwLock};
 use subject::{Generation, Matches, Sublist};
 
@@ -18,8 +19,10 @@ use self::index::Index;
 use crate::{
     delivery::WatchId,
     elsewhere::Elsewhere,
+    ingress::RateLimits,
     lookups::Caches,
     mappings::Mappings,
+    memory::{CONNECTION_BYTES, Memory},
     mesh::Mesh,
     policy::LinkKind,
     reply_routes::ReplyRoutes,
@@ -88,6 +91,11 @@ pub struct Account {
     pub begun: OnceLock<Arc<Begun>>,
     /// Clients on this server.
     pub connections: AtomicUsize,
+    /// For its connections and subscriptions.
+    pub(crate) memory: Holding,
+    /// For operations that are still arriving.
+    pub inbound: Arc<Share>,
+    pub rate_limits: Arc<RateLimits>,
     pub elsewhere: Elsewhere,
     /// Its leafnode links on other servers.
     pub leaves_elsewhere: Elsewhere,
@@ -118,7 +126,7 @@ struct Watches {
 }
 
 impl Account {
-    pub(crate) fn new(name: &str, mesh: Arc<Mesh>) -> Arc<Account> {
+    pub(crate) fn new(name: &str, mesh: Arc<Mesh>, memory: &Memory) -> Arc<Account> {
         let index = Index::new(&mesh);
         Arc::new(Account {
             name: name.to_owned(),
@@ -140,6 +148,9 @@ impl Account {
             owed: OnceLock::new(),
             begun: OnceLock::new(),
             connections: AtomicUsize::new(0),
+            memory: memory.sessions.holding(name),
+            inbound: memory.inbound.share(name),
+            rate_limits: Arc::default(),
             elsewhere: Elsewhere::default(),
             leaves_elsewhere: Elsewhere::default(),
             in_messages: AtomicU64::new(0),
@@ -192,6 +203,30 @@ impl Account {
         subscriptions.store(limits.max_subscriptions, Ordering::Relaxed);
         payload.store(limits.max_payload, Ordering::Relaxed);
         leafnodes.store(limits.max_leafnodes, Ordering::Relaxed);
+    }
+
+    /// Whether its share of memory allows another connection or subscription.
+    pub fn has_memory(&self) -> bool {
+        !self.memory.share().is_exhausted()
+    }
+
+    /// Counts a client, if there is room in the cluster. As in nats-server, this server's leafnodes count too.
+    pub fn join(&self) -> Result<(), wire::Error> {
+        let max = usize::try_from(self.limits().max_connections).unwrap_or(usize::MAX);
+        let has_memory = self.has_memory();
+        let before = self.connections.fetch_add(1, Ordering::Relaxed) + self.elsewhere.total();
+        self.memory.add(CONNECTION_BYTES);
+        if !has_memory || max != usize::MAX && before + self.leaf_count() >= max {
+            self.leave();
+            return Err(wire::Error::MaxAccountConnections);
+        }
+        Ok(())
+    }
+
+    /// Takes back [`Account::join`].
+    pub fn leave(&self) {
+        self.connections.fetch_sub(1, Ordering::Relaxed);
+        self.memory.release(CONNECTION_BYTES);
     }
 
     /// Changes whenever the answer to a match may have changed.

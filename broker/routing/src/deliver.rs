@@ -16,11 +16,9 @@ use std::{cell::RefCell, sync::Arc, time::Instant};
 use subject::Matches;
 use wire::{Field, encode, route::Queues};
 
+pub use self::encoded::{Encoded, Encoder};
 use self::hops::{Hop, Hops};
-pub use self::{
-    encoded::{Encoded, Encoder},
-    reply::to_requester,
-};
+pub(crate) use self::reply::to_requester;
 use crate::{
     account::Account,
     backlog::{is_critical, settle},
@@ -137,7 +135,11 @@ thread_local! {
 /// Delivers to all plain subscriptions and to one member of each queue group of `matches`, as far as the [`policy`]
 /// lets a message from its source reach them. Returns whether anybody got it.
 #[inline]
-pub fn deliver<F: Followed>(message: &Message<'_>, matches: &Matches<Sub>, followed: F) -> bool {
+pub(crate) fn deliver<F: Followed>(
+    message: &Message<'_>,
+    matches: &Matches<Sub>,
+    followed: F,
+) -> bool {
     if message.relayed.is_none()
         && followed.trace().is_none()
         && let Some(prefix) = message.account.reply_routes.get(&message.subject)
@@ -176,7 +178,7 @@ fn fan_out<F: Followed>(message: &Message<'_>, matches: &Matches<Sub>, followed:
 }
 
 /// [`deliver`] for publishers without a cache of matches.
-pub fn deliver_uncached<F: Followed>(message: &Message<'_>, followed: F) -> bool {
+pub(crate) fn deliver_uncached<F: Followed>(message: &Message<'_>, followed: F) -> bool {
     // Taken, not borrowed: a handler may publish from inside its delivery.
     let mut matches = MATCHES.take();
     message.account.match_into(&message.subject, &mut matches);
@@ -187,7 +189,7 @@ pub fn deliver_uncached<F: Followed>(message: &Message<'_>, followed: F) -> bool
 }
 
 /// Gives the message to one subscription of this server.
-pub fn to_local<F: Followed>(message: &Message<'_>, sub: &Sub, followed: F) -> bool {
+pub(crate) fn to_local<F: Followed>(message: &Message<'_>, sub: &Sub, followed: F) -> bool {
     match &sub.target {
         Target::Client(target) => to_client(message, sub, target, followed),
         Target::Encoded(encoded) => encoded::deliver(message, sub, encoded, followed),
@@ -405,7 +407,10 @@ impl Connection {
 
     #[cold]
     fn grant_reply(&self, reply: &[u8]) {
-        if let Some(grants) = self.replies.lock().as_mut() {
+        // A response there would be a request that its sender has no permission for.
+        if !reserved::is_api_request(reply)
+            && let Some(grants) = self.replies.lock().as_mut()
+        {
             grants.grant(reply, Instant::now());
         }
     }

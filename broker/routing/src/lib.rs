@@ -3,7 +3,7 @@
 //! Sessions of every protocol depend on this crate; it knows none of them. It appends encoded messages to a
 //! [`connection::Connection`] and writes them through the [`connection::Socket`] that the session gave it.
 //!
-//! Start with [`Router`], then [`deliver`] (one message to everyone who wants it) and [`policy`] (what crosses which
+//! Start with [`Router`], then [`ingress`] (who may publish what), [`deliver`] (one message to everyone who wants it) and [`policy`] (what crosses which
 //! kind of link).
 
 pub mod account;
@@ -14,11 +14,13 @@ pub mod connection;
 pub mod deliver;
 pub mod delivery;
 pub mod elsewhere;
+pub mod ingress;
 mod interest;
 pub mod link;
 pub mod liveness;
 pub mod lookups;
 pub mod mappings;
+pub mod memory;
 pub mod mesh;
 pub mod outbound;
 pub mod permission;

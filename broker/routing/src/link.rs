@@ -3,12 +3,14 @@
 //! - [`filter`]: which subjects may cross it.
 //! - [`subscriptions`]: the interest that the other server has announced.
 //! - [`inbound`]: the messages that it sends.
+//! - `mqtt`: how its filter reaches the session store behind it.
 //! - [`announce`] and [`message`]: how interest and messages are written to it.
 
 mod announce;
 pub mod filter;
 pub mod inbound;
 pub mod message;
+mod mqtt;
 pub mod subscriptions;
 
 use std::{collections::HashSet, sync::Arc};

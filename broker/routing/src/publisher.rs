@@ -10,6 +10,7 @@ use crate::{
     batch,
     deliver::{self, Message, Unseen},
     delivery::{Origin, Publish},
+    ingress::{Envelope, Principal, authorize},
     subscription::Sub,
 };
 
@@ -23,6 +24,7 @@ thread_local! {
 /// Publishes messages one after the other. Who wants a subject is looked up once for all that follow each other on it,
 /// unless somebody comes or goes meanwhile.
 pub struct Publisher<'a> {
+    principal: Principal<'a>,
     account: &'a Arc<Account>,
     buffers: Buffers,
     /// The latest subject, and the generation of the account's subscriptions in which it was looked up.
@@ -38,7 +40,17 @@ struct Buffers {
 
 impl<'a> Publisher<'a> {
     pub fn new(account: &'a Arc<Account>) -> Publisher<'a> {
+        Publisher::as_principal(account, Principal::Server)
+    }
+
+    /// For the wills of devices.
+    pub fn deferred(account: &'a Arc<Account>) -> Publisher<'a> {
+        Publisher::as_principal(account, Principal::Deferred)
+    }
+
+    fn as_principal(account: &'a Arc<Account>, principal: Principal<'a>) -> Publisher<'a> {
         Publisher {
+            principal,
             account,
             // Taken, not borrowed: a handler may publish from inside its delivery.
             buffers: BUFFERS.take(),
@@ -52,6 +64,14 @@ impl<'a> Publisher<'a> {
             return false;
         };
         let (shown, reply) = (Escaped::new(publish.shown), Escaped::new(publish.reply));
+        let envelope = Envelope {
+            subject: publish.subject,
+            reply: Some(publish.reply).filter(|reply| !reply.is_empty()),
+            shown: None,
+        };
+        if authorize(self.principal, envelope).is_err() {
+            return false;
+        }
         let Buffers { matches, body } = &mut self.buffers;
         let wanted = Some((self.account.generation(), publish.subject));
         if self.matched != wanted {

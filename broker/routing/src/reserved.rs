@@ -5,6 +5,7 @@ use wire::{headers::SERVICE_REPLY, mqtt};
 
 /// Appended to the reply subject of an imported service by the server that reports a latency measurement.
 pub const MEASUREMENT: &[u8] = b".T.M";
+const JETSTREAM: &[u8] = b"$JS.";
 /// The reply subject of every message that a JetStream consumer delivers.
 pub const ACK: &[u8] = b"$JS.ACK.";
 /// The reply subject of a consumer's flow control request.
@@ -53,7 +54,7 @@ pub fn is_queue(queue: &[u8]) -> bool {
 pub fn is_reply(reply: &[u8]) -> bool {
     !reply.starts_with(INBOX)
         && (reply.starts_with(SERVICE_REPLY.as_bytes())
-            || reply.starts_with(ACK)
+            || reply.starts_with(JETSTREAM)
             || is_gateway_reply(reply)
             || mqtt::is_internal(reply))
 }
@@ -73,6 +74,30 @@ pub fn is_link_control(subject: &[u8]) -> bool {
 #[inline]
 pub fn without_gateway_prefix(subject: &[u8]) -> &[u8] {
     crate::reply_routes::ReplyPrefix::split(subject).map_or(subject, |(_, plain)| plain)
+}
+
+/// What follows `$JS.API.` or `$JS.<domain>.API.`.
+fn api_call(subject: &[u8]) -> Option<&[u8]> {
+    let rest = subject.strip_prefix(JETSTREAM)?;
+    let in_domain = || {
+        let (domain, rest) = rest.split_at(memchr::memchr(b'.', rest)?);
+        // These go on with the name of a stream, which may be `API`.
+        let is_domain = !matches!(domain, b"ACK" | b"FC" | b"SNAPSHOT" | b"EVENT");
+        rest.strip_prefix(b".API.").filter(|_| is_domain)
+    };
+    rest.strip_prefix(b"API.").or_else(in_domain)
+}
+
+/// Whether a message to this subject is a request of the JetStream API, in any domain.
+pub fn is_api_request(subject: &[u8]) -> bool {
+    api_call(subject).is_some()
+}
+
+/// The same, except for pulls and direct gets.
+pub fn is_management_request(subject: &[u8]) -> bool {
+    api_call(subject).is_some_and(|call| {
+        !call.starts_with(b"CONSUMER.MSG.NEXT.") && !call.starts_with(b"DIRECT.")
+    })
 }
 
 /// Whether the server itself executes requests to this subject.

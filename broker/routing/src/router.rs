@@ -17,6 +17,7 @@ use crate::{
     batch,
     connection::Connection,
     delivery::{Handler, Publish, SubscriptionId, WatchId},
+    memory::Memory,
     mesh::Mesh,
     publisher::Publisher,
     sharing::Definitions,
@@ -31,6 +32,7 @@ pub struct RouterOptions {
     /// Publishers do not remember who got their last messages.
     pub no_match_cache: bool,
     pub mesh: Arc<Mesh>,
+    pub memory: Memory,
 }
 
 pub struct Router {
@@ -39,6 +41,7 @@ pub struct Router {
     system_account: String,
     no_match_cache: bool,
     mesh: Arc<Mesh>,
+    memory: Memory,
     accounts: RwLock<BTreeMap<String, Arc<Account>>>,
     /// Client connections by id.
     pub clients: Mutex<HashMap<u64, Arc<Connection>>>,
@@ -59,6 +62,7 @@ impl Router {
             system_account: options.system_account,
             no_match_cache: options.no_match_cache,
             mesh: options.mesh,
+            memory: options.memory,
             accounts: RwLock::default(),
             clients: Mutex::default(),
             leaf_connections: Mutex::default(),
@@ -87,6 +91,10 @@ impl Router {
         if before.as_deref() != Some(name) {
             self.renew_mappings();
         }
+    }
+
+    pub fn memory(&self) -> &Memory {
+        &self.memory
     }
 
     pub fn mesh(&self) -> &Arc<Mesh> {
@@ -120,7 +128,7 @@ impl Router {
             return account.clone();
         }
         let mut accounts = self.accounts.write();
-        let new = || Account::new(name, self.mesh.clone());
+        let new = || Account::new(name, self.mesh.clone(), &self.memory);
         accounts.entry(name.to_owned()).or_insert_with(new).clone()
     }
 

@@ -180,6 +180,10 @@ impl hub::Authenticator for Gate {
         self.rules.load().announced_to(kind)
     }
 
+    fn has_users(&self, kind: ConnectionKind) -> bool {
+        self.rules.load().has_configured_users(kind)
+    }
+
     fn nonce_required(&self) -> bool {
         self.rules.load().needs_nonce()
     }

@@ -93,6 +93,16 @@ impl Bus for HubBus {
         self.deliver(account, messages);
     }
 
+    fn publish_wills(&self, account: &str, wills: &[Outgoing]) {
+        let account = self.account(account);
+        let mut publisher = Publisher::deferred(&account);
+        self.hub.batch(|| {
+            wills
+                .iter()
+                .for_each(|will| _ = publisher.publish(&publish(will)))
+        });
+    }
+
     fn deliver(&self, account: &str, messages: &[Outgoing]) -> Vec<usize> {
         let account = self.account(account);
         let mut missed = Vec::new();

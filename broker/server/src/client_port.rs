@@ -38,6 +38,7 @@ pub fn hub_options(
         mqtt: mqtt::hub_options(options, known)?,
         system_account: accounts::system_account(options),
         no_match_cache: options.disable_sublist_cache,
+        memory: crate::sizing::connections(crate::memory::limit_bytes()),
     })
 }
 

@@ -20,6 +20,11 @@ pub fn outbound_bytes(memory_bytes: u64) -> usize {
     (memory_bytes / 6) as usize
 }
 
+/// For connections and subscriptions, and for operations that are still arriving.
+pub fn connections(memory_bytes: u64) -> hub::Memory {
+    hub::Memory::new(memory_bytes / 8, memory_bytes / 16)
+}
+
 impl Sizing {
     pub fn size_wal(&self, options: &mut wal::Options) {
         let segment = (self.volume_bytes / 32).clamp(MIB / 4, options.segment_size_bytes);

@@ -18,6 +18,10 @@ pub const EXPIRY: &str = "Nmqtt-Expiry";
 pub const CONFIRM: &str = "Nmqtt-Confirm";
 /// Names the store that already has the message under this subject.
 const ORIGIN: &str = "Nmqtt-Origin";
+/// On a request to a store: the [`LinkRule`]s of one leafnode link that it has crossed.
+const LINK: &str = "Nmqtt-Link";
+/// Says which part of a frame a message carries.
+pub const PIECE: &str = "Nmqtt-Piece";
 /// What all these names begin with.
 pub const HEADER_PREFIX: &str = "Nmqtt-";
 
@@ -83,6 +87,45 @@ impl StoreQueue {
         let builder = Builder::extending_by(block, ORIGIN.len() + origin.len() + 4);
         builder.add(ORIGIN, origin).build()
     }
+}
+
+/// What a link says about a subject filter. Without any allowing rule, all is allowed that is not denied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum LinkRule {
+    AllowPublish = b'P',
+    DenyPublish = b'p',
+    AllowReceive = b'R',
+    DenyReceive = b'r',
+}
+
+/// The header block of a request to a store once it has crossed another link. A peer gains nothing by forging rules, since
+/// those of every link have to allow a message.
+pub fn restricted<'a>(block: &[u8], rules: impl Iterator<Item = (LinkRule, &'a str)>) -> Vec<u8> {
+    let mut text = String::new();
+    for (rule, filter) in rules {
+        write!(text, "{}{filter} ", rule as u8 as char).ok();
+    }
+    let builder = Builder::new().add(LINK, text.trim_end());
+    let builder = link_rules(block).fold(builder, |builder, earlier| builder.add(LINK, earlier));
+    match headers::get(block, PIECE) {
+        Some(piece) => builder.add(PIECE, piece).build(),
+        None => builder.build(),
+    }
+}
+
+/// The rules of each link that a request has crossed, for [`parse_link_rules`].
+pub fn link_rules(block: &[u8]) -> impl Iterator<Item = &[u8]> {
+    headers::iter(block).filter_map(|(name, value)| (name == LINK.as_bytes()).then_some(value))
+}
+
+pub fn parse_link_rules(text: &[u8]) -> impl Iterator<Item = (LinkRule, &[u8])> {
+    use LinkRule::*;
+    text.split(|byte| *byte == b' ').filter_map(|word| {
+        let (first, filter) = word.split_first()?;
+        let mut all = [AllowPublish, DenyPublish, AllowReceive, DenyReceive].into_iter();
+        Some((all.find(|rule| *rule as u8 == *first)?, filter))
+    })
 }
 
 /// Whether a queue group is a store's. Clients cannot join those.

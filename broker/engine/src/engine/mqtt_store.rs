@@ -200,9 +200,12 @@ impl<'a> Port<'a> {
             };
             Outgoing::new(reply, answer)
         });
-        let messages: Vec<_> = wills.chain(confirmations).collect();
-        if !messages.is_empty() {
-            env.bus.publish(&self.account, &messages);
+        let (wills, confirmations): (Vec<_>, Vec<_>) = (wills.collect(), confirmations.collect());
+        if !wills.is_empty() {
+            env.bus.publish_wills(&self.account, &wills);
+        }
+        if !confirmations.is_empty() {
+            env.bus.publish(&self.account, &confirmations);
         }
         for event in round.frames {
             let account = match event.is_remote {

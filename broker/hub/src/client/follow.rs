@@ -1,20 +1,12 @@
 //! Messages that may ask to be followed; see [`routing::trace`].
 
 use routing::{
-    deliver::{Message, Unseen},
-    delivery::{Origin, OriginKind},
+    deliver::Unseen,
     trace::{Arrival, Wish, with_block},
 };
 use wire::{Error, Field, client::Publish};
 
 use super::Session;
-
-/// Why a message goes nowhere, in the words that its sender is told.
-pub(super) fn denied(subject: &[u8]) -> String {
-    let subject = String::from_utf8_lossy(subject).into_owned();
-    let error = Error::PublishDenied { subject };
-    error.text().unwrap_or_default()
-}
 
 impl Session {
     /// Publishes a message whose headers or account may want it followed.
@@ -76,30 +68,18 @@ impl Session {
 
     /// `size` counts headers and payload.
     fn wish(&self, publish: &Publish<'_>, size: usize) -> Wish {
-        let Some(account) = &self.account else {
+        let Some(sender) = &self.sender else {
             return Wish::Unseen;
         };
-        let message = Message {
-            account,
-            subject: publish.subject,
-            shown: None,
-            reply: publish.reply,
-            header_len: publish.header_len,
-            body: publish.message,
-            origin: Origin {
-                kind: OriginKind::Client,
-                connection: self.connection.id,
-            },
-            way: None,
-            relayed: None,
-        };
+        let message = sender.message(publish);
         let arrival = Arrival {
             router: &self.hub,
             connection: &self.connection,
             message: &message,
             size,
         };
-        arrival
-            .wish(|subject| !self.is_for_servers(subject) && self.permissions.can_publish(subject))
+        arrival.wish(|subject| {
+            sender.permissions().can_publish(subject) && sender.authorize(subject, None).is_ok()
+        })
     }
 }

@@ -1,18 +1,15 @@
 //! CONNECT: who the client is, and what follows from it.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, atomic::Ordering},
-};
+use std::{collections::HashMap, sync::Arc};
 
-use identity::Login;
-use routing::{account::Account, connection::traits};
+use identity::{Login, Permissions};
+use routing::{account::Account, connection::traits, ingress::Sender};
 use serde::de::IgnoredAny;
 use wire::{ConnectOptions, Error};
 
-use super::{MATCHES_CACHED, Session};
+use super::Session;
 use crate::admission::{
-    self, Refusal, grant_responses, join, max_payload, max_subscriptions, set_expiry,
+    self, Refusal, grant_responses, max_payload, max_subscriptions, set_expiry,
 };
 
 /// The newest version of the client protocol.
@@ -43,7 +40,7 @@ impl Session {
         // A second CONNECT may be another user, in another account.
         *self.connection.replies.lock() = None;
         self.apply_login(&login);
-        admission::remember(&self.connection, self.account.clone(), options, login);
+        admission::remember(&self.connection, self.account().cloned(), options, login);
         Ok(())
     }
 
@@ -99,19 +96,19 @@ impl Session {
     fn enter(&mut self, login: &Login) -> Result<(), Error> {
         let account = self.hub.account(&login.account);
         if self
-            .account
-            .as_ref()
+            .account()
             .is_some_and(|current| Arc::ptr_eq(current, &account))
         {
             return Ok(());
         }
-        if let Some(left) = self.account.take() {
-            self.drop_subscriptions(&left);
-            left.connections.fetch_sub(1, Ordering::Relaxed);
-        }
-        join(&account)?;
-        self.cache = self.hub.match_cache(&account, MATCHES_CACHED);
-        self.account = Some(account);
+        self.leave_account();
+        account.join()?;
+        self.sender = Some(Sender::new(
+            &self.hub,
+            account,
+            self.connection.clone(),
+            login,
+        ));
         Ok(())
     }
 
@@ -129,8 +126,9 @@ impl Session {
 
     fn apply_login(&mut self, login: &Login) {
         self.limit(login);
-        self.restricted = login.permissions.rules().is_some();
-        self.permissions = login.permissions.clone();
+        if let Some(sender) = &mut self.sender {
+            sender.set_login(login);
+        }
         grant_responses(&self.connection, login);
         set_expiry(&self.connection, login);
     }
@@ -138,7 +136,7 @@ impl Session {
     /// The strictest of what the user, its account and the server allow.
     fn limit(&mut self, login: &Login) {
         let server = self.hub.limits();
-        let account = self.account.as_deref();
+        let account = self.account().map(Arc::as_ref);
         self.limits.max_payload = Some(max_payload(login, account, &server));
         self.max_subscriptions = max_subscriptions(login, &server);
     }
@@ -147,12 +145,12 @@ impl Session {
     /// that are not allowed any more end. A client whose user is gone or belongs to another account
     /// now is disconnected without a word: when it comes back everything is as it should be.
     pub(super) async fn try_login_again(&mut self) -> Result<(), Refusal> {
-        let Some(account) = self.account.clone() else {
+        let Some(account) = self.account().cloned() else {
             return Ok(());
         };
         let login = admission::check_again(&self.hub, &self.connection, &account).await?;
         self.apply_login(&login);
-        self.revoke_subscriptions(&account);
+        self.revoke_subscriptions(&account, &login.permissions);
         // Which of them should stay, only the client knows.
         match self.connection.subs.lock().len() > self.subscriptions_allowed(&account) {
             true => Err(Refusal::Told(Error::MaxSubscriptions)),
@@ -166,13 +164,13 @@ impl Session {
         self.max_subscriptions.min(of_account.unwrap_or(usize::MAX))
     }
 
-    fn revoke_subscriptions(&self, account: &Account) {
+    fn revoke_subscriptions(&self, account: &Account, permissions: &Permissions) {
         for sub in self.connection.subs.lock().iter() {
-            sub.set_deny(self.deny_for(sub.subject(), sub.queue()));
+            sub.set_deny(permissions.delivery_filter(sub.subject(), sub.queue()));
         }
         let denied: Vec<_> = {
             let subs = self.connection.subs.lock();
-            let denied = |sub: &&_| !allowed(&self.permissions, sub);
+            let denied = |sub: &&_| !allowed(permissions, sub);
             subs.iter().filter(denied).cloned().collect()
         };
         for sub in denied {
@@ -190,6 +188,6 @@ impl Session {
     }
 }
 
-fn allowed(permissions: &identity::Permissions, sub: &routing::subscription::Sub) -> bool {
+fn allowed(permissions: &Permissions, sub: &routing::subscription::Sub) -> bool {
     permissions.can_subscribe(sub.subject(), sub.queue())
 }

@@ -20,7 +20,7 @@ use wire::{
 
 use super::{Entry, GatewayOptions};
 use crate::{
-    drive::{Driver, Next, Protocol},
+    drive::{Driver, Next, Payer, Protocol},
     hub::{Hub, Phase},
     link::{self, Handshake, LinkSession, RemoteServer, jetstream},
 };
@@ -369,6 +369,13 @@ impl LinkSession for GatewaySession {
 }
 
 impl Protocol for GatewaySession {
+    fn payer(&self) -> Payer<'_> {
+        match self.state {
+            State::Stranger => Payer::Anonymous,
+            _ => Payer::Nobody,
+        }
+    }
+
     fn process(&mut self, buf: &[u8]) -> (usize, Next) {
         self.process_operations(buf)
     }

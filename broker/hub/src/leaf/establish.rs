@@ -8,6 +8,7 @@ use routing::{
     batch,
     claimed::Claimed,
     connection::traits,
+    ingress::Throttle,
     link::{
         Dialect, Link, Site, filter::Filter, inbound::Inbound, subscriptions::RemoteSubscriptions,
     },
@@ -260,6 +261,9 @@ impl LeafSession {
             ));
         }
         set_expiry(&self.connection, &login);
+        if let Some(throttle) = self.bound.as_mut().and_then(|it| it.throttle.as_mut()) {
+            throttle.set_login(&login);
+        }
         self.connection.facts.lock().login = Some(Box::new(login));
         self.refresh_limits();
         Ok(())
@@ -342,7 +346,9 @@ impl LeafSession {
             .lock()
             .links
             .insert(connection.id, established);
+        let login = connection.facts.lock().login.clone();
         self.bound = Some(Box::new(Bound {
+            throttle: login.map(|login| Throttle::new(&account, &login)),
             subscriptions: RemoteSubscriptions::new(link.clone()),
             inbound: Inbound::new(hub, account.clone()),
             account,

@@ -10,6 +10,7 @@ use routing::{
     batch,
     connection::{Connection, traits},
     delivery::OriginKind,
+    ingress::Throttle,
     link::{Link, inbound::Inbound, subscriptions::RemoteSubscriptions},
     protocol_log,
     snapshot::{Remains, snapshot},
@@ -25,7 +26,7 @@ use super::{
 };
 use crate::{
     admission::max_payload,
-    drive::{Driver, Next, Protocol},
+    drive::{Driver, Next, Payer, Protocol},
     hub::{Hub, Phase},
     link::{self, Handshake, LinkSession},
     watch::ClientEvent,
@@ -67,6 +68,8 @@ pub(super) struct Bound {
     pub identity: Option<Identity>,
     pub subscriptions: RemoteSubscriptions,
     pub inbound: Inbound,
+    /// Of a leafnode that has dialled this server.
+    pub throttle: Option<Throttle>,
 }
 
 impl LeafSession {
@@ -126,7 +129,8 @@ impl LeafSession {
             let reason = CloseReason::ProtocolViolation;
             return Err(Error::LinkRefused { text, reason });
         }
-        if bound.subscriptions.len() >= self.max_subscriptions
+        let lacks_memory = bound.throttle.is_some() && !bound.account.has_memory();
+        if (bound.subscriptions.len() >= self.max_subscriptions || lacks_memory)
             && !bound.subscriptions.contains(interest)
         {
             return Err(Error::MaxSubscriptions);
@@ -141,9 +145,7 @@ impl LeafSession {
             bound.inbound.receive(&self.hub, &bound.link, message),
             &self.role,
         ) {
-            (Err(_), Role::Accepted) => Err(Error::PublishDenied {
-                subject: String::from_utf8_lossy(&message.subject).into_owned(),
-            }),
+            (Err(refusal), Role::Accepted) => refusal.error().map_or(Ok(()), Err),
             // What this side denies itself is no mistake of the hub's.
             _ => Ok(()),
         }
@@ -214,12 +216,33 @@ impl LinkSession for LeafSession {
         Ok(None)
     }
 
+    #[inline]
+    fn delay(&mut self, message: &route::Message<'_>) -> Option<Duration> {
+        let throttle = self.bound.as_mut()?.throttle.as_mut()?;
+        throttle.delay(&message.subject, message.message.len())
+    }
+
     fn note_error(&mut self, text: String) {
         self.error.get_or_insert(text);
     }
 }
 
 impl Protocol for LeafSession {
+    fn payer(&self) -> Payer<'_> {
+        match (&self.role, self.bound.as_deref()) {
+            (Role::Solicited { .. }, _) => Payer::Nobody,
+            (
+                _,
+                Some(Bound {
+                    account,
+                    throttle: Some(throttle),
+                    ..
+                }),
+            ) => Payer::of(account, throttle),
+            _ => Payer::Anonymous,
+        }
+    }
+
     fn process(&mut self, buf: &[u8]) -> (usize, Next) {
         self.process_operations(buf)
     }

@@ -1,23 +1,20 @@
 //! The broker as the machine of one MQTT connection sees it: its socket, its account and its permissions.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use ::mqtt::{
     connection::{Feed, Host, Routed},
     session::{Filter, Request},
 };
-use identity::Permissions;
 use rand::distr::{Alphanumeric, SampleString};
 use routing::{
-    account::Account,
     connection::Connection,
-    deliver::{self, Encoded, Encoder, Message, Unseen},
-    delivery::{Origin, OriginKind},
-    reserved,
+    deliver::{Encoded, Encoder, Message},
+    delivery::OriginKind,
+    ingress::Sender,
     subscription::{NewSub, Sub, Target},
 };
-use subject::MatchCache;
-use wire::{Error, Field};
+use wire::{Error, Field, client::Publish};
 
 use super::relay::Port;
 use crate::hub::Hub;
@@ -36,10 +33,8 @@ pub(super) struct Edge {
 
 /// What a connection has in its account.
 pub(super) struct Member {
-    pub account: Arc<Account>,
-    pub permissions: Permissions,
+    pub sender: Sender,
     pub port: Port,
-    pub cache: MatchCache<Sub>,
 }
 
 impl Edge {
@@ -51,7 +46,7 @@ impl Edge {
 
     fn remove(&self, sub: &Sub) {
         if let (true, Some(member)) = (sub.close(), &self.member) {
-            member.account.remove(sub);
+            member.sender.account().remove(sub);
         }
     }
 
@@ -106,8 +101,12 @@ impl Host for Edge {
         member.is_some_and(|member| member.port.is_congested())
     }
 
+    fn delay(&mut self, bytes: usize) -> Option<Duration> {
+        self.member.as_mut()?.sender.throttle.delay(b"", bytes)
+    }
+
     fn map(&self, subject: &[u8]) -> Option<Vec<u8>> {
-        self.member.as_ref()?.account.mapped(subject)
+        self.member.as_ref()?.sender.account().mapped(subject)
     }
 
     #[inline]
@@ -116,16 +115,15 @@ impl Host for Edge {
             return false;
         };
         // A mapping function may leave nothing of the subject.
-        if subject.is_empty()
-            || reserved::is_closed_to_clients(subject)
-            || !(member.permissions.can_publish(subject) || self.connection.may_reply(subject))
-        {
-            let subject = text(subject);
-            return self.deny(&Error::PublishDenied { subject });
+        if subject.is_empty() {
+            return self.deny(&Error::PublishDenied {
+                subject: String::new(),
+            });
         }
-        reply.is_empty()
-            || !reserved::is_reply(reply)
-            || self.deny(&Error::ReplyDenied { reply: text(reply) })
+        match member.sender.authorize(subject, non_empty(reply)) {
+            Ok(()) => true,
+            Err(refusal) => refusal.error().is_some_and(|error| self.deny(&error)),
+        }
     }
 
     fn may_subscribe(&mut self, filter: &Filter) -> bool {
@@ -134,7 +132,7 @@ impl Host for Edge {
         };
         let (subject, queue) = (&*filter.subject, Feed::queue(filter));
         let queue = non_empty(&queue);
-        if !member.permissions.can_subscribe(subject, queue) {
+        if !member.sender.permissions().can_subscribe(subject, queue) {
             return self.deny(&Error::SubscribeDenied {
                 subject: text(subject),
                 queue: queue.map(text),
@@ -148,10 +146,16 @@ impl Host for Edge {
             })
     }
 
+    fn has_memory(&self) -> bool {
+        let member = self.member.as_ref();
+        member.is_some_and(|member| member.sender.account().has_memory())
+    }
+
     fn may_receive(&self, subject: &[u8]) -> bool {
-        let Some(Member { permissions, .. }) = &self.member else {
+        let Some(Member { sender, .. }) = &self.member else {
             return false;
         };
+        let permissions = sender.permissions();
         if permissions.rules().is_none() {
             return true;
         }
@@ -168,37 +172,19 @@ impl Host for Edge {
         let (Some(member), Some(subject)) = (&mut self.member, Field::new(routed.subject)) else {
             return false;
         };
-        let Member { account, cache, .. } = member;
-        let message = Message {
-            account,
+        member.sender.publish_deferred(&Publish {
             subject,
-            shown: None,
             reply: Field::new(routed.reply),
             header_len: routed.header_len,
-            body: routed.body,
-            origin: Origin {
-                kind: OriginKind::Client,
-                connection: self.connection.id,
-            },
-            way: None,
-            relayed: None,
-        };
-        let matches = match cache.get(account.generation(), routed.subject) {
-            Some(matches) => matches,
-            None => account.with_list(|list| cache.fill(list, routed.subject)),
-        };
-        deliver::deliver(&message, matches, Unseen)
+            message: routed.body,
+        })
     }
 
     fn subscribe(&mut self, feed: &Arc<Feed>) {
-        let Some(Member {
-            account,
-            permissions,
-            ..
-        }) = &self.member
-        else {
+        let Some(Member { sender, .. }) = &self.member else {
             return;
         };
+        let (account, permissions) = (sender.account(), sender.permissions());
         let queue = Feed::queue(feed.filter());
         for (subject, sid) in feed.filter().subjects().zip(sids(feed.filter())) {
             // `a/#` needs permission for `a.>`; without one for `a` it does not get that.
@@ -206,8 +192,7 @@ impl Host for Edge {
                 self.unsubscribe_sid(&sid);
                 continue;
             }
-            let is_filtered = permissions.filters_delivery(subject, non_empty(&queue));
-            let deny = is_filtered.then(|| permissions.clone());
+            let deny = permissions.delivery_filter(subject, non_empty(&queue));
             if let Some(sub) = self.connection.subs.lock().get(&sid) {
                 sub.set_deny(deny);
                 continue;

@@ -17,6 +17,7 @@ use identity::Login;
 use routing::{
     batch,
     connection::{Connection, traits, wish},
+    ingress::Sender,
     protocol_log,
 };
 use wire::{CloseReason, ConnectOptions};
@@ -29,14 +30,12 @@ use super::{
 use crate::{
     MqttOptions,
     admission::{self, Refusal},
-    drive::{Next, Protocol},
+    drive::{Next, Payer, Protocol},
     hub::Hub,
     snapshot::{Remains, snapshot},
     watch::ClientEvent,
 };
 
-/// Recent matches one publisher remembers.
-const MATCHES_CACHED: usize = 256;
 /// How long a connection is not read when its store is congested.
 const CONGESTION_PAUSE: Duration = Duration::from_millis(5);
 /// Deliveries written in one turn; then the socket must take them first.
@@ -59,6 +58,11 @@ pub(super) struct Session {
 }
 
 impl Protocol for Session {
+    fn payer(&self) -> Payer<'_> {
+        let sender = self.edge.member.as_ref().map(|member| &member.sender);
+        sender.map_or(Payer::Anonymous, |it| Payer::of(it.account(), &it.throttle))
+    }
+
     fn process(&mut self, buf: &[u8]) -> (usize, Next) {
         let before = self.machine.received();
         let (done, step) = self.machine.receive(buf, &mut self.edge);
@@ -70,6 +74,7 @@ impl Protocol for Session {
             Step::Login(credentials) => Next::Login(self.introduce(*credentials)),
             Step::Pause => Next::Pause,
             Step::Congested => Next::Wait(CONGESTION_PAUSE),
+            Step::Throttled(pause) => Next::Wait(pause),
             Step::Disconnected => self.close(CloseReason::ClientClosed),
             Step::Failed(error) => self.fail(error),
         };
@@ -95,14 +100,23 @@ impl Protocol for Session {
             admission::note_refused(&hub, &connection, login);
             return Err(next);
         }
-        let account = self.edge.member.as_ref().map(|it| it.account.clone());
+        let account = self
+            .edge
+            .member
+            .as_ref()
+            .map(|it| it.sender.account().clone());
         admission::remember(&connection, account, options, login);
         hub.tell(|| ClientEvent::Connected(snapshot(&connection)));
         Ok(())
     }
 
     async fn login_again(&mut self) -> Result<(), Next> {
-        let Some(account) = self.edge.member.as_ref().map(|it| it.account.clone()) else {
+        let Some(account) = self
+            .edge
+            .member
+            .as_ref()
+            .map(|it| it.sender.account().clone())
+        else {
             return Ok(());
         };
         match admission::check_again(&self.edge.hub, &self.edge.connection, &account).await {
@@ -185,7 +199,7 @@ impl Protocol for Session {
         let remains = Remains::of(connection);
         self.edge.drop_subscriptions();
         if let Some(member) = &self.edge.member {
-            member.account.connections.fetch_sub(1, Ordering::Relaxed);
+            member.sender.account().leave();
         }
         hub.forget_client(connection, remains);
         let mut rest = Session::new(hub.clone(), connection.clone(), self.options.clone(), false);
@@ -264,7 +278,7 @@ impl Session {
             self.error = Some(Error::new(Reason::ServerUnavailable, detail));
             return Err(self.close(CloseReason::SessionStoreUnavailable));
         }
-        admission::join(&account).map_err(|error| self.refuse(&error))?;
+        account.join().map_err(|error| self.refuse(&error))?;
         let relay = RelayOptions {
             domain,
             is_remote,
@@ -276,9 +290,7 @@ impl Session {
         let wake = Box::new(move || connection.wish(wish::EVENTS));
         self.edge.member = Some(Member {
             port: hub.relays.open(&hub.router, &account, &relay, wake),
-            cache: hub.match_cache(&account, MATCHES_CACHED),
-            permissions: login.permissions.clone(),
-            account,
+            sender: Sender::new(&hub, account, self.edge.connection.clone(), login),
         });
         self.apply_login(login);
         Ok(())
@@ -286,7 +298,7 @@ impl Session {
 
     fn apply_login(&mut self, login: &Login) {
         if let Some(member) = &mut self.edge.member {
-            member.permissions = login.permissions.clone();
+            member.sender.set_login(login);
         }
         self.limit(login);
         admission::grant_responses(&self.edge.connection, login);
@@ -294,9 +306,10 @@ impl Session {
     }
 
     fn limit(&mut self, login: &Login) {
-        let Some(Member { account, .. }) = &self.edge.member else {
+        let Some(Member { sender, .. }) = &self.edge.member else {
             return;
         };
+        let account = sender.account();
         let server = self.edge.hub.limits();
         let of_account = usize::try_from(account.limits().max_subscriptions).unwrap_or(usize::MAX);
         self.machine.set_limits(Limits {
@@ -312,7 +325,7 @@ impl Session {
         let Some(member) = self.edge.member.as_ref().filter(|_| now != before) else {
             return;
         };
-        let (connection, account) = (&self.edge.connection, &member.account);
+        let (connection, account) = (&self.edge.connection, member.sender.account());
         connection
             .in_messages
             .store(now.messages, Ordering::Relaxed);

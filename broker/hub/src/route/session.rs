@@ -24,7 +24,7 @@ use super::{
     table::{Peer, Registration, Route},
 };
 use crate::{
-    drive::{Next, Protocol},
+    drive::{Next, Payer, Protocol},
     hub::{Hub, Phase},
     packed::CurrentLevel,
 };
@@ -64,6 +64,13 @@ pub(super) struct RouteSession {
 }
 
 impl Protocol for RouteSession {
+    fn payer(&self) -> Payer<'_> {
+        match self.authorized {
+            true => Payer::Nobody,
+            false => Payer::Anonymous,
+        }
+    }
+
     fn process(&mut self, buf: &[u8]) -> (usize, Next) {
         let mut done = 0;
         let next = loop {
@@ -81,6 +88,9 @@ impl Protocol for RouteSession {
                     }
                 }
                 Ok(Parsed::Incomplete { needed }) => break Next::Read { needed },
+                Err(Error::MaxPayload) if !self.authorized => {
+                    break self.fail(&Error::AuthorizationViolation);
+                }
                 Err(error) => break self.fail(&error),
             }
         };
@@ -159,11 +169,16 @@ impl RouteSession {
         role: Role,
         level: Option<Arc<CurrentLevel>>,
     ) -> RouteSession {
+        let authorized = matches!(role, Role::Dialled { .. });
+        let mut limits = route::Limits::default();
+        if !authorized {
+            limits.max_payload = 0;
+        }
         RouteSession {
             hub,
             connection,
-            limits: route::Limits::default(),
-            authorized: matches!(role, Role::Dialled { .. }),
+            limits,
+            authorized,
             credentials: None,
             role,
             level,
@@ -185,7 +200,7 @@ impl RouteSession {
         if !self.hub.routes.admits(&certificates, user, pass).await {
             return Err(self.fail(&Error::AuthorizationViolation));
         }
-        self.authorized = true;
+        (self.authorized, self.limits) = (true, route::Limits::default());
         Ok(())
     }
 

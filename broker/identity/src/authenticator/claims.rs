@@ -210,5 +210,6 @@ fn limits_of(payload: i64, subs: i64) -> Limits {
     Limits {
         max_payload: limit(payload),
         max_subscriptions: limit(subs),
+        ..Limits::default()
     }
 }

@@ -40,7 +40,8 @@ impl Machine {
         if !host.may_subscribe(&filter) {
             return Err(Reason::NotAuthorized);
         }
-        if self.position(&filter).is_err() && self.feeds.len() >= self.limits.max_subscriptions {
+        let is_full = self.feeds.len() >= self.limits.max_subscriptions || !host.has_memory();
+        if self.position(&filter).is_err() && is_full {
             return Err(Reason::QuotaExceeded);
         }
         let mut options = subscription.options;

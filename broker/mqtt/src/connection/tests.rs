@@ -35,6 +35,14 @@ impl Host for Recorder {
 
     fn note_delivery(&mut self, _: &[u8], _: usize) {}
 
+    fn delay(&mut self, _: usize) -> Option<std::time::Duration> {
+        None
+    }
+
+    fn has_memory(&self) -> bool {
+        true
+    }
+
     fn new_client_id(&mut self) -> String {
         "assigned".to_owned()
     }

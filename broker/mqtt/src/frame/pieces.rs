@@ -1,10 +1,10 @@
-//! Frames that are longer than a link's maximum payload travel in pieces.
+//! Frames that are longer than a link's maximum payload travel in pieces. Their header is
+//! `<frame number> <offset> <frame length>`.
 
 use bytes::Bytes;
 use wire::headers::{self, Builder};
+use wire::mqtt::PIECE;
 
-/// `<frame number> <offset> <frame length>`
-const PIECE: &str = "Nmqtt-Piece";
 /// Upper bound of a piece's header block.
 const HEADER_BYTES: usize = 96;
 const MAX_FRAME_BYTES: usize = 64 << 20;

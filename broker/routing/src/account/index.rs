@@ -13,6 +13,7 @@ use super::Account;
 use crate::{
     interest::{Counts, Holder, Label},
     link::{Link, Site},
+    memory::subscription_bytes,
     mesh::Mesh,
     reply_routes, reserved,
     subscription::Sub,
@@ -127,6 +128,7 @@ impl Account {
             sub.since.store(now, Ordering::Relaxed);
             self.last_subscribed.store(now, Ordering::Relaxed);
         }
+        self.memory.add(subscription_bytes(sub));
         let mut index = self.index.write();
         index.enter(sub);
         self.count(&mut index, Change::of(sub, i64::from(sub.weight)));
@@ -143,6 +145,7 @@ impl Account {
         }
         self.count(&mut index, Change::of(sub, -i64::from(sub.weight)));
         drop(index);
+        self.memory.release(subscription_bytes(sub));
         self.drop_shadows(sub);
         self.notify_watchers(sub.subject());
         true

@@ -49,7 +49,7 @@ pub(super) fn redirect(message: &Message<'_>, prefix: ReplyPrefix) -> bool {
 
 /// Takes a message with a prefixed subject one hop towards the server that it names, where it is published anew.
 #[cold]
-pub fn to_requester(message: &Message<'_>) -> bool {
+pub(crate) fn to_requester(message: &Message<'_>) -> bool {
     let mesh = &message.account.mesh;
     let own = mesh.reply_prefix;
     let Some((to, plain)) = ReplyPrefix::split(&message.subject) else {

@@ -5,11 +5,12 @@ use std::{collections::HashMap, sync::Arc, time::Instant};
 use subject::{MatchCache, Matches};
 use wire::{Field, headers, route};
 
-use super::{Link, message};
+use super::{Link, message, mqtt};
 use crate::{
     account::Account,
     deliver::{self, Message, Relayed, Unseen},
     delivery::Origin,
+    ingress::{Envelope, Principal, Refusal, authorize},
     policy::{LinkKind, Source},
     reply_routes::ReplyPrefix,
     reserved,
@@ -21,10 +22,6 @@ use crate::{
 
 /// Recent matches remembered per link and account.
 const MATCHES_CACHED: usize = 1024;
-
-/// The peer sent a message that its permissions forbid.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Denied;
 
 /// Receives the messages of one link in one account.
 pub struct Inbound {
@@ -53,7 +50,7 @@ impl InboundByAccount {
                 entry.or_insert(Inbound::new(router, account))
             }
         };
-        // These links have no permissions to violate.
+        // These links have no permissions to violate, and what they filter is dropped.
         let _ = inbound.receive(router, link, message);
     }
 }
@@ -71,19 +68,18 @@ impl Inbound {
         router: &Arc<Router>,
         link: &Link,
         received: &route::Message<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), Refusal> {
         let Inbound { account, cache } = self;
         let traffic = account.link_traffic(link.kind);
         traffic.inbound.add(1, received.message.len() as u64);
         let fields = message::decode(link, received);
         let plain_subject = reserved::without_gateway_prefix(&received.subject);
-        if link.filter.is_blocked(plain_subject) {
-            return Ok(());
-        }
-        if link.filter.permissions.rules().is_some() && !permits(link, plain_subject, fields.shown)?
-        {
-            return Ok(());
-        }
+        let envelope = Envelope {
+            subject: plain_subject,
+            reply: fields.reply.as_deref(),
+            shown: fields.shown.as_deref(),
+        };
+        authorize(Principal::Link(link), envelope)?;
         // A spoke could divert any subject with a prefix of its choice.
         let reply_prefix = fields.reply_prefix.filter(|_| link.is_trusted());
         if let Some(reply) = fields.reply.as_deref() {
@@ -105,7 +101,10 @@ impl Inbound {
             passes: fields.passes,
             uses_imports: link.kind.is_ingress() && is_chosen,
         };
-        let attributed = attribute_to_spoke(link, account, received, fields.reply);
+        let attributed = match mqtt::is_request(link, plain_subject) {
+            true => mqtt::restrict_inbound(link, received),
+            false => attribute_to_spoke(link, account, received, fields.reply),
+        };
         let (header_len, body) = match &attributed {
             Some((header_len, body)) => (*header_len, &body[..]),
             None => (received.header_len, received.message),
@@ -152,29 +151,6 @@ impl Inbound {
             }
         }
         Ok(())
-    }
-}
-
-/// Whether a peer with permissions may send this message. Only what a correctly configured one never sends is an error.
-#[cold]
-fn permits(link: &Link, subject: &[u8], shown: Option<Field<'_>>) -> Result<bool, Denied> {
-    let permissions = &link.filter.permissions;
-    if let (Some(shown), Some(rules)) = (shown, permissions.rules()) {
-        let mut denied = rules.publish.deny.iter();
-        if denied.any(|denied| subject::matches(denied.as_bytes(), &shown)) {
-            return Ok(false);
-        }
-    }
-    // Only the receiver of a request knows the token in the reply subject of an import.
-    if permissions.can_publish(subject)
-        || subject.starts_with(headers::SERVICE_REPLY.as_bytes())
-        || link.connection.may_reply(subject)
-    {
-        return Ok(true);
-    }
-    match subject.starts_with(reserved::ACK) {
-        true => Ok(false),
-        false => Err(Denied),
     }
 }
 
@@ -264,7 +240,16 @@ fn deliver_traced(
         is_checked
             || !reserved::is_closed_to_clients(destination)
                 && !link.filter.is_blocked(destination)
-                && (link.is_trusted() || permits(link, destination, None) == Ok(true))
+                && (link.is_trusted()
+                    || authorize(
+                        Principal::Link(link),
+                        Envelope {
+                            subject: destination,
+                            reply: None,
+                            shown: None,
+                        },
+                    )
+                    .is_ok())
     };
     match arrival.wish(may_publish) {
         Wish::Unseen | Wish::Untraced(_) => drop(deliver::deliver(&message, matches, Unseen)),

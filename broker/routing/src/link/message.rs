@@ -8,7 +8,7 @@ use wire::{
     route::{self, FIELDS_BYTES_MAX, encode::Address},
 };
 
-use super::{Dialect, Link};
+use super::{Dialect, Link, mqtt};
 use crate::{
     deliver::{Message, PASSES_MAX},
     policy::LinkKind,
@@ -98,6 +98,11 @@ fn split_shown(field: Field<'_>, mark: ShownMark) -> (Option<Field<'_>>, Option<
     }
 }
 
+/// Whether the other end of a route would read a stored subject out of this reply subject.
+pub(crate) fn has_route_mark(reply: &[u8]) -> bool {
+    reply.starts_with(reserved::ACK) && reply.contains(&ON_ROUTES.byte)
+}
+
 /// What the reply subject is prefixed with on this link; see [`crate::reply_routes`].
 #[inline]
 pub(crate) fn reply_prefix(link: &Link, message: &Message<'_>) -> Option<ReplyPrefix> {
@@ -153,9 +158,15 @@ pub(crate) fn encode(
     ) else {
         return warn_unroutable(name, "message");
     };
-    let (header_len, body) = match link.has_headers {
-        true => (message.header_len, message.body),
-        false => (0, &message.body[message.header_len..]),
+    let (headers, payload) = message.body.split_at(message.header_len);
+    let restricted = match mqtt::is_request(link, &message.subject) {
+        true => mqtt::restrict_outbound(link, headers, payload),
+        false => None,
+    };
+    let (header_len, body) = match (link.has_headers, &restricted) {
+        (true, Some((header_len, body))) => (*header_len, &body[..]),
+        (true, None) => (message.header_len, message.body),
+        (false, _) => (0, payload),
     };
     loop {
         let (now, later) = queues.split_at(fitting(queues, spare_bytes));

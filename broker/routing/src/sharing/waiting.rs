@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     fn account(name: &str) -> Arc<Account> {
-        Account::new(name, Arc::default())
+        Account::new(name, Arc::default(), &Default::default())
     }
 
     fn expected(account: &Arc<Account>) -> Expected {

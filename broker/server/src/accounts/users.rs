@@ -2,8 +2,8 @@
 
 use identity::authenticator::callout::Callout;
 use identity::authenticator::{
-    Alias, ConnectionKind, GLOBAL_ACCOUNT, ListenerRules, Presented, Rules, Secret, SharedSecret,
-    User, is_bcrypt,
+    ANYBODY, Alias, ConnectionKind, GLOBAL_ACCOUNT, ListenerRules, Presented, Rules, Secret,
+    SharedSecret, User, is_bcrypt,
 };
 use identity::jwt::OperatorClaims;
 use identity::{PermissionRules, Permissions, ResponseRules, SubjectRules};
@@ -12,9 +12,6 @@ use settings::options::{self, Credentials, LoginProof};
 
 use super::system_account;
 use crate::{leafnodes, mqtt, websocket};
-
-/// The user of clients that present nothing, where only the system account is configured.
-const ANYBODY: &str = "anybody";
 
 /// The rules of authentication that the configuration states.
 pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {

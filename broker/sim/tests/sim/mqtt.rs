@@ -50,6 +50,14 @@ struct Edge {
 }
 
 impl Host for Edge {
+    fn delay(&mut self, _bytes: usize) -> Option<std::time::Duration> {
+        None
+    }
+
+    fn has_memory(&self) -> bool {
+        true
+    }
+
     fn write(&mut self, _: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         encode(&mut self.written);
     }

@@ -95,21 +95,18 @@ async fn what_a_consumer_delivers_is_no_api_request() {
     a[0].create_stream(json!({"name": "T", "subjects": ["t"], "subject_transform": transform}))
         .await;
     a[0].create_consumer("T", "C").await;
-    for (number, target) in [
+    a[0].request("t", "", "").await;
+    for target in [
         "$JS.API.INFO",
         "$JS.API.STREAM.DELETE.S",
         "B.API.STREAM.DELETE.S",
-    ]
-    .iter()
-    .enumerate()
-    {
-        a[0].request("t", "", "").await;
+    ] {
         a[0].publish("$JS.API.CONSUMER.MSG.NEXT.T.C", target, "", "")
             .await;
-        let ack = format!("$JS.ACK.T.C.1.{}.", number + 1);
-        a[0].message("delivery", |it| it.reply.starts_with(ack.as_bytes()))
-            .await;
     }
+    assert_eq!(a[0].errors().len(), 2, "only the import may be named");
+    a[0].message("delivery", |it| it.reply.starts_with(b"$JS.ACK.T.C.1.1."))
+        .await;
     for observers in [a, b] {
         fence(&observers).await;
         // Changes of streams are applied in order.
@@ -182,14 +179,11 @@ async fn the_audit_trusts_request_info_only_after_an_import() {
             .await;
         assert_eq!(audited(&b[0], &call).await["acc"], "A");
 
-        // An answer that is directed at the API, and asks for one itself.
-        let call = format!("STREAM.INFO.M{server}");
+        // An answer cannot be directed at the API.
         client
-            .publish("svc.x", format!("$JS.API.{call}"), "", &call)
+            .publish("svc.x", format!("$JS.API.{call}"), "", "")
             .await;
-        let request = b[server].message("request", |it| it.payload == call).await;
-        b[server].publish(request.reply, "r", FORGED_INFO, "").await;
-        assert_eq!(audited(client, &call).await, json!({"acc": "A"}));
+        assert_eq!(client.errors().len(), 1);
     }
 }
 
@@ -229,7 +223,10 @@ async fn a_stored_trace_header_publishes_nothing_in_the_importing_account() {
 
 #[tokio::test]
 async fn an_origin_cannot_direct_flow_control_replies_into_the_mirroring_account() {
-    let (_servers, a, b) = start().await;
+    let servers = Servers::start_linked(ACCOUNTS).await;
+    let (a, b) = (servers.observers("a").await, servers.observers("b").await);
+    // No client may name the reply subject of flow control.
+    let origin = servers.leaf(0, "b", json!({})).await;
     let mirror = json!({"name": "O", "external": {"api": "origin", "deliver": "events"}});
     a[0].create_stream(json!({"name": "M", "mirror": mirror}))
         .await;
@@ -259,21 +256,23 @@ async fn an_origin_cannot_direct_flow_control_replies_into_the_mirroring_account
             .to_owned();
         // The last request counts, so the forged ones would replace the genuine one.
         for reply in ["$JS.FC.O.C.x", "private"] {
-            b[0].publish(
+            origin
+                .publish(
+                    &deliver,
+                    reply,
+                    "NATS/1.0 100 FlowControl Request\r\n\r\n",
+                    "",
+                )
+                .await;
+        }
+        origin
+            .publish(
                 &deliver,
-                reply,
-                "NATS/1.0 100 FlowControl Request\r\n\r\n",
+                "",
+                "NATS/1.0 100 Idle Heartbeat\r\nNats-Consumer-Stalled: private\r\n\r\n",
                 "",
             )
             .await;
-        }
-        b[0].publish(
-            &deliver,
-            "",
-            "NATS/1.0 100 Idle Heartbeat\r\nNats-Consumer-Stalled: private\r\n\r\n",
-            "",
-        )
-        .await;
         let is_answered = a[0]
             .messages()
             .iter()

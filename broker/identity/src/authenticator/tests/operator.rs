@@ -76,6 +76,7 @@ fn a_signed_user_gets_what_its_token_says() {
     let limits = crate::Limits {
         max_payload: Some(100),
         max_subscriptions: Some(5),
+        ..crate::Limits::default()
     };
     assert_eq!(login.limits, limits);
     assert_eq!(login.expires_at_s, Some(NOW_S + 10));

@@ -1,0 +1,148 @@
+//! The one way into routing.
+//!
+//! Every message names its [`Principal`], and [`authorize`] applies that principal's rules. The functions that deliver are
+//! private to this crate, and its three entrances call it: [`Sender`] for clients and devices,
+//! [`Inbound`](crate::link::inbound::Inbound) for links, and [`Publisher`](crate::publisher::Publisher) for the server.
+
+mod sender;
+mod throttle;
+
+use identity::Permissions;
+use wire::headers::SERVICE_REPLY;
+
+pub use self::{
+    sender::Sender,
+    throttle::{RateLimits, Throttle},
+};
+use crate::{
+    connection::Connection,
+    link::{Link, message},
+    reserved,
+};
+
+/// Who publishes.
+#[derive(Clone, Copy)]
+pub enum Principal<'a> {
+    /// A NATS client or an MQTT device.
+    User {
+        connection: &'a Connection,
+        permissions: &'a Permissions,
+        is_in_system_account: bool,
+    },
+    /// A device whose permissions were checked when it handed the message over: a will, or one that waited for its store.
+    Deferred,
+    /// A route, a gateway or a leafnode.
+    Link(&'a Link),
+    Server,
+}
+
+/// The subjects of a message.
+#[derive(Clone, Copy)]
+pub struct Envelope<'a> {
+    /// For a user, after mappings. For a link, as it was sent but without a gateway prefix.
+    pub subject: &'a [u8],
+    pub reply: Option<&'a [u8]>,
+    /// The stored subject of a consumer's delivery.
+    pub shown: Option<&'a [u8]>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The principal may not publish to this subject.
+    Subject(Vec<u8>),
+    /// Only servers use this reply subject.
+    Reply(Vec<u8>),
+    /// A link passed on what cannot cross. Its peer may be configured correctly, and is not told.
+    Filtered,
+}
+
+impl Refusal {
+    /// What the publisher is told.
+    pub fn error(&self) -> Option<wire::Error> {
+        let text = |subject| String::from_utf8_lossy(subject).into_owned();
+        match self {
+            Refusal::Subject(subject) => Some(wire::Error::PublishDenied {
+                subject: text(subject),
+            }),
+            Refusal::Reply(reply) => Some(wire::Error::ReplyDenied { reply: text(reply) }),
+            Refusal::Filtered => None,
+        }
+    }
+}
+
+/// Uses up a response grant if only that allows the message.
+#[inline(always)]
+pub fn authorize(principal: Principal<'_>, envelope: Envelope<'_>) -> Result<(), Refusal> {
+    let subject = envelope.subject;
+    let is_allowed = match principal {
+        Principal::Server => return Ok(()),
+        Principal::Link(link) => return authorize_link(link, envelope),
+        Principal::Deferred => !reserved::is_closed_to_clients(subject),
+        Principal::User {
+            connection,
+            permissions,
+            is_in_system_account,
+        } => {
+            let is_open = !reserved::is_closed_to_clients(subject)
+                || is_in_system_account && subject.starts_with(reserved::CONSENSUS);
+            is_open && (permissions.can_publish(subject) || connection.may_reply(subject))
+        }
+    };
+    match envelope.reply {
+        _ if !is_allowed => Err(Refusal::Subject(subject.to_vec())),
+        Some(reply) if reserved::is_reply(reply) => Err(Refusal::Reply(reply.to_vec())),
+        _ => Ok(()),
+    }
+}
+
+#[inline]
+fn authorize_link(link: &Link, envelope: Envelope<'_>) -> Result<(), Refusal> {
+    // A leafnode that carries the system account of the same JetStream system is one of its clusters.
+    let is_forged =
+        |reply| !link.is_trusted() && link.filter.blocks_reserved && is_forged_reply(reply);
+    if link.filter.is_blocked(envelope.subject) || envelope.reply.is_some_and(is_forged) {
+        return Err(Refusal::Filtered);
+    }
+    match link.filter.permissions.rules() {
+        Some(rules) => check_permissions(link, &rules.publish.deny, envelope),
+        None => Ok(()),
+    }
+}
+
+/// Whether a reply subject, without the markers that its own link defines, would instruct a server. A leafnode passes on
+/// those of its consumers and imports, so it may use more of them than a client.
+fn is_forged_reply(reply: &[u8]) -> bool {
+    matches!(reply.first(), Some(b'$' | b'_'))
+        && (reserved::is_subject(reply)
+            || reserved::is_api_request(reply)
+            || message::has_route_mark(reply))
+}
+
+#[cold]
+fn check_permissions(
+    link: &Link,
+    denied: &[String],
+    envelope: Envelope<'_>,
+) -> Result<(), Refusal> {
+    let Envelope { subject, shown, .. } = envelope;
+    let is_denied = |shown| {
+        denied
+            .iter()
+            .any(|denied| subject::matches(denied.as_bytes(), shown))
+    };
+    // No list matches an empty token, but a mapping does.
+    if shown.is_some_and(is_denied) || subject::tokens(subject).any(<[u8]>::is_empty) {
+        return Err(Refusal::Filtered);
+    }
+    // Only the receiver of a request knows the token in the reply subject of an import.
+    if link.filter.permissions.can_publish(subject)
+        || subject.starts_with(SERVICE_REPLY.as_bytes())
+        || link.connection.may_reply(subject)
+    {
+        return Ok(());
+    }
+    match subject.starts_with(reserved::ACK) {
+        true => Err(Refusal::Filtered),
+        false => Err(Refusal::Subject(subject.to_vec())),
+    }
+}

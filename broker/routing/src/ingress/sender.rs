@@ -1,0 +1,211 @@
+//! A logged-in client or device, as it publishes.
+
+use std::sync::Arc;
+
+use identity::{Login, Permissions};
+use subject::MatchCache;
+use wire::{Field, client::Publish};
+
+use super::{Envelope, Principal, Refusal, Throttle, authorize};
+use crate::{
+    Router,
+    account::Account,
+    connection::Connection,
+    deliver::{self, Followed, Message, Unseen},
+    delivery::{Origin, OriginKind},
+    reserved,
+    subscription::Sub,
+};
+
+/// Recent matches that one publisher remembers.
+const MATCHES_CACHED: usize = 256;
+
+pub struct Sender {
+    account: Arc<Account>,
+    connection: Arc<Connection>,
+    permissions: Permissions,
+    is_in_system_account: bool,
+    cache: MatchCache<Sub>,
+    pub throttle: Throttle,
+}
+
+impl Sender {
+    pub fn new(
+        router: &Router,
+        account: Arc<Account>,
+        connection: Arc<Connection>,
+        login: &Login,
+    ) -> Sender {
+        Sender {
+            permissions: login.permissions.clone(),
+            is_in_system_account: account.name() == router.system_account(),
+            cache: router.match_cache(&account, MATCHES_CACHED),
+            throttle: Throttle::new(&account, login),
+            account,
+            connection,
+        }
+    }
+
+    /// Another login in the same account.
+    pub fn set_login(&mut self, login: &Login) {
+        self.permissions = login.permissions.clone();
+        self.throttle.set_login(login);
+    }
+
+    pub fn account(&self) -> &Arc<Account> {
+        &self.account
+    }
+
+    pub fn permissions(&self) -> &Permissions {
+        &self.permissions
+    }
+
+    /// For a subject that is mapped already.
+    #[inline(always)]
+    pub fn authorize(&self, subject: &[u8], reply: Option<&[u8]>) -> Result<(), Refusal> {
+        let principal = Principal::User {
+            connection: &self.connection,
+            permissions: &self.permissions,
+            is_in_system_account: self.is_in_system_account,
+        };
+        authorize(
+            principal,
+            Envelope {
+                subject,
+                reply,
+                shown: None,
+            },
+        )
+    }
+
+    /// The message as routing sees it.
+    #[inline]
+    pub fn message<'a>(&'a self, publish: &Publish<'a>) -> Message<'a> {
+        message(&self.account, &self.connection, publish)
+    }
+
+    /// Maps, authorizes and delivers a message. `accepted` is called before anybody gets it, and `unanswered` if nobody does.
+    #[inline]
+    pub fn publish<F: Followed>(
+        &mut self,
+        publish: &Publish<'_>,
+        followed: F,
+        accepted: impl FnOnce(),
+        unanswered: impl FnOnce(&Message<'_>),
+    ) -> Result<(), Refusal> {
+        let (account, reply) = (&self.account, publish.reply.as_deref());
+        // Permissions are about the subject that a message really goes to.
+        let is_restricted = self.permissions.rules().is_some();
+        let mapped = match is_restricted || reserved::is_closed_to_clients(&publish.subject) {
+            true => account.mapped(&publish.subject),
+            false => None,
+        };
+        self.authorize(mapped.as_deref().unwrap_or(&publish.subject), reply)?;
+        accepted();
+        let message = message(account, &self.connection, publish);
+        if let Some(mapped) = &mapped {
+            deliver_mapped(&message, mapped, followed, unanswered);
+            return Ok(());
+        }
+        let matches = match self.cache.get(account.generation(), &publish.subject) {
+            Some(matches) => matches,
+            None => {
+                // Mappings and matches are read together: a mapping that is set later invalidates the cached match.
+                // Mapped subjects are never cached.
+                let found = account.with_list(|list| match account.mapped(&publish.subject) {
+                    Some(mapped) => Err(mapped),
+                    None => Ok(self.cache.fill(list, &publish.subject)),
+                });
+                match found {
+                    Ok(matches) => matches,
+                    Err(mapped) => {
+                        // A mapping may have come since the permissions were checked.
+                        let subject = match is_restricted {
+                            true => publish.subject.as_bytes(),
+                            false => &mapped,
+                        };
+                        deliver_mapped(&message, subject, followed, unanswered);
+                        return Ok(());
+                    }
+                }
+            }
+        };
+        if !deliver::deliver(&message, matches, followed) {
+            unanswered(&message);
+        }
+        Ok(())
+    }
+
+    /// Delivers a device's message that has passed [`Sender::authorize`]. Returns whether anybody got it.
+    #[inline]
+    pub fn publish_deferred(&mut self, publish: &Publish<'_>) -> bool {
+        let (account, subject) = (&self.account, publish.subject.as_bytes());
+        let envelope = Envelope {
+            subject,
+            reply: publish.reply.as_deref(),
+            shown: None,
+        };
+        if authorize(Principal::Deferred, envelope).is_err() {
+            return false;
+        }
+        let matches = match self.cache.get(account.generation(), subject) {
+            Some(matches) => matches,
+            None => account.with_list(|list| self.cache.fill(list, subject)),
+        };
+        deliver::deliver(
+            &message(account, &self.connection, publish),
+            matches,
+            Unseen,
+        )
+    }
+}
+
+#[inline]
+fn message<'a>(
+    account: &'a Arc<Account>,
+    connection: &Connection,
+    publish: &Publish<'a>,
+) -> Message<'a> {
+    Message {
+        account,
+        subject: publish.subject,
+        shown: None,
+        reply: publish.reply,
+        header_len: publish.header_len,
+        body: publish.message,
+        origin: Origin {
+            kind: OriginKind::Client,
+            connection: connection.id,
+        },
+        way: None,
+        relayed: None,
+    }
+}
+
+#[cold]
+fn deliver_mapped<F: Followed>(
+    message: &Message<'_>,
+    subject: &[u8],
+    followed: F,
+    unanswered: impl FnOnce(&Message<'_>),
+) {
+    if let Some(trace) = followed.trace()
+        && *subject != *message.subject
+    {
+        trace.mapped(subject);
+    }
+    // A mapping function may leave nothing of the subject, or make a reserved one of it.
+    let is_open = |subject: &Field<'_>| {
+        subject == &message.subject || !reserved::is_closed_to_clients(subject)
+    };
+    let Some(subject) = Field::new(subject).filter(is_open) else {
+        return unanswered(message);
+    };
+    let message = Message {
+        subject,
+        ..*message
+    };
+    if !deliver::deliver_uncached(&message, followed) {
+        unanswered(&message);
+    }
+}

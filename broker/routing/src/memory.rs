@@ -1,0 +1,45 @@
+//! Memory that the connections of all accounts share, besides their [outbound buffers](crate::outbound).
+
+use std::sync::Arc;
+
+use budget::Budget;
+
+use crate::subscription::Sub;
+
+/// An idle client: its task, session and socket.
+pub(crate) const CONNECTION_BYTES: u64 = 2048;
+/// A subscription and its entry in the index, and each level of the index that it may add.
+const SUBSCRIPTION_BYTES: usize = 256;
+const WILDCARD_TOKEN_BYTES: usize = 128;
+
+#[derive(Clone)]
+pub struct Memory {
+    /// Connections and subscriptions.
+    pub sessions: Arc<Budget>,
+    /// Operations that are still arriving, or wait to be acted on.
+    pub inbound: Arc<Budget>,
+}
+
+impl Memory {
+    pub fn new(session_bytes: u64, inbound_bytes: u64) -> Memory {
+        Memory {
+            sessions: Budget::new(session_bytes),
+            inbound: Budget::new(inbound_bytes),
+        }
+    }
+}
+
+impl Default for Memory {
+    fn default() -> Memory {
+        Memory::new(u64::MAX, u64::MAX)
+    }
+}
+
+pub(crate) fn subscription_bytes(sub: &Sub) -> u64 {
+    let text = sub.subject().len() + sub.queue().map_or(0, <[u8]>::len) + sub.sid().len();
+    let levels = match subject::is_literal(sub.subject()) {
+        true => 0,
+        false => subject::tokens(sub.subject()).count(),
+    };
+    (SUBSCRIPTION_BYTES + 2 * text + levels * WILDCARD_TOKEN_BYTES) as u64
+}
