@@ -29,8 +29,6 @@ pub struct Upgrade {
     pub compression: bool,
     /// The peer asks not to mask its frames; only servers do.
     pub no_masking: bool,
-    /// The first address of `X-Forwarded-For`.
-    pub forwarded_for: Option<String>,
     /// Names and values, in order.
     pub cookies: Vec<(String, String)>,
 }
@@ -123,7 +121,6 @@ impl Upgrade {
             origin: origin.map(str::to_owned),
             compression: headers.all("Sec-WebSocket-Extensions").any(offers_deflate),
             no_masking: headers.has_token("Nats-No-Masking", "true"),
-            forwarded_for: headers.first("X-Forwarded-For").map(first_of_list),
             cookies: headers.all("Cookie").flat_map(cookies).collect(),
         })
     }
@@ -237,11 +234,6 @@ fn offers_deflate(extensions: &str) -> bool {
     })
 }
 
-fn first_of_list(value: &str) -> String {
-    let first = value.split(',').next().unwrap_or_default();
-    first.trim().to_owned()
-}
-
 fn cookies(line: &str) -> impl Iterator<Item = (String, String)> {
     line.split(';').filter_map(|cookie| {
         let (name, value) = cookie.split_once('=')?;
@@ -345,12 +337,6 @@ mod tests {
                 .compression
         );
         assert!(with(&["Nats-No-Masking: true"]).no_masking);
-        assert_eq!(
-            with(&["X-Forwarded-For: 1.2.3.4, 5.6.7.8"])
-                .forwarded_for
-                .unwrap(),
-            "1.2.3.4"
-        );
         let cookies = with(&["Cookie: a=b; jwt=\"x.y.z\"", "Cookie: c"]);
         assert_eq!(
             (

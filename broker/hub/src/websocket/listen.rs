@@ -1,10 +1,6 @@
 //! New WebSocket clients, up to the point where their driver takes over.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use routing::{claimed::CookieLogin, connection::PeerTls};
 use tokio::{
@@ -152,14 +148,13 @@ impl Hub {
                 return;
             }
         };
-        let (greeted, forwarded_for) = match outcome {
+        let greeted = match outcome {
             Ok(greeted) => greeted,
             Err(error) => {
                 tracing::error!(%peer, %error, "websocket handshake error");
                 return;
             }
         };
-        let peer = SocketAddr::new(forwarded_for.unwrap_or(peer.ip()), peer.port());
         if greeted.service == Service::Mqtt {
             let cid = self.next_id();
             mqtt::serve(self, Io::WebSocket(greeted), cid, peer);
@@ -186,13 +181,12 @@ impl Hub {
     }
 }
 
-/// TLS if it is configured, the request, and the answer. Returns what the client is from now on,
-/// and the address that a proxy says it has.
+/// TLS if it is configured, the request, and the answer. Returns what the client is from now on.
 async fn shake_hands(
     hub: &Hub,
     options: &WebSocketOptions,
     stream: TcpStream,
-) -> Result<(Greeted, Option<IpAddr>), HandshakeError> {
+) -> Result<Greeted, HandshakeError> {
     let (mut stream, tls): (Box<dyn AsyncStream>, _) = match &options.tls {
         None => (Box::new(stream), None),
         Some(tls) => {
@@ -233,17 +227,12 @@ async fn shake_hands(
     if is_browser {
         agreement.max_frame = BROWSER_FRAME_BYTES;
     }
-    let forwarded_for = upgrade
-        .forwarded_for
-        .as_deref()
-        .and_then(|ip| ip.parse().ok());
-    let greeted = Greeted {
+    Ok(Greeted {
         websocket: Box::new(WebSocket::new(stream, agreement, rest)),
         tls,
         service,
         cookies: Box::new(cookie_login(&options.cookies, &upgrade)),
-    };
-    Ok((greeted, forwarded_for))
+    })
 }
 
 /// Reads the request, and what came behind it.

@@ -318,7 +318,7 @@ async fn cookies_say_what_connect_does_not() {
         "Cookie: a=b; who=web\r\nX-Forwarded-For: 192.0.2.7\r\n",
     )
     .await;
-    assert_eq!(peer.info().await["client_ip"], "192.0.2.7");
+    assert_eq!(peer.info().await["client_ip"], "127.0.0.1");
     peer.send(BINARY, MODERN.as_bytes()).await;
     peer.send(BINARY, b"PING\r\n").await;
     peer.expect("PONG\r\n").await;
