@@ -12,12 +12,12 @@ mod stricter;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{
     ClientConfig, DigitallySignedStruct, NamedGroup, RootCertStore, ServerConfig, SignatureScheme,
     SupportedCipherSuite, SupportedProtocolVersion,
@@ -72,13 +72,20 @@ fn accepting(
     let provider = provider(tls)?;
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(versions(tls))?;
-    let builder = match client_verifier(tls, &provider)? {
+    let verifier = client_verifier(tls, &provider)?;
+    let verifies = verifier.is_some();
+    let builder = match verifier {
         Some(verifier) => builder.with_client_cert_verifier(stricter(verifier)),
         None => builder.with_no_client_auth(),
     };
     let choice = Choice::read(tls, &provider)?;
     let mut config = builder.with_cert_resolver(Arc::new(choice));
     config.ignore_client_order = true;
+    if verifies {
+        // rustls verifies no certificate when a session is resumed, though it may have expired or been revoked since.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+    }
     Ok(Arc::new(config))
 }
 
@@ -185,10 +192,13 @@ fn dialling(
     let builder = builder
         .dangerous()
         .with_custom_certificate_verifier(stricter(verifier));
-    Ok(match identity(tls)? {
+    let mut config = match identity(tls)? {
         Some((certificates, key)) => builder.with_client_auth_cert(certificates, key)?,
         None => builder.with_no_client_auth(),
-    })
+    };
+    // As on the accepting side.
+    config.resumption = Resumption::disabled();
+    Ok(config)
 }
 
 /// The ciphers and key exchanges that are configured, as far as this server has them. Those of
