@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::claims::{Origin, account_of};
 use super::{AccountLookup, Attempt, AuthError, Authenticator, GLOBAL_ACCOUNT};
+use crate::Permissions;
 use crate::jwt::{AccountClaims, AuthorizationResponseClaims, UserClaims};
 use crate::xkey::XKey;
 use crate::{CalloutGrant, Login};
@@ -190,7 +191,7 @@ impl Authenticator {
             login.user = name;
         }
         login.callout = Some(grant.clone());
-        Ok(guarded(login, &grant.service_account))
+        Ok(confined(login, &grant.service_account))
     }
 
     fn read_answer(
@@ -281,6 +282,18 @@ fn shown_name(attempt: &Attempt<'_>) -> Option<String> {
     let named = [&options.nkey, &options.user];
     let named = named.into_iter().find(|name| !name.is_empty()).cloned();
     named.or_else(|| (!options.auth_token.is_empty()).then(|| REDACTED.to_owned()))
+}
+
+/// Users that the service places in its own account may not read or answer the logins of others either.
+fn confined(mut login: Login, account: &str) -> Login {
+    if login.account == account {
+        let subjects = [SUBJECT.to_owned(), format!("{INBOX_PREFIX}>")];
+        let mut rules = login.permissions.rules().cloned().unwrap_or_default();
+        rules.publish.deny.extend(subjects.clone());
+        rules.subscribe.deny.extend(subjects);
+        login.permissions = Permissions::new(rules);
+    }
+    login
 }
 
 /// Users of the service's account may not ask in the server's place.
