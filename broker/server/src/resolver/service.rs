@@ -308,7 +308,14 @@ impl ClaimsService {
             );
             return Err((subject.clone(), reason));
         }
-        let kept = self.resolver.keep(token, Order::Any);
+        let known = self.resolver.tokens.read().get(subject).cloned();
+        if known.is_some_and(|known| known.outlasts(&claims, Order::Newer)) {
+            return Err(failed(
+                subject,
+                &"jwt is older than the stored jwt, it must be re-issued",
+            ));
+        }
+        let kept = self.resolver.keep(token, Order::Newer);
         kept.map_err(|error| failed(subject, &format_args!("{error:#}")))?;
         self.resolver.follow_imports(&claims);
         Ok((claims.subject, words.updated.to_owned()))
