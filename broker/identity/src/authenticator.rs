@@ -127,6 +127,8 @@ pub trait AccountLookup {
 pub enum AuthError {
     #[error("invalid credentials")]
     Refused,
+    #[error("too many logins wait for a password hash")]
+    Overloaded,
     #[error("unknown user")]
     UnknownUser,
     #[error("user JWT is required in operator mode")]
@@ -374,9 +376,28 @@ impl Authenticator {
         }
     }
 
-    /// Whether some passwords are compared with hashes, each of which takes tens of milliseconds.
-    pub fn has_hashes(&self) -> bool {
+    /// Whether deciding on this attempt may compare a hash.
+    pub fn may_hash(&self, options: &ConnectOptions, kind: ConnectionKind) -> bool {
+        let is_hashed = |user: &User| matches!(&user.secret, Secret::Password(it) if is_bcrypt(it));
+        let is_meant = |shared: &SharedSecret| match shared {
+            SharedSecret::Token(token) => is_bcrypt(token),
+            SharedSecret::User { name, password } => *name == options.user && is_bcrypt(password),
+        };
+        let of_alias = |alias: &Alias| match &alias.presented {
+            Presented::Secret(SharedSecret::Token(_)) if options.auth_token.is_empty() => false,
+            Presented::Secret(shared) => is_meant(shared),
+            Presented::Nkey(_) | Presented::Nothing => false,
+        };
+        let named = self
+            .by_name
+            .get(&options.user)
+            .map(|at| &self.rules.users[*at]);
         self.has_hashes
+            && (self.maps_certificates(kind)
+                || named.is_some_and(is_hashed)
+                || self.shared(kind).is_some_and(is_meant)
+                || self.rules.aliases.iter().any(of_alias)
+                || kind.is_leafnode() && self.rules.leafnodes.users.iter().any(is_hashed))
     }
 
     /// Whether clients must authenticate at all.

@@ -1,5 +1,7 @@
 //! Answers the hub's question who a connection is.
 
+mod hashing;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -12,9 +14,9 @@ use identity::authenticator::callout::{Delegation, Verdict};
 use identity::authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
 use identity::jwt::UserClaims;
 use identity::{DistinguishedName, Login};
-use tokio::sync::Semaphore;
 use wire::ConnectOptions;
 
+use self::hashing::HashQueue;
 use crate::callout::Callouts;
 use crate::resolver::Resolver;
 use crate::tls;
@@ -24,8 +26,7 @@ pub type CurrentRules = Arc<ArcSwap<Authenticator>>;
 
 /// The configured rules, the accounts they may refer to, and the services they may leave it to.
 pub struct Gate {
-    /// Logins that may be compared with hashes at the same time: one for each core.
-    hashing: Semaphore,
+    hashing: HashQueue,
     rules: CurrentRules,
     accounts: Arc<Resolver>,
     callouts: Arc<Callouts>,
@@ -41,7 +42,7 @@ impl Gate {
     ) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Gate {
-            hashing: Semaphore::new(cores),
+            hashing: HashQueue::new(cores),
             rules,
             accounts,
             callouts,
@@ -84,19 +85,26 @@ impl Gate {
         request: &Arc<ConnectRequest>,
     ) -> Verdict {
         // Without hashes and account lookups this is quick, and a burst of logins must not start a thread for each.
-        if !authenticator.has_hashes() && !authenticator.is_operator_mode() {
+        let may_hash = authenticator.may_hash(&request.options, request.kind);
+        if !may_hash && !authenticator.is_operator_mode() {
             let certified = Certified::new(authenticator, request);
             return authenticator.decide(&attempt(request, &certified), &*self.accounts);
         }
         let (authenticator, request) = (authenticator.clone(), request.clone());
         let accounts = self.accounts.clone();
-        // A password hash takes tens of milliseconds by design. Whoever floods the server with logins must not have all
-        // of its time.
-        let _turn = match authenticator.has_hashes() {
-            true => self.hashing.acquire().await.ok(),
-            false => None,
-        };
+        let mut turn = None;
+        if may_hash {
+            turn = self
+                .hashing
+                .turn(&request.options.user, request.login.is_none())
+                .await;
+            if turn.is_none() {
+                return Verdict::Decided(Err(AuthError::Overloaded));
+            }
+        }
         let decided = tokio::task::spawn_blocking(move || {
+            // The hash is computed even if the connection ends meanwhile.
+            let _turn = turn;
             let certified = Certified::new(&authenticator, &request);
             authenticator.decide(&attempt(&request, &certified), &*accounts)
         });
@@ -259,6 +267,7 @@ fn failure(error: &AuthError) -> AuthFailure {
         AuthError::UserRevoked { .. } => AuthFailure::UserRevoked,
         AuthError::UserTime => AuthFailure::UserExpired,
         AuthError::AccountTime(_) => AuthFailure::AccountExpired,
+        AuthError::Overloaded => AuthFailure::Timeout,
         _ => AuthFailure::Violation,
     }
 }
@@ -316,8 +325,9 @@ mod tests {
     /// Whether a login is decided while as many others as may are compared with hashes.
     async fn is_decided(token: &str) -> bool {
         let gate = gate(token).await;
-        let turns = gate.hashing.available_permits();
-        let _others = gate.hashing.acquire_many(turns as u32).await.unwrap();
+        let cores = std::thread::available_parallelism().unwrap().get();
+        let _others =
+            futures::future::join_all((0..cores).map(|_| gate.hashing.turn("", true))).await;
         let mut login = hub::Authenticator::authenticate(&gate, stranger());
         // The comparison may be over before anybody looks.
         if let Poll::Ready(decided) = poll!(&mut login) {

@@ -35,7 +35,9 @@ fn passwords() {
         users,
         ..Rules::default()
     };
-    assert!(Authenticator::new(rules.clone()).has_hashes());
+    let authenticator = Authenticator::new(rules.clone());
+    let may_hash = |name| authenticator.may_hash(&options(name, "x"), ConnectionKind::Standard);
+    assert_eq!(["ann", "bob", "eve"].map(may_hash), [false, true, false]);
     let login = login(&rules, options("ann", "a")).expect("a login");
     assert_eq!((login.account.as_str(), login.user.as_str()), ("A", "ann"));
     assert!(super::login(&rules, options("bob", "s3cr3t")).is_ok());
