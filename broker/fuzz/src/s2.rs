@@ -8,11 +8,11 @@ const CONTENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 pub fn check(input: &[u8]) {
     let (mut rest, mut content) = (input, Vec::new());
-    while let Ok(Some(length)) = unpack(rest, &mut content) {
+    while let Ok(Some(length)) = unpack(rest, usize::MAX, &mut content) {
         assert!((1..=rest.len()).contains(&length) && content.len() <= CONTENT_BYTES_MAX);
         content.clear();
         assert!(matches!(
-            unpack(&rest[..length - 1], &mut content),
+            unpack(&rest[..length - 1], usize::MAX, &mut content),
             Ok(None)
         ));
         assert!(content.is_empty(), "an incomplete chunk has content");
@@ -26,7 +26,7 @@ pub fn check(input: &[u8]) {
             let mut chunk = Vec::new();
             rest = &rest[pack(rest, level, &mut chunk)..];
             assert!(
-                matches!(unpack(&chunk, &mut content), Ok(Some(length)) if length == chunk.len())
+                matches!(unpack(&chunk, usize::MAX, &mut content), Ok(Some(length)) if length == chunk.len())
             );
         }
         assert_eq!(content, input);

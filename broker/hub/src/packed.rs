@@ -5,7 +5,7 @@ use std::{
     pin::{Pin, pin},
     sync::{
         Arc,
-        atomic::{AtomicU8, Ordering},
+        atomic::{AtomicBool, AtomicU8, Ordering},
     },
     task::{Context, Poll, ready},
 };
@@ -19,21 +19,36 @@ use crate::route::AsyncStream;
 /// Room made for one read, in bytes.
 const READ_BYTES: usize = 64 * 1024;
 
-/// How much one side of a route compresses. Changes with the round trip and the configuration.
-pub(crate) struct CurrentLevel(AtomicU8);
+/// The largest block before a login: room for the longest `CONNECT` and `INFO`.
+const ANONYMOUS_BLOCK_BYTES: usize = 128 * 1024;
+
+/// What a session may change of its compression while the stream is in use.
+pub(crate) struct CurrentLevel {
+    /// How much this side compresses. Changes with the round trip and the configuration.
+    level: AtomicU8,
+    is_anonymous: AtomicBool,
+}
 
 impl CurrentLevel {
     pub fn new(level: Level) -> Arc<CurrentLevel> {
-        Arc::new(CurrentLevel(AtomicU8::new(level as u8)))
+        Arc::new(CurrentLevel {
+            level: AtomicU8::new(level as u8),
+            is_anonymous: AtomicBool::new(false),
+        })
+    }
+
+    /// A peer that has not logged in may send only small blocks: a few bytes can stand for megabytes.
+    pub fn set_anonymous(&self, is_anonymous: bool) {
+        self.is_anonymous.store(is_anonymous, Ordering::Relaxed);
     }
 
     pub fn get(&self) -> Level {
-        let index = usize::from(self.0.load(Ordering::Relaxed));
+        let index = usize::from(self.level.load(Ordering::Relaxed));
         Level::ALL.get(index).copied().unwrap_or(Level::Best)
     }
 
     pub fn set(&self, level: Level) {
-        self.0.store(level as u8, Ordering::Relaxed);
+        self.level.store(level as u8, Ordering::Relaxed);
     }
 }
 
@@ -125,9 +140,13 @@ impl AsyncRead for Packed {
             }
             this.content.clear();
             this.read = 0;
+            let content_max = match this.level.is_anonymous.load(Ordering::Relaxed) {
+                true => ANONYMOUS_BLOCK_BYTES,
+                false => usize::MAX,
+            };
             let unpacked = match this.framing {
-                Framing::Blocks => block::unpack(&this.arrived, &mut this.content),
-                Framing::S2 => s2::unpack(&this.arrived, &mut this.content),
+                Framing::Blocks => block::unpack(&this.arrived, content_max, &mut this.content),
+                Framing::S2 => s2::unpack(&this.arrived, content_max, &mut this.content),
             };
             if let Some(length) =
                 unpacked.map_err(|damaged| io::Error::new(ErrorKind::InvalidData, damaged))?

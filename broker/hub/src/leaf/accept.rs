@@ -102,6 +102,7 @@ impl Hub {
         let theirs = theirs.map_or(String::new(), |info| info.compression);
         let compression = Negotiated::new(&listener.compression, &theirs, &handshake);
         if let Some(level) = &compression.level {
+            level.set_anonymous(true);
             handshake = handshake.compress(level.clone());
             compression.announced().clone_into(&mut info.compression);
             handshake.write_info(&info).await?;

@@ -71,6 +71,9 @@ impl LeafSession {
             self.note_error(format!("authentication error - {}", Claimed::new(&options)));
         })?;
         self.check_server(&options)?;
+        if let Some(level) = &self.compression.level {
+            level.set_anonymous(false);
+        }
         let account = self.hub.account(&login.account);
         let mut rules = login.permissions.rules().cloned().unwrap_or_default();
         let info = ServerInfo {

@@ -173,6 +173,7 @@ impl RouteSession {
         let mut limits = route::Limits::default();
         if !authorized {
             limits.max_payload = 0;
+            level.iter().for_each(|level| level.set_anonymous(true));
         }
         RouteSession {
             hub,
@@ -201,6 +202,9 @@ impl RouteSession {
             return Err(self.fail(&Error::AuthorizationViolation));
         }
         (self.authorized, self.limits) = (true, route::Limits::default());
+        self.level
+            .iter()
+            .for_each(|level| level.set_anonymous(false));
         Ok(())
     }
 

@@ -74,7 +74,11 @@ pub fn pack(bytes: &[u8], level: Level, out: &mut Vec<u8>) -> usize {
 
 /// Appends the content of the block at the start of `bytes` to `out`. Returns how many bytes the block
 /// has, or `None` if not all of them are here.
-pub fn unpack(bytes: &[u8], out: &mut Vec<u8>) -> Result<Option<usize>, Damaged> {
+pub fn unpack(
+    bytes: &[u8],
+    content_max: usize,
+    out: &mut Vec<u8>,
+) -> Result<Option<usize>, Damaged> {
     let Some((&[kind, low, middle, high, a, b, c, d], rest)) =
         bytes.split_first_chunk::<HEAD_BYTES>()
     else {
@@ -82,7 +86,8 @@ pub fn unpack(bytes: &[u8], out: &mut Vec<u8>) -> Result<Option<usize>, Damaged>
     };
     let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
     // Who compresses sends nothing that got longer by it.
-    if length > READ_CONTENT_BYTES_MAX {
+    let content_max = content_max.min(READ_CONTENT_BYTES_MAX);
+    if length > content_max {
         return Err(Damaged);
     }
     let Some(packed) = rest.get(..length) else {
@@ -91,7 +96,7 @@ pub fn unpack(bytes: &[u8], out: &mut Vec<u8>) -> Result<Option<usize>, Damaged>
     let start = out.len();
     match kind {
         PLAIN => out.extend_from_slice(packed),
-        COMPRESSED => decompress(packed, READ_CONTENT_BYTES_MAX, out)?,
+        COMPRESSED => decompress(packed, content_max, out)?,
         _ => return Err(Damaged),
     }
     let content = out.get(start..).unwrap_or_default();
@@ -118,7 +123,7 @@ mod tests {
 
     fn unpack_all(mut packed: &[u8]) -> Result<Vec<u8>, Damaged> {
         let mut out = Vec::new();
-        while let Some(length) = unpack(packed, &mut out)? {
+        while let Some(length) = unpack(packed, usize::MAX, &mut out)? {
             packed = &packed[length..];
         }
         assert_eq!(packed, b"", "an unfinished block");
@@ -151,7 +156,7 @@ mod tests {
             damaged[position] ^= 0x20;
             let mut out = Vec::new();
             // A longer block is waited for, within the limit.
-            let found = unpack(&damaged, &mut out);
+            let found = unpack(&damaged, usize::MAX, &mut out);
             assert!(matches!(found, Err(Damaged) | Ok(None)), "byte {position}");
         }
     }
@@ -159,10 +164,13 @@ mod tests {
     #[test]
     fn a_block_may_not_be_large_whatever_it_says() {
         let mut out = Vec::new();
-        assert_eq!(unpack(b"\x00\xff\xff\xff....", &mut out), Err(Damaged));
+        assert_eq!(
+            unpack(b"\x00\xff\xff\xff....", usize::MAX, &mut out),
+            Err(Damaged)
+        );
         // Five bytes that claim to be four gigabytes.
         let claim = b"\x01\x05\x00\x00....\xff\xff\xff\xff\x0f";
-        assert_eq!(unpack(claim, &mut out), Err(Damaged));
+        assert_eq!(unpack(claim, usize::MAX, &mut out), Err(Damaged));
         assert!(out.capacity() < READ_CONTENT_BYTES_MAX);
     }
 
@@ -186,7 +194,7 @@ mod tests {
         ) {
             let mut block = vec![kind, bytes.len() as u8, (bytes.len() >> 8) as u8, 0, 0, 0, 0, 0];
             block.extend(bytes);
-            unpack(&block, &mut Vec::new()).ok();
+            unpack(&block, usize::MAX, &mut Vec::new()).ok();
         }
     }
 }

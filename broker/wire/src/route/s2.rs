@@ -42,15 +42,18 @@ pub fn pack(bytes: &[u8], level: Level, out: &mut Vec<u8>) -> usize {
 }
 
 /// Appends the content of the chunk at the start of `bytes` to `out`. Returns how many bytes the chunk has, or `None` if
-/// not all of them are here.
-pub fn unpack(bytes: &[u8], out: &mut Vec<u8>) -> Result<Option<usize>, Damaged> {
+/// not all of them are here. More content than `content_max` counts as damage.
+pub fn unpack(
+    bytes: &[u8],
+    content_max: usize,
+    out: &mut Vec<u8>,
+) -> Result<Option<usize>, Damaged> {
     let Some((&[kind, low, middle, high], rest)) = bytes.split_first_chunk::<HEAD_BYTES>() else {
         return Ok(None);
     };
+    let content_max = content_max.min(READ_CONTENT_BYTES_MAX);
     let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
-    if length > CHECKSUM_BYTES + READ_CONTENT_BYTES_MAX
-        || (PLAIN + 1..FIRST_SKIPPABLE).contains(&kind)
-    {
+    if length > CHECKSUM_BYTES + content_max || (PLAIN + 1..FIRST_SKIPPABLE).contains(&kind) {
         return Err(Damaged);
     }
     let Some(body) = rest.get(..length) else {
@@ -61,7 +64,7 @@ pub fn unpack(bytes: &[u8], out: &mut Vec<u8>) -> Result<Option<usize>, Damaged>
         let start = out.len();
         match kind {
             PLAIN => out.extend_from_slice(packed),
-            _ => block::decompress(packed, READ_CONTENT_BYTES_MAX, out)?,
+            _ => block::decompress(packed, content_max, out)?,
         }
         if checksum(out.get(start..).unwrap_or_default()) != u32::from_le_bytes(*expected) {
             return Err(Damaged);
@@ -89,7 +92,7 @@ mod tests {
                 rest = &rest[pack(rest, level, &mut stream)..];
             }
             let (mut rest, mut read) = (&stream[..], Vec::new());
-            while let Some(length) = unpack(rest, &mut read).unwrap() {
+            while let Some(length) = unpack(rest, usize::MAX, &mut read).unwrap() {
                 rest = &rest[length..];
             }
             assert!(rest.is_empty() && read == text, "{level:?}");
@@ -112,7 +115,7 @@ mod tests {
             b"\x02\x00\x00\x00",
             b"\x01\x01\x00\x00x",
         ] {
-            assert_eq!(unpack(bytes, &mut Vec::new()), Err(Damaged));
+            assert_eq!(unpack(bytes, usize::MAX, &mut Vec::new()), Err(Damaged));
         }
     }
 }
