@@ -11,6 +11,7 @@ use axum::routing::any;
 use axum::serve::Listener;
 use serde::Serialize;
 
+use crate::limits::LimitedListener;
 use crate::options::{
     AccountStatzOptions, AccountzOptions, ConnzOptions, GatewayzOptions, HealthzOptions,
     IpqueueszOptions, JszOptions, LeafzOptions, RaftzOptions, RoutezOptions, SubszOptions,
@@ -29,7 +30,7 @@ pub async fn serve<L: Listener<Addr: Debug>>(
     base_path: &str,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
-    axum::serve(listener, router(&sources, base_path))
+    axum::serve(LimitedListener::new(listener), router(&sources, base_path))
         .with_graceful_shutdown(shutdown)
         .await
 }

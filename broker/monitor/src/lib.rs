@@ -32,6 +32,7 @@ mod interest;
 pub mod ipqueuesz;
 pub mod jsz;
 pub mod leafz;
+mod limits;
 mod metrics;
 pub mod options;
 mod process;

@@ -41,7 +41,7 @@ pub async fn serve_profiles<L: Listener<Addr: Debug>>(
         .route("/debug/pprof/", get(async || index()))
         .route("/debug/pprof/{name}", get(profile))
         .with_state(sources);
-    axum::serve(listener, router)
+    axum::serve(crate::limits::LimitedListener::new(listener), router)
         .with_graceful_shutdown(shutdown)
         .await
 }
