@@ -134,6 +134,8 @@ fn parse_binary(bytes: &[u8]) -> Result<Parsed, Error> {
     }
     let source = match (command, family >> 4) {
         (V2_LOCAL, _) => None,
+        // The specification requires a receiver to accept this.
+        _ if family == 0 => None,
         _ if family & 0x0f != V2_STREAM => return Err(Error::Family),
         (_, V2_UNSPECIFIED) => None,
         (_, V2_INET) => Some(inet(rest)?),
