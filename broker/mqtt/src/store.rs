@@ -4,11 +4,12 @@
 //! round, and starts over from the journal if that fails.
 //!
 //! - `state`: what is durable; `checkpoint`: keeps the journal short.
-//! - `edges`: ops in, outcomes and pushes out.
+//! - `edges`: ops in, outcomes and pushes out; `access`: what an edge's links permit.
 //! - `sessions`: connecting, disconnecting, wills and expiry.
 //! - `subscriptions`, `retained`: the two indexes.
 //! - `publish`: from a message to queues; `delivery`: from queues to devices.
 
+mod access;
 mod checkpoint;
 mod delivery;
 mod edges;
@@ -26,6 +27,7 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use bytes::Bytes;
 
+pub use self::access::Access;
 use self::checkpoint::Checkpoint;
 use self::delivery::Pace;
 use self::edges::Edge;
@@ -50,7 +52,11 @@ const ENTRY_BYTES: usize = 64;
 
 pub enum Input {
     /// From an edge. `is_remote` if it came through the tenant's account.
-    Frame { frame: Bytes, is_remote: bool },
+    Frame {
+        frame: Bytes,
+        is_remote: bool,
+        access: Access,
+    },
     /// From a NATS publisher, an import or another store.
     Message {
         message: Message<Bytes>,
@@ -63,7 +69,7 @@ impl Input {
     pub fn size(&self) -> usize {
         size_of::<Input>()
             + match self {
-                Input::Frame { frame, .. } => frame.len(),
+                Input::Frame { frame, access, .. } => frame.len() + access.size(),
                 Input::Message { message, .. } => message.size(),
             }
     }
@@ -204,9 +210,17 @@ impl Store {
             && let Some(input) = inputs.pop_front()
         {
             match input {
-                Input::Frame { frame, is_remote } => {
-                    if !self.receive(&frame, is_remote) {
-                        inputs.push_front(Input::Frame { frame, is_remote });
+                Input::Frame {
+                    frame,
+                    is_remote,
+                    access,
+                } => {
+                    if !self.receive(&frame, is_remote, &access) {
+                        inputs.push_front(Input::Frame {
+                            frame,
+                            is_remote,
+                            access,
+                        });
                     }
                 }
                 Input::Message { message, confirm } => {

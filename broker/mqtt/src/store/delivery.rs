@@ -2,6 +2,7 @@
 
 use super::state::{Alteration, Entry, Flight, Owner, SessionKey};
 use super::{ROUND_BYTES, Store, TICK_MS};
+use crate::binary::unpack;
 use crate::frame::Push;
 use crate::session::{Outcome, QoS};
 
@@ -208,13 +209,10 @@ impl Store {
             };
             return self.push(owner.edge, &release);
         }
-        self.push_entry(
-            owner,
-            entry,
-            number,
-            packet_id,
-            cause != Cause::New && !is_once,
-        );
+        let duplicate = cause != Cause::New && !is_once;
+        if !self.push_entry(owner, entry, number, packet_id, duplicate) {
+            self.settle(key, packet_id);
+        }
     }
 
     /// Sends a QoS 0 message, if the device is connected.
@@ -224,6 +222,7 @@ impl Store {
         }
     }
 
+    /// False if the links to the device do not permit the message.
     fn push_entry(
         &mut self,
         to: Owner,
@@ -231,11 +230,16 @@ impl Store {
         number: u64,
         packet_id: u16,
         duplicate: bool,
-    ) {
+    ) -> bool {
         let stored = self.state.messages.get(&entry.message);
         let (Some(edge), Some(stored)) = (self.edges.get_mut(&to.edge), stored) else {
-            return;
+            return true;
         };
+        let is_permitted =
+            || unpack(&stored.packed).is_some_and(|it| edge.access.may_receive(it.subject));
+        if !edge.access.0.is_empty() && !is_permitted() {
+            return false;
+        }
         let count = edge.bodies.len();
         let body = *edge.bodies.entry(entry.message).or_insert(count);
         if body == count {
@@ -253,5 +257,6 @@ impl Store {
             duplicate,
             identifiers: entry.identifiers,
         });
+        true
     }
 }

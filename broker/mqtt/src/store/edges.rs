@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ahash::AHashMap;
 
 use super::state::{Change, MessageId, Progress, SessionKey};
-use super::{EventFrame, Store, TICK_MS};
-use crate::binary::Binary;
+use super::{Access, EventFrame, Store, TICK_MS};
+use crate::binary::{Binary, unpack};
 use crate::frame::{EventHead, Op, Push, RequestHead, VERSION};
 use crate::session::{Closure, Outcome, Request};
 
@@ -22,6 +22,8 @@ pub(super) struct Edge {
     pub sessions: BTreeMap<u64, SessionKey>,
     /// 0 until the edge has opened one with this instance of the store.
     pub channel: u64,
+    /// As its last frame had it. That precedes the channel, and so every delivery.
+    pub access: Access,
     serial: u64,
     silent_ms: u64,
     /// Present while the way to the edge is congested: the sessions that wait for it.
@@ -73,13 +75,14 @@ impl Store {
     }
 
     /// Applies a frame's new ops. False if the round filled up before the last.
-    pub(super) fn receive(&mut self, mut frame: &[u8], is_remote: bool) -> bool {
+    pub(super) fn receive(&mut self, mut frame: &[u8], is_remote: bool, access: &Access) -> bool {
         let Some(head) = RequestHead::take(&mut frame).filter(|it| it.version == VERSION) else {
             return true;
         };
         let Some(mut progress) = self.admit(&head, is_remote) else {
             return true;
         };
+        self.set_access(head.edge, access);
         let before = progress.applied;
         let mut number = head.first;
         let mut is_finished = true;
@@ -106,6 +109,31 @@ impl Store {
         }
         self.state.edges.insert(head.edge, progress);
         is_finished
+    }
+
+    /// Drops the wills that the edge's devices may no longer publish.
+    fn set_access(&mut self, id: u64, access: &Access) {
+        let Some(edge) = self.edges.get_mut(&id).filter(|it| it.access != *access) else {
+            return;
+        };
+        edge.access = access.clone();
+        for key in edge.sessions.values().copied().collect::<Vec<_>>() {
+            let will = self
+                .state
+                .sessions
+                .get(&key)
+                .and_then(|it| it.status.will.as_ref());
+            let will = will.and_then(|(_, packed)| unpack(packed));
+            if will.is_some_and(|will| !access.may_publish(will.subject)) {
+                self.update_status(key, |status| status.will = None);
+            }
+        }
+    }
+
+    fn may_publish(&self, edge: u64, subject: &[u8]) -> bool {
+        self.edges
+            .get(&edge)
+            .is_some_and(|it| it.access.may_publish(subject))
     }
 
     /// Takes the edge's progress out of the state, without what it has confirmed. `None` if its frame is refused.
@@ -137,13 +165,16 @@ impl Store {
     fn apply(&mut self, edge: u64, next_number: u64, op: Op<'_>) -> Outcome {
         match op {
             Op::Open(connections) => self.open_channel(edge, next_number, &connections),
-            Op::Request(connection, Request::Connect(connect)) => {
+            Op::Request(connection, Request::Connect(mut connect)) => {
+                connect
+                    .will
+                    .take_if(|will| !self.may_publish(edge, will.message.subject));
                 self.connect(edge, connection, &connect);
             }
             Op::Request(connection, request) => {
-                let edge = self.edges.get(&edge);
-                return match edge.and_then(|it| it.sessions.get(&connection)) {
-                    Some(key) => self.serve(*key, request),
+                let sessions = self.edges.get(&edge).map(|it| &it.sessions);
+                return match sessions.and_then(|it| it.get(&connection)) {
+                    Some(key) => self.serve(edge, *key, request),
                     None => Outcome::Detached,
                 };
             }
@@ -151,7 +182,7 @@ impl Store {
         Outcome::Done
     }
 
-    fn serve(&mut self, key: SessionKey, request: Request<'_>) -> Outcome {
+    fn serve(&mut self, edge: u64, key: SessionKey, request: Request<'_>) -> Outcome {
         match request {
             Request::Connect(_) => {}
             Request::Disconnect {
@@ -165,6 +196,9 @@ impl Store {
                 retained,
             } => return self.subscribe(key, filter, options, retained),
             Request::Unsubscribe(filter) => return self.unsubscribe(key, filter),
+            Request::Publish { message, .. } if !self.may_publish(edge, message.subject) => {
+                return Outcome::NoSubscribers;
+            }
             Request::Publish { message, packet_id } => {
                 return self.publish_from(key, &message, packet_id);
             }

@@ -1,13 +1,14 @@
 //! A store and its links, joined by a network that the tests control.
 
 mod faults;
+mod permissions;
 mod rules;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::{Input, State, Store, TICK_MS};
+use super::{Access, Input, State, Store, TICK_MS};
 use crate::limits::Limits;
 use crate::link::Link;
 use crate::session::{
@@ -27,6 +28,8 @@ struct World {
     links: Vec<Link>,
     /// Edges whose frames are lost, in both directions.
     cut: Vec<usize>,
+    /// By edge.
+    access: [Access; 2],
     inputs: VecDeque<Input>,
     outputs: VecDeque<(usize, Bytes)>,
     events: BTreeMap<Device, Vec<Event>>,
@@ -43,6 +46,7 @@ impl World {
             now_ms: 0,
             links: (0..2).map(|edge| Link::new(edge, 5000, 0)).collect(),
             cut: Vec::new(),
+            access: Default::default(),
             inputs: VecDeque::new(),
             outputs: VecDeque::new(),
             events: BTreeMap::new(),
@@ -85,8 +89,11 @@ impl World {
     fn flush_links(&mut self) {
         for (edge, link) in self.links.iter_mut().enumerate() {
             let frames = link.take_frames(self.now_ms).into_iter();
-            let is_remote = false;
-            let frames = frames.map(|frame| Input::Frame { frame, is_remote });
+            let frames = frames.map(|frame| Input::Frame {
+                frame,
+                is_remote: false,
+                access: self.access[edge].clone(),
+            });
             self.inputs
                 .extend(frames.filter(|_| !self.cut.contains(&edge)));
         }

@@ -7,10 +7,10 @@ use budget::Holding;
 use bytes::Bytes;
 use mqtt::frame::Assembler;
 use mqtt::session::{Message, QoS};
-use mqtt::store::Input;
+use mqtt::store::{Access, Input};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use wire::mqtt::{EDGE, Marks, StoreQueue, is_for_store};
+use wire::mqtt::{EDGE, Marks, StoreQueue, is_for_store, link_rules};
 
 use crate::bus::{Handler, Incoming};
 
@@ -35,8 +35,8 @@ struct Waiting {
     inputs: VecDeque<Input>,
     bytes: usize,
     refused: u64,
-    /// By reply subject.
-    incomplete: BTreeMap<Vec<u8>, Assembler>,
+    /// By reply subject and links, so that a peer cannot add to a frame that has more permissions.
+    incomplete: BTreeMap<(Vec<u8>, Access), Assembler>,
 }
 
 impl Inbox {
@@ -92,25 +92,38 @@ impl Handler for Frames {
         let Some(edge) = message.reply.filter(|it| it.starts_with(EDGE.as_bytes())) else {
             return;
         };
-        let frame = if message.headers.is_empty() {
+        let access = Access(
+            link_rules(message.headers)
+                .map(Bytes::copy_from_slice)
+                .collect(),
+        );
+        let frame = if wire::headers::get(message.headers, wire::mqtt::PIECE).is_none() {
             Some(Bytes::copy_from_slice(message.payload))
         } else {
             let incomplete = &mut self.inbox.waiting.lock().incomplete;
-            let mut assembler = incomplete.remove(edge).unwrap_or_default();
+            let sender = (edge.to_vec(), access.clone());
+            let mut assembler = incomplete.remove(&sender).unwrap_or_default();
             let bytes: usize = incomplete.values().map(Assembler::len).sum();
             let is_over = bytes > MAX_BYTES || bytes as u64 > self.inbox.pieces.ceiling();
             if incomplete.len() >= MAX_INCOMPLETE_FRAMES || is_over {
                 incomplete.clear();
             }
             let frame = assembler.add(message.headers, message.payload);
-            incomplete.extend((!assembler.is_empty()).then(|| (edge.to_vec(), assembler)));
+            incomplete.extend((!assembler.is_empty()).then_some((sender, assembler)));
             let bytes: usize = incomplete.values().map(Assembler::len).sum();
             self.inbox.pieces.set(bytes as u64);
             frame
         };
         if let Some(frame) = frame {
             let is_remote = self.is_remote;
-            self.inbox.add(Input::Frame { frame, is_remote }, MAX_BYTES);
+            self.inbox.add(
+                Input::Frame {
+                    frame,
+                    is_remote,
+                    access,
+                },
+                MAX_BYTES,
+            );
         }
     }
 }

@@ -204,7 +204,11 @@ fn damaged_frames_and_records_cause_no_panic() {
         world.send(device, Request::Publish { message, packet_id });
         for frame in world.links[1].take_frames(0) {
             let (frame, is_remote) = (spoil(&frame).into(), false);
-            world.inputs.push_back(Input::Frame { frame, is_remote });
+            world.inputs.push_back(Input::Frame {
+                frame,
+                is_remote,
+                access: Access::default(),
+            });
         }
         world.store.force_checkpoint();
         for seconds in 0..70 {
