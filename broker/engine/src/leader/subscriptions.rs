@@ -116,7 +116,12 @@ impl Subscriptions {
             leadership: leadership.clone(),
             stream: config.name,
         });
-        for subject in config.subjects {
+        // The MQTT session store proposes its records itself.
+        for subject in config
+            .subjects
+            .into_iter()
+            .filter(|it| it != wire::mqtt::STATE)
+        {
             if !self.subjects.iter().any(|(known, _)| *known == subject) {
                 let id = self
                     .bus
