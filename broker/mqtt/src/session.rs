@@ -159,6 +159,15 @@ pub enum Request<'a> {
 }
 
 impl Request<'_> {
+    /// Passes a delivery that was not sent to another member of its shared subscription, if it has one. [`Request::Settle`]
+    /// follows. It is a publish without a subject, which reaches nobody in a store of an earlier release.
+    pub fn decline(packet_id: u16) -> Self {
+        Request::Publish {
+            message: Message::default(),
+            packet_id,
+        }
+    }
+
     /// Whether the connection gets an [`Event::Answer`].
     pub fn is_answered(&self) -> bool {
         use Request::*;

@@ -7,7 +7,7 @@
 //! - `edges`: ops in, outcomes and pushes out; `access`: what an edge's links permit.
 //! - `sessions`: connecting, disconnecting, wills and expiry.
 //! - `subscriptions`, `retained`: the two indexes.
-//! - `publish`: from a message to queues; `delivery`: from queues to devices.
+//! - `publish`: from a message to queues; `shared`: to which member; `delivery`: from queues to devices.
 
 mod access;
 mod checkpoint;
@@ -16,6 +16,7 @@ mod edges;
 mod publish;
 mod retained;
 mod sessions;
+mod shared;
 mod state;
 mod subscriptions;
 #[cfg(test)]
@@ -31,6 +32,7 @@ pub use self::access::Access;
 use self::checkpoint::Checkpoint;
 use self::delivery::Pace;
 use self::edges::Edge;
+use self::shared::Declined;
 use self::state::{Alteration, MessageId, Record, SessionKey};
 pub use self::state::{ReplayError, State};
 use self::subscriptions::Subscriptions;
@@ -114,6 +116,7 @@ pub struct Store {
 
     by_client_id: AHashMap<Box<[u8]>, SessionKey>,
     subscriptions: Subscriptions,
+    declined: Declined,
     edges: BTreeMap<u64, Edge>,
     /// Of sessions that have a connection and flights.
     paces: BTreeMap<SessionKey, Pace>,
@@ -147,6 +150,7 @@ impl Store {
             state,
             by_client_id: AHashMap::new(),
             subscriptions: Subscriptions::default(),
+            declined: Declined::default(),
             edges: BTreeMap::new(),
             paces: BTreeMap::new(),
             ready: BTreeSet::new(),

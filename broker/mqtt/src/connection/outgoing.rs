@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
 use wire::mqtt::{Marks, is_internal};
 
+use super::replies::Pending;
 use super::{CONTROL_BYTES, Host, Machine};
 use crate::packet::Version;
 use crate::packet::encode::Publish;
@@ -161,8 +162,8 @@ impl Feed {
 }
 
 impl Machine {
-    /// A message that the device may not or cannot take counts as delivered.
-    pub(super) fn deliver(&self, delivery: &Delivery, host: &mut impl Host) {
+    /// A message that the device may not or cannot take goes to another member of its group, or counts as delivered.
+    pub(super) fn deliver(&mut self, delivery: &Delivery, host: &mut impl Host) {
         let message = delivery.message.borrowed();
         let publish = Publish {
             qos: message.qos,
@@ -187,6 +188,15 @@ impl Machine {
                     host.write(size, |out| publish.encode(out, self.format.version));
                 },
             );
+        // An earlier connection may have received a duplicate.
+        let may_repeat = !(delivery.duplicate && message.qos == QoS::ExactlyOnce);
+        if delivery.packet_id != 0 && !is_sent && may_repeat {
+            self.ask(
+                &Request::decline(delivery.packet_id),
+                Pending::Nothing,
+                host,
+            );
+        }
         if delivery.packet_id != 0 && (!is_sent || message.qos == QoS::AtMostOnce) {
             host.request(&Request::Settle(delivery.packet_id));
         }

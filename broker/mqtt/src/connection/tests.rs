@@ -57,6 +57,9 @@ impl Host for Recorder {
                 it.resend_ms,
                 it.will.is_some()
             ),
+            Request::Publish { packet_id, .. } if *request == Request::decline(*packet_id) => {
+                format!("Decline({packet_id})")
+            }
             Request::Publish { message, .. } => format!("Publish {}", text(message.subject)),
             Request::Subscribe { filter, .. } => format!("Subscribe {}", text(&filter.subject)),
             Request::Unsubscribe(filter) => format!("Unsubscribe {}", text(&filter.subject)),
@@ -448,10 +451,8 @@ fn a_delivery_that_cannot_be_sent_is_settled() {
             identifiers: Vec::new(),
         }));
     }
-    assert_eq!(
-        device.requests(),
-        ["Settle(1)", "Settle(2)", "Settle(3)", "Settle(4)"]
-    );
+    let expected = (1..=4).flat_map(|id| [format!("Decline({id})"), format!("Settle({id})")]);
+    assert_eq!(device.requests(), Vec::from_iter(expected));
     assert_eq!(device.written(), device.publish_packet(2, "a", 5));
 }
 

@@ -210,8 +210,11 @@ impl Store {
             return self.push(owner.edge, &release);
         }
         let duplicate = cause != Cause::New && !is_once;
-        if !self.push_entry(owner, entry, number, packet_id, duplicate) {
-            self.settle(key, packet_id);
+        let may_repeat = !(duplicate && entry.qos == QoS::ExactlyOnce);
+        match self.push_entry(owner, entry, number, packet_id, duplicate) {
+            true => {}
+            false if may_repeat => self.decline(key, packet_id),
+            false => self.settle(key, packet_id),
         }
     }
 

@@ -196,6 +196,9 @@ impl Store {
                 retained,
             } => return self.subscribe(key, filter, options, retained),
             Request::Unsubscribe(filter) => return self.unsubscribe(key, filter),
+            Request::Publish { message, packet_id } if message.subject.is_empty() => {
+                self.decline(key, packet_id);
+            }
             Request::Publish { message, .. } if !self.may_publish(edge, message.subject) => {
                 return Outcome::NoSubscribers;
             }

@@ -1,19 +1,13 @@
 //! From a published message to the queues of its subscribers. A message is kept once, however many wait for it.
 
-use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use super::edges::Edge;
 use super::retained::retained_bytes;
+use super::shared::choose;
 use super::state::{Alteration, Entry, MessageId, Session, SessionKey, State, Stored};
-use super::subscriptions::Group;
 use super::{ENTRY_BYTES, MAX_MESSAGE_BYTES, MESSAGE_BYTES, Store};
 use crate::binary::pack;
 use crate::session::{Filter, Message, Outcome, QoS, SubscriptionOptions};
-
-/// Connected members of a shared subscription that are compared for one message.
-const MAX_CANDIDATES: usize = 16;
 
 /// The store is full; nothing was changed.
 pub(super) struct Refused;
@@ -200,7 +194,14 @@ impl Store {
         self.subscriptions.for_each_match(message.subject, |group| {
             groups += 1;
             if !group.filter.share.is_empty() {
-                return recipients.extend(choose(group, message.qos, message.retain, state, edges));
+                return recipients.extend(choose(
+                    group,
+                    message.qos,
+                    message.retain,
+                    state,
+                    edges,
+                    &[],
+                ));
             }
             let members = group.members.iter();
             let members = members.filter(|(key, it)| !(it.no_local && from == Some(**key)));
@@ -309,40 +310,6 @@ impl Store {
         withdrawn
     }
 
-    /// Passes what shared subscriptions have queued for a disconnected session to their other members.
-    pub(super) fn reassign_shared(&mut self, key: SessionKey) {
-        let session = self.state.sessions.get(&key);
-        if session.is_some_and(|it| it.queue.iter().any(|entry| entry.share.is_some())) {
-            for entry in self.withdraw(key, |_, entry| entry.share.is_some()) {
-                if !self.reassign(&entry) && entry.qos > QoS::AtMostOnce {
-                    // The session has left the group since, and was its last member.
-                    self.stats.dropped_messages += 1;
-                }
-                self.discard(&entry);
-            }
-        }
-    }
-
-    /// Discards the entries of a session that has ended. Other members get the shared ones, unless that could deliver a QoS 2
-    /// message twice.
-    pub(super) fn abandon_entries(&mut self, session: &Session) {
-        for (position, entry) in session.entries().enumerate() {
-            if position >= session.flights.len() || entry.qos != QoS::ExactlyOnce {
-                self.reassign(entry);
-            }
-            self.discard(entry);
-        }
-    }
-
-    /// False if the entry belongs to no shared subscription that has members.
-    fn reassign(&mut self, entry: &Entry) -> bool {
-        let share = entry.share.as_ref();
-        let group = share.and_then(|filter| self.subscriptions.group_mut(filter));
-        let (state, edges) = (&self.state, &self.edges);
-        let chosen = group.and_then(|it| choose(it, entry.qos, entry.retain, state, edges));
-        chosen.map(|it| self.enqueue(entry.message, it)).is_some()
-    }
-
     /// Accounts for an entry that has left its session.
     pub(super) fn discard(&mut self, entry: &Entry) {
         self.stats.queued_messages -= 1;
@@ -364,6 +331,7 @@ impl Store {
             if stored.get().references == 0 {
                 let bytes = MESSAGE_BYTES + stored.remove().packed.len();
                 self.refund(bytes);
+                self.declined.forget(id);
             }
         }
     }
@@ -372,42 +340,4 @@ impl Store {
 /// Only the store's own devices set retained messages: others reach it only while somebody subscribes.
 fn is_retained(message: &Message<&[u8]>, from: Option<SessionKey>) -> bool {
     message.retain && from.is_some()
-}
-
-/// The next member in rotation that is connected and has no backlog. Failing that, the connected one with the least backlog;
-/// failing that, the next one that is offline.
-fn choose(
-    group: &mut Group,
-    qos: QoS,
-    retain: bool,
-    state: &State,
-    edges: &BTreeMap<u64, Edge>,
-) -> Option<Recipient> {
-    let later = (group.members).range((Excluded(group.last_chosen), Unbounded));
-    let mut rotation = later.chain(group.members.range(..=group.last_chosen));
-    let backlog = |key: &SessionKey| {
-        let session = state.sessions.get(key)?;
-        let owner = session.status.owner?;
-        let waiting = session.queue.len() + session.flights.len() + 1;
-        let is_reachable = edges.get(&owner.edge)?.channel != 0;
-        is_reachable.then(|| waiting.saturating_sub(owner.window.into()))
-    };
-    let connected = (rotation.clone()).filter_map(|member| Some((backlog(member.0)?, member)));
-    let mut best: Option<(usize, _)> = None;
-    for candidate in connected.take(MAX_CANDIDATES) {
-        if best.is_none_or(|(least, _)| candidate.0 < least) {
-            best = Some(candidate);
-        }
-        if candidate.0 == 0 {
-            break;
-        }
-    }
-    let offline = || rotation.find(|(_, options)| options.qos > QoS::AtMostOnce);
-    let (key, options) = best.map(|(_, member)| member).or_else(offline)?;
-    let recipient = Recipient {
-        share: Some(group.filter.clone()),
-        ..Recipient::new(*key, options, qos, retain)
-    };
-    group.last_chosen = recipient.session;
-    Some(recipient)
 }

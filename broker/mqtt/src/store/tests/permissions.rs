@@ -65,3 +65,47 @@ fn a_will_needs_the_permission_of_its_link_as_it_is_now() {
         ["third"]
     );
 }
+
+/// Declines and settles until nothing more comes; how many.
+fn decline_all(world: &mut World, device: Device) -> usize {
+    let mut count = 0;
+    while let deliveries @ [_, ..] = &world.deliveries(device)[..] {
+        for delivery in deliveries {
+            world.ask(device, Request::decline(delivery.packet_id));
+            world.send(device, Request::Settle(delivery.packet_id));
+            count += 1;
+        }
+    }
+    count
+}
+
+#[test]
+fn a_shared_message_ends_at_a_member_that_may_read_it() {
+    let mut world = World::new(Limits::default());
+    restrict(&mut world, &["rjobs"]);
+    let [writer, denied, absent] = ["writer", "denied", "absent"].map(|id| world.device(id));
+    let (far, _) = world.connect(1, persistent("far"));
+    for member in [denied, far, absent] {
+        world.subscribe(member, "group:jobs", AtLeastOnce);
+    }
+    world.disconnect(absent, false);
+    for _ in 0..20 {
+        world.publish(writer, message("jobs", "x"));
+    }
+    assert_eq!(decline_all(&mut world, denied), 20);
+    assert!(world.drain(far).is_empty());
+    world.check_replay();
+    let returned = world.device("absent");
+    assert_eq!(world.drain(returned).len(), 20);
+}
+
+#[test]
+fn a_message_that_every_member_declines_is_discarded() {
+    let mut world = World::new(Limits::default());
+    let [writer, a, b] = ["writer", "a", "b"].map(|id| world.device(id));
+    world.subscribe(a, "group:jobs", AtLeastOnce);
+    world.subscribe(b, "group:jobs", AtLeastOnce);
+    world.publish(writer, message("jobs", "x"));
+    assert_eq!([a, b, a].map(|it| decline_all(&mut world, it)), [1, 1, 0]);
+    assert_eq!(world.store.stats().queued_messages, 0);
+}
