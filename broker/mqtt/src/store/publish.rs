@@ -9,6 +9,9 @@ use super::{ENTRY_BYTES, MAX_MESSAGE_BYTES, MESSAGE_BYTES, Store};
 use crate::binary::pack;
 use crate::session::{Filter, Message, Outcome, QoS, SubscriptionOptions};
 
+/// Of the shared subscriptions' filters in one session's entries, so that the session fits one record.
+const MAX_SHARE_BYTES: usize = 16 << 20;
+
 /// The store is full; nothing was changed.
 pub(super) struct Refused;
 
@@ -36,7 +39,7 @@ impl Recipient {
 }
 
 fn entry_bytes(entry: &Entry) -> usize {
-    ENTRY_BYTES + size_of_val(&*entry.identifiers)
+    ENTRY_BYTES + size_of_val(&*entry.identifiers) + entry.share_bytes()
 }
 
 impl Store {
@@ -254,7 +257,11 @@ impl Store {
             };
             match is_new_subscriber {
                 true => count >= limits.max_retained_messages.saturating_mul(2) || is_overdrawn,
-                false => count >= limits.max_queued_messages || bytes >= limits.max_queued_bytes,
+                false => {
+                    count >= limits.max_queued_messages
+                        || bytes >= limits.max_queued_bytes
+                        || entry.share.is_some() && session.share_bytes >= MAX_SHARE_BYTES
+                }
             }
         };
         while self.state.sessions.get(&key).is_none_or(|it| is_full(it)) {

@@ -55,6 +55,8 @@ pub(super) struct Session {
     pub flight_bytes: usize,
     /// Entries with the retain flag, and their bytes.
     pub retained: (usize, usize),
+    /// The sum of [`Entry::share_bytes`].
+    pub share_bytes: usize,
 }
 binary!(struct Session { client_id, status, subscriptions, unreleased, queue, flights, sent } ..Session::default());
 
@@ -92,6 +94,15 @@ pub(super) struct Entry {
     pub share: Option<Arc<Filter>>,
 }
 binary!(struct Entry { message, size, qos, retain, identifiers, share });
+
+impl Entry {
+    /// The journal repeats the filter with each entry.
+    pub fn share_bytes(&self) -> usize {
+        self.share
+            .as_ref()
+            .map_or(0, |it| it.subject.len() + it.share.len())
+    }
+}
 
 /// An entry that has a packet identifier and may have reached the device.
 #[derive(Debug, PartialEq)]
@@ -343,6 +354,7 @@ impl Session {
     fn count(&mut self, entry: &Entry, step: fn(usize, usize) -> usize) {
         let size = entry.size as usize;
         self.queued_bytes = step(self.queued_bytes, size);
+        self.share_bytes = step(self.share_bytes, entry.share_bytes());
         if entry.retain {
             self.retained = (step(self.retained.0, 1), step(self.retained.1, size));
         }
@@ -352,6 +364,7 @@ impl Session {
         let retained = self.entries().filter(|entry| entry.retain);
         self.retained = retained.fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.size as usize));
         self.queued_bytes = self.entries().map(|entry| entry.size as usize).sum();
+        self.share_bytes = self.entries().map(Entry::share_bytes).sum();
         self.flight_bytes = self.flights.iter().map(|it| it.entry.size as usize).sum();
     }
 

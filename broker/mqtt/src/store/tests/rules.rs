@@ -303,3 +303,19 @@ fn a_journal_of_format_1_is_read() {
     assert_eq!((stats.subscriptions, stats.retained_messages), (2, 1));
     assert_eq!(State::default().replay(&[2, 0]), Err(ReplayError::Newer(2)));
 }
+
+#[test]
+fn a_long_share_name_does_not_keep_the_store_checkpointing() {
+    let mut world = World::new(Limits::default());
+    let (writer, absent) = (world.device("writer"), world.device("absent"));
+    world.subscribe(absent, &format!("{}:s", "n".repeat(4000)), AtLeastOnce);
+    world.disconnect(absent, false);
+    for _ in 0..4300 {
+        world.publish(writer, message("s", "x"));
+    }
+    assert!(world.store.stats().dropped_messages > 0);
+    world.store.force_checkpoint();
+    world.settle();
+    assert!(!world.store.run(&mut world.inputs, 0).begins_checkpoint);
+    world.check_replay();
+}
