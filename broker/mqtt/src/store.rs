@@ -46,6 +46,8 @@ pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
 /// A round takes no more input once its record and frames have so many bytes.
 const ROUND_BYTES: usize = 1 << 20;
 
+/// Nor once its searches of retained topics have taken so many steps.
+const ROUND_SEARCH_STEPS: usize = 10_000;
 /// Memory that is counted for each of these, besides its text.
 const SESSION_BYTES: usize = 512;
 const SUBSCRIPTION_BYTES: usize = 512;
@@ -130,6 +132,7 @@ pub struct Store {
     record: Record,
     /// Bytes of this round's pushes and wills.
     output_bytes: usize,
+    search_steps: usize,
     round: Round,
     /// A tick is due at the end of this round.
     is_tick_due: bool,
@@ -160,6 +163,7 @@ impl Store {
             checkpoint: None,
             record: Record::default(),
             output_bytes: 0,
+            search_steps: 0,
             round: Round::default(),
             is_tick_due: false,
         };
@@ -241,7 +245,7 @@ impl Store {
         self.deliver();
         self.finish_frames();
         self.continue_checkpoint();
-        self.output_bytes = 0;
+        (self.output_bytes, self.search_steps) = (0, 0);
         self.state.journal_bytes += self.record.0.len();
         Round {
             record: std::mem::take(&mut self.record.0),
@@ -252,6 +256,7 @@ impl Store {
 
     fn is_round_full(&self) -> bool {
         self.record.0.len() + self.output_bytes >= ROUND_BYTES
+            || self.search_steps >= ROUND_SEARCH_STEPS
     }
 
     /// Whether nothing more is retained, or queued for a disconnected session.

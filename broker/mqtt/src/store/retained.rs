@@ -72,7 +72,7 @@ impl Store {
         let mut found = Vec::new();
         for pattern in filter.subjects() {
             let tokens: Vec<&[u8]> = subject::tokens(pattern).collect();
-            search(
+            self.search_steps += search(
                 &self.state.retained,
                 Vec::new(),
                 &tokens,
@@ -96,38 +96,41 @@ impl Store {
 }
 
 /// Visits the subjects that are `prefix` followed by a match of `tokens`. A `*` costs one step for each distinct token in its
-/// place, not for each subject below.
+/// place, not for each subject below. Returns the number of steps.
 fn search(
     retained: &Retained,
     mut prefix: Vec<u8>,
     mut tokens: &[&[u8]],
     visit: &mut impl FnMut(&[u8], MessageId),
-) {
+) -> usize {
     while let Some((&token, rest)) = tokens.split_first()
         && token != b"*"
         && token != b">"
     {
         prefix.extend_from_slice(token);
         if rest.is_empty() {
-            return (retained.get(&*prefix).into_iter()).for_each(|id| visit(&prefix, *id));
+            (retained.get(&*prefix).into_iter()).for_each(|id| visit(&prefix, *id));
+            return 1;
         }
         prefix.push(b'.');
         tokens = rest;
     }
     let Some((&wildcard, rest)) = tokens.split_first() else {
-        return;
+        return 0;
     };
+    let mut steps = 0;
     let mut from = Included(prefix.clone());
     loop {
+        steps += 1;
         let range = (from.as_ref().map(Vec::as_slice), Unbounded);
         let next = retained.range::<[u8], _>(range).next();
         let Some((subject, id)) = next.filter(|(it, _)| it.starts_with(&prefix)) else {
-            return;
+            return steps;
         };
         match memchr::memchr(b'.', &subject[prefix.len()..]) {
             Some(length) if wildcard == b"*" => {
                 let mut below = subject[..=prefix.len() + length].to_vec();
-                search(retained, below.clone(), rest, visit);
+                steps += search(retained, below.clone(), rest, visit);
                 below[prefix.len() + length] = b'.' + 1;
                 from = Included(below);
             }

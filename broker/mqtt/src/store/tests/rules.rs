@@ -319,3 +319,23 @@ fn a_long_share_name_does_not_keep_the_store_checkpointing() {
     assert!(!world.store.run(&mut world.inputs, 0).begins_checkpoint);
     world.check_replay();
 }
+
+#[test]
+fn searches_without_matches_end_a_round() {
+    let mut world = World::new(Limits::default());
+    let device = world.device("device");
+    for number in 0..1000 {
+        world.publish(device, retained(&format!("d.{number}.state"), "x"));
+    }
+    for number in 0..50 {
+        world.send(
+            device,
+            subscription(&format!("d.*.alarm{number}"), AtLeastOnce),
+        );
+    }
+    world.flush_links();
+    world.run_store();
+    assert_eq!(world.store.stats().subscriptions, 5);
+    world.settle();
+    assert_eq!(world.store.stats().subscriptions, 50);
+}
