@@ -8,8 +8,7 @@ mod pool;
 
 use std::{cell::RefCell, collections::VecDeque, sync::Arc, time::Instant};
 
-use pool::Charge;
-pub use pool::{Pool, Pressure};
+pub use pool::{Charge, Pool, Pressure};
 
 /// A chunk is closed when it has this many bytes; the next message starts another. Somewhat more than
 /// one read brings in, so that what one read sends to one target is one write.

@@ -18,6 +18,7 @@ use routing::{
     batch,
     connection::{Connection, traits, wish},
     ingress::Sender,
+    outbound::{Charge, Pressure},
     protocol_log,
 };
 use wire::{CloseReason, ConnectOptions};
@@ -55,6 +56,8 @@ pub(super) struct Session {
     backlog: VecDeque<Event>,
     /// Of the QoS 0 deliveries among them, which `max_pending` limits.
     backlog_bytes: usize,
+    /// Those bytes in the server's outbound budget.
+    charge: Charge,
 }
 
 impl Protocol for Session {
@@ -169,11 +172,14 @@ impl Protocol for Session {
             }
         }
         let connection = &self.edge.connection;
+        self.charge.set(self.backlog_bytes);
         if self.backlog.is_empty() {
             self.backlog = VecDeque::new();
         } else if !is_blocked {
             connection.wish(wish::EVENTS);
-        } else if self.backlog_bytes > connection.max_pending {
+        } else if self.backlog_bytes > connection.max_pending
+            || self.charge.pressure() == Pressure::Exhausted
+        {
             connection.close(CloseReason::SlowConsumerPendingBytes);
         }
         self.watch_keep_alive();
@@ -228,7 +234,9 @@ impl Session {
             downgrade_qos2_subscribe: options.downgrade_qos2_subscribe,
             clock: unix_ms,
         };
+        let charge = connection.out.lock().charge.sibling();
         Session {
+            charge,
             machine: Machine::new(settings),
             edge: Edge {
                 hub,

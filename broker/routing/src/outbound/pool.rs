@@ -46,6 +46,11 @@ impl Charge {
         Charge { pool, bytes: 0 }
     }
 
+    /// An empty one in the same pool.
+    pub fn sibling(&self) -> Charge {
+        Charge::new(self.pool.clone())
+    }
+
     #[inline]
     pub fn covers(&self, pending: usize) -> bool {
         pending < self.bytes + STEP_BYTES
