@@ -130,7 +130,6 @@ impl Protocol for Session {
                 Ok(())
             }
             Err(refusal) => {
-                // Nothing more is published in this user's name.
                 self.machine.drop_will(&mut self.edge);
                 Err(match refusal {
                     Refusal::Told(error) => self.refuse(&error),
@@ -192,6 +191,13 @@ impl Protocol for Session {
 
     fn last_words(&mut self) {
         let reason = self.edge.connection.close_reason();
+        // Nothing is published in the name of a user whose login has ended.
+        if matches!(
+            reason,
+            CloseReason::AuthenticationExpired | CloseReason::Revocation
+        ) {
+            self.machine.drop_will(&mut self.edge);
+        }
         // Feeds write nothing from now on.
         self.edge.connection.close(reason);
         let error = self.error.or_else(|| reasons::for_device(reason));
