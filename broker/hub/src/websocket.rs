@@ -50,6 +50,7 @@ pub(crate) struct Agreement {
     pub compression: bool,
     pub masking: Masking,
     pub max_frame: usize,
+    pub refuses_text: bool,
     /// Bytes of one message from the client at most.
     pub max_message: u64,
 }
@@ -60,6 +61,7 @@ impl Agreement {
             compression,
             masking,
             max_frame: usize::MAX,
+            refuses_text: false,
             max_message: (max_payload as u64)
                 .saturating_mul(PAYLOADS_PER_MESSAGE)
                 .min(MAX_MESSAGE_BYTES),
@@ -92,6 +94,7 @@ impl WebSocket {
             masking,
             max_frame,
             max_message,
+            refuses_text,
         } = agreement;
         WebSocket {
             is_compressed: compression,
@@ -100,7 +103,8 @@ impl WebSocket {
                 compression,
                 max_message,
             })
-            .requiring_masks(masking == Masking::Theirs),
+            .requiring_masks(masking == Masking::Theirs)
+            .refusing_text(refuses_text),
             writer: Writer::new(WriterOptions {
                 compression,
                 max_frame,

@@ -44,6 +44,8 @@ pub enum Failure {
     Compression,
     #[error("close reason is not valid UTF-8")]
     Reason,
+    #[error("text frames are not allowed")]
+    Text,
     #[error("message exceeds the maximum size")]
     TooLong,
 }
@@ -52,7 +54,7 @@ impl Failure {
     /// What the peer is told.
     pub fn code(self) -> CloseCode {
         match self {
-            Failure::Protocol | Failure::Unmasked => CloseCode::ProtocolError,
+            Failure::Protocol | Failure::Unmasked | Failure::Text => CloseCode::ProtocolError,
             Failure::Compression | Failure::Reason => CloseCode::InvalidData,
             Failure::TooLong => CloseCode::MessageTooBig,
         }
@@ -64,6 +66,7 @@ impl Failure {
 pub struct Reader {
     options: ReaderOptions,
     requires_masks: bool,
+    refuses_text: bool,
     /// The beginning of a header.
     header: [u8; header::MAX_BYTES],
     header_bytes: usize,
@@ -97,6 +100,7 @@ impl Reader {
         Reader {
             options,
             requires_masks: true,
+            refuses_text: false,
             header: [0; header::MAX_BYTES],
             header_bytes: 0,
             frame: None,
@@ -184,6 +188,13 @@ impl Reader {
         Ok(consumed)
     }
 
+    pub fn refusing_text(self, refuses_text: bool) -> Reader {
+        Reader {
+            refuses_text,
+            ..self
+        }
+    }
+
     fn start_frame(&mut self, header: Header) -> Result<(), Failure> {
         let mask = header
             .mask
@@ -193,6 +204,7 @@ impl Reader {
             Opcode::Continuation if self.message.is_none() || header.compressed => {
                 return Err(Failure::Protocol);
             }
+            Opcode::Text if self.refuses_text => return Err(Failure::Text),
             Opcode::Text | Opcode::Binary => {
                 let unexpected = header.compressed && !self.options.compression;
                 if self.message.is_some() || unexpected {

@@ -29,6 +29,7 @@ pub struct Upgrade {
     pub compression: bool,
     /// The peer asks not to mask its frames; only servers do.
     pub no_masking: bool,
+    pub subprotocols: Vec<String>,
     /// Names and values, in order.
     pub cookies: Vec<(String, String)>,
 }
@@ -121,6 +122,11 @@ impl Upgrade {
             origin: origin.map(str::to_owned),
             compression: headers.all("Sec-WebSocket-Extensions").any(offers_deflate),
             no_masking: headers.has_token("Nats-No-Masking", "true"),
+            subprotocols: (headers
+                .all("Sec-WebSocket-Protocol")
+                .flat_map(|list| list.split(',')))
+            .map(|name| name.trim().to_owned())
+            .collect(),
             cookies: headers.all("Cookie").flat_map(cookies).collect(),
         })
     }

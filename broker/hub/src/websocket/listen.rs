@@ -32,7 +32,7 @@ const BROWSER_FRAME_BYTES: usize = 4096;
 const LEAFNODE_PATH: &str = "/leafnode";
 /// How the path ends that MQTT clients ask for.
 const MQTT_PATH: &str = "/mqtt";
-const MQTT_SUBPROTOCOL: &str = "mqtt";
+const MQTT_SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 /// Bytes of a request that are read at once.
 const REQUEST_BYTES: usize = 2048;
 
@@ -209,7 +209,9 @@ async fn shake_hands(
     };
     let service = Service::of(&upgrade);
     let granted = Granted {
-        subprotocol: (service == Service::Mqtt).then_some(MQTT_SUBPROTOCOL),
+        subprotocol: MQTT_SUBPROTOCOLS.into_iter().find(|name| {
+            service == Service::Mqtt && upgrade.subprotocols.iter().any(|it| it == name)
+        }),
         no_masking: service == Service::Leafnode && upgrade.no_masking,
         compression: options.compression && upgrade.compression,
         headers: &options.headers,
@@ -224,6 +226,8 @@ async fn shake_hands(
         Masking::Theirs
     };
     let mut agreement = Agreement::new(granted.compression, masking, hub.limits().max_payload);
+    // MQTT-6.0.0-1.
+    agreement.refuses_text = service == Service::Mqtt;
     if is_browser {
         agreement.max_frame = BROWSER_FRAME_BYTES;
     }
