@@ -29,6 +29,11 @@ pub trait Authenticator: Send + Sync + 'static {
         Box::pin(async { true })
     }
 
+    /// The permissions of a user whom the configuration names.
+    fn configured_permissions(&self, _user: &str) -> Option<identity::Permissions> {
+        None
+    }
+
     /// Whether this server can keep streams for the account, and so MQTT sessions.
     fn has_jetstream(&self, _account: &str) -> bool {
         true

@@ -65,6 +65,14 @@ pub trait Host {
     fn may_publish(&mut self, subject: &[u8], reply: &[u8]) -> bool;
     fn may_subscribe(&mut self, filter: &Filter) -> bool;
     fn may_receive(&self, subject: &[u8]) -> bool;
+    /// The user's name, if every broker of the store finds it in its configuration.
+    fn source(&self) -> Option<&str> {
+        None
+    }
+    /// Whether the [source](Host::source) of a retained message may still publish it.
+    fn is_source_allowed(&self, _source: &[u8], _subject: &[u8]) -> bool {
+        true
+    }
 
     /// Publishes to NATS subscribers and [feeds](Feed). Returns whether anybody took the message.
     fn publish(&mut self, message: &Routed<'_>) -> bool;

@@ -126,7 +126,7 @@ fn is_plain_name(name: &str) -> bool {
         && name != "Status"
 }
 
-fn is_plain_value(value: &str) -> bool {
+pub(crate) fn is_plain_value(value: &str) -> bool {
     !value.is_empty() && value.trim().len() == value.len() && !value.contains(char::is_control)
 }
 

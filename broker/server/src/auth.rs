@@ -196,6 +196,10 @@ impl hub::Authenticator for Gate {
         self.rules.load().needs_nonce()
     }
 
+    fn configured_permissions(&self, user: &str) -> Option<identity::Permissions> {
+        Some(self.rules.load().user(user)?.permissions.clone())
+    }
+
     fn has_jetstream(&self, account: &str) -> bool {
         // A server without JetStream cannot tell for the others of its cluster.
         let engine = self.jetstream.get();

@@ -16,6 +16,8 @@ pub const RETAIN: &str = "Nmqtt-Retain";
 pub const EXPIRY: &str = "Nmqtt-Expiry";
 /// With `true`, the store answers on the reply subject once the message is durable.
 pub const CONFIRM: &str = "Nmqtt-Confirm";
+/// On a retained message in a store: the configured user who published it.
+pub const SOURCE: &str = "Nmqtt-Source";
 /// Names the store that already has the message under this subject.
 const ORIGIN: &str = "Nmqtt-Origin";
 /// On a request to a store: the [`LinkRule`]s of one leafnode link that it has crossed.

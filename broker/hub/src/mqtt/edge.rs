@@ -35,6 +35,10 @@ pub(super) struct Edge {
 pub(super) struct Member {
     pub sender: Sender,
     pub port: Port,
+    /// The store is behind a leafnode link, where other users are configured.
+    pub is_remote: bool,
+    /// See [`Host::source`].
+    pub source: Option<Box<str>>,
 }
 
 impl Edge {
@@ -149,6 +153,19 @@ impl Host for Edge {
     fn has_memory(&self) -> bool {
         let member = self.member.as_ref();
         member.is_some_and(|member| member.sender.account().has_memory())
+    }
+
+    fn source(&self) -> Option<&str> {
+        self.member.as_ref()?.source.as_deref()
+    }
+
+    fn is_source_allowed(&self, source: &[u8], subject: &[u8]) -> bool {
+        let authenticator = self.hub.authenticator();
+        let user = std::str::from_utf8(source)
+            .ok()
+            .and_then(|name| authenticator.configured_permissions(name));
+        self.member.as_ref().is_some_and(|member| member.is_remote)
+            || user.is_some_and(|it| it.can_publish(subject))
     }
 
     fn may_receive(&self, subject: &[u8]) -> bool {

@@ -302,7 +302,13 @@ impl Session {
         };
         let connection = self.edge.connection.clone();
         let wake = Box::new(move || connection.wish(wish::EVENTS));
+        let is_configured = hub
+            .authenticator()
+            .configured_permissions(&login.user)
+            .is_some();
         self.edge.member = Some(Member {
+            is_remote,
+            source: (is_configured && !is_remote).then(|| login.user.as_str().into()),
             port: hub.relays.open(&hub.router, &account, &relay, wake),
             sender: Sender::new(&hub, account, self.edge.connection.clone(), login),
         });

@@ -157,7 +157,8 @@ impl Authenticator {
         may_be.then_some(user)
     }
 
-    fn user(&self, name: &str) -> Option<&User> {
+    /// A user of the configuration.
+    pub fn user(&self, name: &str) -> Option<&User> {
         Some(&self.rules.users[*self.by_name.get(name)?])
     }
 }

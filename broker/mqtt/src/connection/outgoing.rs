@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
-use wire::mqtt::{Marks, is_internal};
+use wire::mqtt::{Marks, SOURCE, is_internal};
 
 use super::replies::Pending;
 use super::{CONTROL_BYTES, Host, Machine};
@@ -176,7 +176,13 @@ impl Machine {
             payload: message.payload,
             ..Publish::default()
         };
+        let source = message
+            .retain
+            .then(|| wire::headers::get(message.headers, SOURCE));
         let is_sent = host.may_receive(message.subject)
+            && source
+                .flatten()
+                .is_none_or(|source| host.is_source_allowed(source, message.subject))
             && self.format.render(
                 message.subject,
                 message.reply,

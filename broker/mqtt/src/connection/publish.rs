@@ -2,6 +2,9 @@
 
 use std::cell::Cell;
 
+use wire::headers::Builder;
+use wire::mqtt::SOURCE;
+
 use super::replies::Pending;
 use super::{Host, Machine, RECEIVE_MAXIMUM, Routed, TOPIC_ALIAS_MAXIMUM};
 use crate::packet::{AckKind, Error, MessageProperties, Publish, Reason, Version};
@@ -233,6 +236,18 @@ impl Machine {
             },
             // Only the store knows whether it is a duplicate.
             QoS::ExactlyOnce => Pending::ExactlyOnce(packet_id, Box::new(self.hold(&message))),
+        };
+        let source = host
+            .source()
+            .filter(|name| publish.retain && properties::is_plain_value(name));
+        let headers = source.map(|name| {
+            Builder::extending(message.headers)
+                .add(SOURCE, name)
+                .build()
+        });
+        let message = Message {
+            headers: headers.as_deref().unwrap_or(message.headers),
+            ..message
         };
         self.ask(&Request::Publish { message, packet_id }, pending, host);
         Ok(())
