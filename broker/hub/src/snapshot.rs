@@ -45,6 +45,8 @@ pub struct AccountSnapshot {
     pub gateway_in: Traffic,
     pub gateway_out: Traffic,
     pub slow_consumers: u64,
+    /// How long its connections have waited for rate limits, together.
+    pub throttled: std::time::Duration,
 }
 
 /// One connection to another server.
@@ -227,5 +229,6 @@ fn account_snapshot(account: &Account, members: &[Arc<Connection>]) -> AccountSn
         gateway_in,
         gateway_out,
         slow_consumers: load(&account.slow_consumers),
+        throttled: account.rate_limits.throttled(),
     }
 }

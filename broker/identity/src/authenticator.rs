@@ -287,6 +287,7 @@ pub struct User {
     /// Empty allows all.
     pub allowed_connections: Vec<ConnectionKind>,
     pub proxy_required: bool,
+    pub rates: crate::Rates,
 }
 
 /// How a configured user proves to be itself.

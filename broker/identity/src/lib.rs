@@ -21,6 +21,7 @@ mod permissions;
 pub mod xkey;
 
 pub use authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
+pub use budget::Rates;
 pub use creds::Creds;
 pub use distinguished::DistinguishedName;
 pub use login::{CalloutGrant, Limits, Login};

@@ -50,7 +50,9 @@ pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
         map(&system, &Sharing::default(), &[])?;
     }
     for account in &options.accounts {
-        hub.account(&account.name);
+        hub.account(&account.name)
+            .rate_limits
+            .set(account.rate_limits);
         hub.update_account(
             &account.name,
             &AccountLimits {

@@ -57,6 +57,7 @@ impl Claims {
         };
         let limits = &claims.body.limits;
         hub.account(account).set_tag(&claims.name);
+        hub.account(account).rate_limits.set(limits.rate_limits);
         hub.update_account(
             account,
             &AccountLimits {

@@ -75,6 +75,7 @@ pub fn rules(options: &Options) -> LeafRules {
         permissions: Permissions::default(),
         allowed_connections: vec![ConnectionKind::LeafNode, ConnectionKind::LeafNodeWs],
         proxy_required: proxy_required || configured.proxy_required,
+        rates: identity::Rates::default(),
     };
     let password = Secret::Password(configured.password.clone().unwrap_or_default());
     let single = match (&configured.user, &configured.nkey) {

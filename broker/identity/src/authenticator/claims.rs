@@ -170,16 +170,19 @@ fn candidate<'a>(
         }
         (_, true) => Proof::Waived,
     };
+    let of_connection = match origin {
+        // nats-server ignores the payload and subscription limits of callout users, so services leave them at zero.
+        Origin::Callout => of_account,
+        Origin::Client | Origin::Sentinel | Origin::Password => {
+            limits_of(limits.payload, limits.subs).stricter(of_account)
+        }
+    };
     let is_public = origin == Origin::Client && matches!(proof, Proof::Signature(_));
     let login = Login {
         permissions: Permissions::try_new(rules.unwrap_or_default())?,
-        limits: match origin {
-            // nats-server ignores the payload and subscription limits of callout users, so
-            // services leave them at zero.
-            Origin::Callout => of_account,
-            Origin::Client | Origin::Sentinel | Origin::Password => {
-                limits_of(limits.payload, limits.subs).stricter(of_account)
-            }
+        limits: Limits {
+            rates: limits.rate_limits,
+            ..of_connection
         },
         expires_at_s: user.expires_at_s,
         account_expires_at_s: account.and_then(|account| account.expires_at_s),

@@ -169,6 +169,10 @@ impl User {
         Candidate {
             login: Login {
                 permissions: self.permissions.clone(),
+                limits: crate::Limits {
+                    rates: self.rates,
+                    ..crate::Limits::default()
+                },
                 nkey: is_nkey(self).then(|| self.name.clone()),
                 ..Login::unrestricted(&self.account, &self.name)
             },

@@ -53,6 +53,7 @@ fn user(name: &str, secret: Secret) -> User {
         permissions: Permissions::default(),
         allowed_connections: Vec::new(),
         proxy_required: false,
+        rates: crate::Rates::default(),
     }
 }
 

@@ -101,6 +101,9 @@ pub struct OperatorLimits {
     /// By tier, `R1` and `R3`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tiered_limits: BTreeMap<String, JetStreamLimits>,
+    /// An extension, which nats-server ignores.
+    #[serde(skip_serializing_if = "crate::Rates::is_unlimited")]
+    pub rate_limits: crate::Rates,
 }
 
 /// JetStream resources. Zero storage of both kinds means that JetStream is not granted.

@@ -59,6 +59,9 @@ pub struct UserLimits {
     /// Names such as `STANDARD`; empty allows all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_connection_types: Vec<String>,
+    /// An extension, which nats-server ignores.
+    #[serde(skip_serializing_if = "crate::Rates::is_unlimited")]
+    pub rate_limits: crate::Rates,
 }
 
 /// Subjects that are allowed and denied. An empty allow list is the same as none.

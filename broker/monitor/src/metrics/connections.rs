@@ -88,6 +88,7 @@ fn fill_account(account: &AccountSnapshot, sheet: &mut Sheet) {
     sheet.count(&ACCOUNT_SENT_MESSAGES, &name, account.out_messages);
     sheet.count(&ACCOUNT_SENT_BYTES, &name, account.out_bytes);
     sheet.count(&ACCOUNT_SLOW_CONSUMERS, &name, account.slow_consumers);
+    sheet.put(&ACCOUNT_THROTTLED, &name, account.throttled.as_secs_f64());
 }
 
 /// The first `max` accounts, and the rest as one.
@@ -109,6 +110,7 @@ fn capped(mut accounts: Vec<AccountSnapshot>, max: usize) -> Vec<AccountSnapshot
         other.out_messages += account.out_messages;
         other.out_bytes += account.out_bytes;
         other.slow_consumers += account.slow_consumers;
+        other.throttled += account.throttled;
     }
     accounts.push(other);
     accounts

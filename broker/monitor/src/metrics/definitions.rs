@@ -82,6 +82,8 @@ definitions! {
         "Header and payload bytes sent to the account's clients.";
     ACCOUNT_SLOW_CONSUMERS: COUNTER "weir_account_slow_consumers_total" ["account"]
         "Connections of the account closed as slow consumers.";
+    ACCOUNT_THROTTLED: COUNTER "weir_account_throttled_seconds_total" ["account"]
+        "Time that the account's connections have waited for rate limits, summed over the connections.";
 
     // Routes.
     ROUTE_UP: GAUGE "weir_route_up" ["remote"]

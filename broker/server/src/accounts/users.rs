@@ -42,6 +42,7 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
             permissions: Permissions::default(),
             allowed_connections: Vec::new(),
             proxy_required: false,
+            rates: identity::Rates::default(),
         });
     }
     let shared = shared_secret(
@@ -192,6 +193,7 @@ fn user(
             .map(kind)
             .collect(),
         proxy_required: configured.proxy_required,
+        rates: configured.rate_limits,
     }
 }
 
@@ -266,6 +268,7 @@ mod tests {
                 permissions: None,
                 connection_types: Vec::new(),
                 proxy_required: false,
+                rate_limits: identity::Rates::default(),
             });
             rules(&options, Vec::new()).no_auth_user.is_some()
         };

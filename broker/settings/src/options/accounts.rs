@@ -14,6 +14,7 @@ pub struct Account {
     /// Absent if the account may not use JetStream.
     pub jetstream: Option<AccountJetStream>,
     pub limits: AccountLimits,
+    pub rate_limits: budget::Rates,
     pub exports: Vec<Export>,
     pub imports: Vec<Import>,
     pub mappings: Vec<Mapping>,

@@ -29,6 +29,7 @@ pub struct User {
     /// Any connection type if empty.
     pub connection_types: Vec<ConnectionType>,
     pub proxy_required: bool,
+    pub rate_limits: budget::Rates,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -71,6 +71,7 @@ impl Reader<'_> {
                     mappings::read(self, entry, &account.name),
                 ),
                 "limits" => set(&mut account.limits, self.account_limits(entry)),
+                "rate_limits" => set(&mut account.rate_limits, self.rate_limits(entry)),
                 "msg_trace" | "trace_dest" => {
                     set(&mut account.message_trace, self.message_trace(entry));
                 }
@@ -97,6 +98,24 @@ impl Reader<'_> {
             set(field, self.limit(entry));
         }
         Some(limits)
+    }
+
+    pub fn rate_limits(&mut self, entry: &Entry) -> Option<budget::Rates> {
+        let map = self.map(entry)?;
+        let mut rates = budget::Rates::default();
+        for entry in &map.entries {
+            let rate = match entry.key.to_ascii_lowercase().as_str() {
+                "messages" => &mut rates.messages,
+                "bytes" => &mut rates.bytes,
+                "api_requests" => &mut rates.api_requests,
+                _ => {
+                    self.unknown(entry);
+                    continue;
+                }
+            };
+            set(rate, self.limit(entry).map(Option::unwrap_or_default));
+        }
+        Some(rates)
     }
 
     fn account_jetstream(&mut self, entry: &Entry) -> Option<Option<AccountJetStream>> {

@@ -64,6 +64,7 @@ impl Reader<'_> {
             permissions: None,
             connection_types: Vec::new(),
             proxy_required: false,
+            rate_limits: budget::Rates::default(),
         };
         for entry in &map.entries {
             match entry.key.to_ascii_lowercase().as_str() {
@@ -76,6 +77,7 @@ impl Reader<'_> {
                 "allowed_connection_types" | "connection_types" | "clients" => {
                     set(&mut user.connection_types, self.connection_types(entry));
                 }
+                "rate_limits" => set(&mut user.rate_limits, self.rate_limits(entry)),
                 "proxy_required" => set(&mut user.proxy_required, self.boolean(entry)),
                 _ => self.unknown(entry),
             }
