@@ -14,6 +14,7 @@ mod interest;
 mod order;
 mod outbox;
 mod pacing;
+mod rate_limit;
 mod remote_pulls;
 mod stream;
 mod subscriptions;

@@ -21,7 +21,7 @@ pub const MAX_BYTES: usize = 128 * 1024 * 1024;
 const MAX_ID_BYTES: usize = 64;
 
 const BATCH_ID: &str = "Nats-Batch-Id";
-const BATCH_SEQUENCE: &str = "Nats-Batch-Sequence";
+pub const BATCH_SEQUENCE: &str = "Nats-Batch-Sequence";
 const BATCH_COMMIT: &str = "Nats-Batch-Commit";
 
 /// What becomes of a message of a batch.

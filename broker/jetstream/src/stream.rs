@@ -266,6 +266,11 @@ impl StreamMachine {
         dedupe::MAX_MESSAGE_IDS - self.dedupe.len()
     }
 
+    /// The sequence of the message that one with these headers would be a duplicate of.
+    pub fn original_of(&self, headers: &[u8]) -> Option<u64> {
+        self.dedupe.seen(message_id(headers)?)
+    }
+
     /// Whether storing a message with these headers would add an id to the duplicate window.
     pub fn has_new_id(&self, headers: &[u8]) -> bool {
         message_id(headers).is_some_and(|id| self.dedupe.seen(id).is_none())

@@ -72,6 +72,8 @@ pub enum RequestKind {
     Pull,
     FlowControl,
     DirectGet,
+    /// The headers of a publish that exceeded the stream's rate limit.
+    Throttled,
 }
 
 /// The queue was full and the message was not taken.
@@ -202,7 +204,7 @@ impl Inbox {
         }
     }
 
-    fn request(&self, kind: RequestKind, message: &Incoming<'_>) -> Result<(), Overflow> {
+    pub fn request(&self, kind: RequestKind, message: &Incoming<'_>) -> Result<(), Overflow> {
         let mut request = Request::new(kind, message);
         let mut queues = self.queues.lock();
         let count = queues.requests.len() + queues.waiting_reads.len();

@@ -6,6 +6,7 @@ use jetstream::api::publish::PubAckWriter;
 use jetstream::config::source::short_hash;
 
 use super::Leadership;
+use super::rate_limit::RateLimit;
 use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId, Trace};
 use crate::leader::inbox::{Overflow, RequestKind};
 use crate::replica::Replica;
@@ -19,6 +20,7 @@ pub struct Subscriptions {
     requests: Vec<SubscriptionId>,
     /// The direct gets that are answered, with their subscriptions.
     direct: Vec<(String, SubscriptionId)>,
+    rate_limit: Arc<RateLimit>,
 }
 
 /// The group of all who answer direct gets of one stream.
@@ -70,6 +72,7 @@ impl Subscriptions {
             subjects: Vec::new(),
             requests,
             direct: Vec::new(),
+            rate_limit: Arc::new(RateLimit::new()),
         };
         subscriptions.follow_config(replica, leadership);
         subscriptions
@@ -103,6 +106,7 @@ impl Subscriptions {
     /// Listens on the subjects that the stream's configuration names now.
     pub fn follow_config(&mut self, replica: &Replica, leadership: &Arc<Leadership>) {
         let config = replica.config();
+        self.rate_limit.follow(&config);
         self.subjects.retain(|(subject, id)| {
             let wanted = config.subjects.contains(subject);
             if !wanted {
@@ -115,6 +119,7 @@ impl Subscriptions {
             acks: replica.acks.clone(),
             leadership: leadership.clone(),
             stream: config.name,
+            rate_limit: self.rate_limit.clone(),
         });
         // The MQTT session store proposes its records itself.
         for subject in config
@@ -137,6 +142,7 @@ struct Publishes {
     acks: PubAckWriter,
     leadership: Arc<Leadership>,
     stream: String,
+    rate_limit: Arc<RateLimit>,
 }
 
 impl Handler for Publishes {
@@ -153,6 +159,7 @@ impl Handler for Publishes {
         };
         self.leadership.order.hear(message);
         let outcome = match message.trace {
+            _ if !self.rate_limit.admits(message) => self.throttle(message),
             None => self.leadership.inbox.publish(message),
             Some(trace) => self.publish_followed(message, trace),
         };
@@ -175,6 +182,17 @@ impl Handler for Publishes {
 }
 
 impl Publishes {
+    #[cold]
+    fn throttle(&self, message: &Incoming<'_>) -> Result<(), Overflow> {
+        let headers = Incoming {
+            payload: b"",
+            ..*message
+        };
+        self.leadership
+            .inbox
+            .request(RequestKind::Throttled, &headers)
+    }
+
     #[cold]
     fn publish_followed(&self, message: &Incoming<'_>, trace: &dyn Trace) -> Result<(), Overflow> {
         let follower = trace.enter(&self.stream);

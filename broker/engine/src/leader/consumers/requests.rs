@@ -21,6 +21,7 @@ impl Consumers {
             RequestKind::Pull => self.pull(replica, request, out),
             RequestKind::Ack => self.ack(replica, request, out),
             RequestKind::FlowControl => self.flow_control(replica, &request),
+            RequestKind::Throttled => crate::leader::rate_limit::answer(replica, request, out),
             RequestKind::DirectGet => crate::leader::direct_get(replica, &request, out),
         }
     }

@@ -67,6 +67,16 @@ fn check_texts(config: &StreamConfig) -> Result<(), ApiError> {
             "stream metadata exceeds maximum size of {MAX_METADATA_BYTES} bytes"
         ));
     }
+    for key in [
+        crate::rate_limit::MESSAGES_KEY,
+        crate::rate_limit::BYTES_KEY,
+    ] {
+        if config.rate_limit(key).is_none() {
+            return refuse(format_args!(
+                "metadata {key} must be a whole number, such as 1000"
+            ));
+        }
+    }
     Ok(())
 }
 
