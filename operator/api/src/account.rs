@@ -118,6 +118,9 @@ pub struct AccountSpec {
     /// Connection, subscription and payload limits. Omitted limits are unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<AccountLimits>,
+    /// Rate limits that the account's connections to one broker share. A connection that exceeds one is slowed down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate_limits: Option<crate::RateLimits>,
     /// JetStream limits of the account. JetStream is disabled unless this or `jetstreamTiers` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jetstream_limits: Option<JetStreamLimits>,

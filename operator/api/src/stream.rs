@@ -230,6 +230,9 @@ pub struct StreamSpec {
     /// Defaults and upper limits for the stream's consumers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer_limits: Option<ConsumerLimits>,
+    /// Rate limits on publishes. The excess is refused with status 429.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate_limits: Option<crate::StreamRateLimits>,
     /// Names on the server of the streams whose consumers may use this stream as `deadLetter.stream`, or `*` for all
     /// streams of the account. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -103,6 +103,9 @@ pub struct UserSpec {
     /// Limits for each of the user's connections. Omitted limits are unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<UserLimits>,
+    /// Rate limits that the user's connections to one broker share. The account's apply too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate_limits: Option<crate::RateLimits>,
     /// Lifetime of the credentials, at least `1m`. Default: they never expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_after: Option<Duration>,

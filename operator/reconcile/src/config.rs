@@ -16,8 +16,8 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::owner::{
-    APPLIED_KEY, DEAD_LETTER_STREAM_KEY, DEAD_LETTERS_FROM_KEY, Mark, OWNER_KEY, SERVER_PREFIX,
-    WEIR_PREFIX,
+    APPLIED_KEY, BYTE_RATE_KEY, DEAD_LETTER_STREAM_KEY, DEAD_LETTERS_FROM_KEY, MESSAGE_RATE_KEY,
+    Mark, OWNER_KEY, SERVER_PREFIX, WEIR_PREFIX,
 };
 
 pub(crate) use consumer::CONSUMER_FIELDS;
@@ -334,7 +334,10 @@ fn labels_of_people(value: &Value) -> Value {
     let is_theirs = |key: &str| !key.starts_with(SERVER_PREFIX) && !key.starts_with(WEIR_PREFIX);
     let mut labels: Map<String, Value> = labels
         .iter()
-        .filter(|(key, _)| is_theirs(key) || *key == DEAD_LETTER_STREAM_KEY)
+        .filter(|(key, _)| {
+            is_theirs(key)
+                || [DEAD_LETTER_STREAM_KEY, MESSAGE_RATE_KEY, BYTE_RATE_KEY].contains(&key.as_str())
+        })
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect();
     let origins = dead_letter_origins(value);

@@ -11,6 +11,8 @@ pub const APPLIED_KEY: &str = "weir.dev/applied";
 /// Metadata keys of `Consumer.spec.deadLetter.stream` and `Stream.spec.acceptDeadLettersFrom`, which brokers read.
 pub(crate) const DEAD_LETTER_STREAM_KEY: &str = "weir.dev/dead-letter-stream";
 pub(crate) const DEAD_LETTERS_FROM_KEY: &str = "weir.dev/dead-letters-from";
+pub(crate) const MESSAGE_RATE_KEY: &str = "weir.dev/max-messages-per-second";
+pub(crate) const BYTE_RATE_KEY: &str = "weir.dev/max-bytes-per-second";
 /// Keys that servers write themselves.
 pub(crate) const SERVER_PREFIX: &str = "_nats.";
 /// Keys that this crate writes.

@@ -117,6 +117,16 @@ fn limit<N: TryInto<i64>>(limit: Option<N>) -> i64 {
     limit.and_then(|limit| limit.try_into().ok()).unwrap_or(-1)
 }
 
+pub(crate) fn rates(limits: Option<api::RateLimits>) -> identity::Rates {
+    let limits = limits.unwrap_or_default();
+    identity::Rates {
+        messages: limits.messages.map_or(0, u64::from),
+        // To brokers, 0 is no limit.
+        bytes: limits.bytes.map_or(0, |bytes| bytes.bytes().max(1)),
+        api_requests: limits.api_requests.map_or(0, u64::from),
+    }
+}
+
 fn bytes(quantity: Option<Quantity>) -> i64 {
     limit(quantity.map(Quantity::bytes))
 }

@@ -27,4 +27,7 @@ pub struct NamespaceQuota {
     /// Number of client connections.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connections: Option<u32>,
+    /// Rates on each broker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate_limits: Option<crate::RateLimits>,
 }

@@ -4,7 +4,9 @@ use api::{Duration, Quantity};
 use serde_json::{Map, Value, json};
 
 use crate::config::dead_letter_origins;
-use crate::owner::{DEAD_LETTER_STREAM_KEY, SERVER_PREFIX, WEIR_PREFIX};
+use crate::owner::{
+    BYTE_RATE_KEY, DEAD_LETTER_STREAM_KEY, MESSAGE_RATE_KEY, SERVER_PREFIX, WEIR_PREFIX,
+};
 
 /// The window of servers that are told none.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
@@ -146,11 +148,29 @@ pub(super) fn stream(config: &Value) -> Map<String, Value> {
     words.set("sources", sources.map(source).collect::<Vec<Value>>());
     words.republish();
     words.set("consumerLimits", consumer_limits(config));
+    words.set("rateLimits", rate_limits(config));
     words.set(
         "acceptDeadLettersFrom",
         dead_letter_origins(&config["metadata"]),
     );
     words.labels();
+    words.block
+}
+
+fn rate_limits(config: &Value) -> Map<String, Value> {
+    let rate = |key: &str| {
+        config["metadata"][key]
+            .as_str()?
+            .parse::<u64>()
+            .ok()
+            .filter(|rate| *rate > 0)
+    };
+    let mut words = Words::new(config);
+    words.set("messages", rate(MESSAGE_RATE_KEY));
+    words.set(
+        "bytes",
+        rate(BYTE_RATE_KEY).map(|rate| Quantity::from_bytes(rate).to_string()),
+    );
     words.block
 }
 

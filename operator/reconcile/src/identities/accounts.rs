@@ -343,7 +343,7 @@ async fn try_delete(
         registry.remove_ledger(open).await?;
     } else {
         open.ledger.mark_delivered();
-        open.ledger.overuse = quota::Amounts::default();
+        open.ledger.overuse = quota::Overuse::default();
         registry.commit(&mut open).await?;
     }
     if let Some(key) = key.filter(|key| key.public_key() == account) {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::passwords::PasswordList;
 use super::permissions::fingerprint;
-use super::quota::Amounts;
+use super::quota::Overuse;
 use super::revocations::{RevocationList, last_end, later_end};
 
 const FORMAT_VERSION: u64 = 1;
@@ -34,7 +34,7 @@ pub(super) struct Ledger {
     holders: BTreeMap<String, Holder>,
     pub(super) revocations: RevocationList,
     /// Usage that exceeds the account's limits. It counts against the namespace's quota in their place.
-    pub(super) overuse: Amounts,
+    pub(super) overuse: Overuse,
     #[serde(skip_serializing_if = "PasswordList::is_empty")]
     pub(super) passwords: PasswordList,
 }

@@ -26,6 +26,7 @@ pub(super) fn includes(new: &UserLimits, old: &UserLimits) -> bool {
         && (new.times.is_empty() || new.times_location == old.times_location)
         && number(new.subs, old.subs)
         && number(new.payload, old.payload)
+&& new.rate_limits.stricter(old.rate_limits) == old.rate_limits
 }
 
 fn uses_defaults(limits: &UserLimits) -> bool {

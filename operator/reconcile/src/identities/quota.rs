@@ -6,19 +6,32 @@ use std::array::from_fn;
 
 use api::Quantity;
 use api::cluster::NamespaceQuota;
+use identity::Rates;
 use identity::jwt::{JetStreamLimits, OperatorLimits};
 use serde_json::Value;
 
 use super::{Error, Registry, access};
 
 /// An amount of each of [`RESOURCES`].
-pub(super) type Amounts = [u64; 4];
+pub(super) type Amounts = [u64; 7];
+/// The same for the first four. Rates cannot be in use beyond their limit.
+pub(super) type Overuse = [u64; 4];
 
-const RESOURCES: [&str; 4] = ["fileStore", "memoryStore", "streams", "connections"];
+const RESOURCES: [&str; 7] = [
+    "fileStore",
+    "memoryStore",
+    "streams",
+    "connections",
+    "rateLimits.messages",
+    "rateLimits.bytes",
+    "rateLimits.apiRequests",
+];
 const FILE: usize = 0;
 const MEMORY: usize = 1;
 const STREAMS: usize = 2;
 const CONNECTIONS: usize = 3;
+/// The first of the three rates.
+const RATES: usize = 4;
 const UNLIMITED: u64 = u64::MAX;
 
 /// An account's part of its namespace's quota.
@@ -27,7 +40,7 @@ pub(super) struct Share {
     pub(super) granted: Amounts,
     /// Whether its limits on the brokers are higher.
     pub(super) is_exceeded: bool,
-    overuse: Amounts,
+    overuse: Overuse,
 }
 
 /// Divides a quota by the limits that accounts have now. Where it does not suffice, older Accounts come first and
@@ -72,7 +85,8 @@ pub(super) fn available(quota: &NamespaceQuota, shares: &[Share], key: &str) -> 
     let own = shares.iter().find(|share| share.key == key);
     from_fn(|at| {
         let others = shares.iter().filter(|share| share.key != key);
-        let taken = others.map(|share| share.granted[at].max(share.overuse[at]));
+        let taken =
+            others.map(|share| share.granted[at].max(share.overuse.get(at).map_or(0, |it| *it)));
         let left = taken.fold(cap(quota)[at], minus);
         left.max(own.map_or(0, |own| own.granted[at]))
     })
@@ -99,6 +113,20 @@ pub(super) fn excess(limits: &OperatorLimits, available: Amounts) -> Option<Stri
 /// Lowers limits until they fit.
 pub(super) fn clamp(limits: &mut OperatorLimits, mut left: Amounts) {
     take(&mut limits.conn, 1, &mut left[CONNECTIONS]);
+    let Rates {
+        messages,
+        bytes,
+        api_requests,
+    } = &mut limits.rate_limits;
+    for (rate, left) in [messages, bytes, api_requests]
+        .into_iter()
+        .zip(&left[RATES..])
+    {
+        if *left != UNLIMITED {
+            // To brokers a rate of zero is no limit.
+            *rate = rate_amount(*rate).min(*left).max(1);
+        }
+    }
     let tiers = limits.tiered_limits.iter_mut();
     let tiers = tiers.map(|(name, tier)| (replicas(name), tier));
     for (replicas, tier) in tiers.chain([(1, &mut limits.jetstream)]) {
@@ -118,10 +146,10 @@ pub(super) fn clamp(limits: &mut OperatorLimits, mut left: Amounts) {
 /// answer to `$JS.API.INFO`; without one, the old limits count as used.
 pub(super) fn overuse(
     info: Option<&Value>,
-    before: Amounts,
+    before: Overuse,
     old: &OperatorLimits,
     new: &OperatorLimits,
-) -> Amounts {
+) -> Overuse {
     let mut used = match info {
         Some(info) => {
             let of = |name: &str| info[name].as_u64().unwrap_or_default();
@@ -138,7 +166,8 @@ pub(super) fn overuse(
 
 /// What limits count against a quota.
 fn charge(limits: &OperatorLimits) -> Amounts {
-    let mut sum = [0, 0, 0, amount(limits.conn)];
+    let [messages, bytes, api_requests] = rate_amounts(limits.rate_limits);
+    let mut sum = [0, 0, 0, amount(limits.conn), messages, bytes, api_requests];
     let tiers = limits.tiered_limits.iter();
     let tiers = tiers.map(|(name, tier)| (replicas(name), tier));
     let tiers = tiers.chain([(1, &limits.jetstream)]);
@@ -148,9 +177,10 @@ fn charge(limits: &OperatorLimits) -> Amounts {
             bytes(tier.disk_storage),
             bytes(tier.mem_storage),
             amount(tier.streams),
-            0,
         ];
-        sum = from_fn(|at| sum[at].saturating_add(part[at]));
+        for (sum, part) in sum.iter_mut().zip(part) {
+            *sum = sum.saturating_add(part);
+        }
     }
     sum
 }
@@ -170,7 +200,25 @@ fn cap(quota: &NamespaceQuota) -> Amounts {
         quota.streams.map(u64::from),
         quota.connections.map(u64::from),
     ];
-    caps.map(|cap| cap.unwrap_or(UNLIMITED))
+    let [file, memory, streams, connections] = caps.map(|cap| cap.unwrap_or(UNLIMITED));
+    let [messages, bytes, api_requests] = rate_amounts(crate::validate::rates(quota.rate_limits));
+    [
+        file,
+        memory,
+        streams,
+        connections,
+        messages,
+        bytes,
+        api_requests,
+    ]
+}
+
+fn rate_amounts(rates: Rates) -> [u64; 3] {
+    [rates.messages, rates.bytes, rates.api_requests].map(rate_amount)
+}
+
+fn rate_amount(rate: u64) -> u64 {
+    if rate == 0 { UNLIMITED } else { rate }
 }
 
 /// A tier's limit counts each stream once, a quota every replica.

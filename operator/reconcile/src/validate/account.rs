@@ -210,6 +210,7 @@ fn limits(account: &Account) -> jwt::OperatorLimits {
         tiered_limits: tiers
             .map(|(tier, limits)| (tier.clone(), jetstream_limits(limits)))
             .collect(),
+        rate_limits: super::rates(account.spec.rate_limits),
         ..jwt::OperatorLimits::unlimited()
     }
 }

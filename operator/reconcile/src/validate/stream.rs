@@ -14,7 +14,7 @@ use super::{
 };
 use crate::config::{Config, STREAM_FIELDS};
 use crate::dereference::{AckCeilings, References};
-use crate::owner::DEAD_LETTERS_FROM_KEY;
+use crate::owner::{BYTE_RATE_KEY, DEAD_LETTERS_FROM_KEY, MESSAGE_RATE_KEY};
 
 pub(super) fn validate(stream: &Stream, to: References) -> Result<ValidatedAsset, Invalid> {
     if stream.stream_name() == MQTT_STREAM {
@@ -72,6 +72,14 @@ fn config(stream: &Stream) -> Result<Config, Invalid> {
             DEAD_LETTERS_FROM_KEY,
             &spec.accept_dead_letters_from.join(","),
         );
+    }
+    let rates = spec.rate_limits.unwrap_or_default();
+    let messages = rates
+        .messages
+        .map(|rate| (MESSAGE_RATE_KEY, u64::from(rate)));
+    let bytes = rates.bytes.map(|rate| (BYTE_RATE_KEY, rate.bytes().max(1)));
+    for (key, rate) in messages.into_iter().chain(bytes) {
+        config.set_label(key, &rate.to_string());
     }
     set_limits(&mut config, stream)?;
     set_permissions(&mut config, stream)?;

@@ -79,6 +79,7 @@ pub(crate) fn user_limits(spec: &UserSpec) -> jwt::UserLimits {
         bearer_token: spec.auth_method == AuthMethod::Bearer,
         subs: limit(limits.subscriptions),
         payload: bytes(limits.max_payload),
+        rate_limits: super::rates(spec.rate_limits),
         ..jwt::UserLimits::unlimited()
     }
 }

@@ -213,6 +213,20 @@ fn a_quota_is_summed_over_a_namespaces_accounts() {
 }
 
 #[test]
+fn a_quota_caps_the_sum_of_rate_limits() {
+    let world = World::new();
+    let quota = json!({"namespace": "*", "rateLimits": {"messages": 100}});
+    assert!(world.fits(&quota, "a/one", "rateLimits: {messages: 60, bytes: 1Ki}"));
+    assert!(!world.fits(&quota, "a/two", &files(1)));
+    assert!(!world.fits(&quota, "a/three", "rateLimits: {messages: 60}"));
+    let rates = ["a/one", "a/two", "a/three"].map(|id| world.served(id).body.limits.rate_limits);
+    assert_eq!(
+        rates.map(|it| (it.messages, it.bytes)),
+        [(60, 1024), (40, 0), (1, 0)]
+    );
+}
+
+#[test]
 fn omitted_limits_and_tiers_do_not_evade_a_quota() {
     let world = World::new();
     let quota = json!({"namespace": "*", "fileStore": 100, "streams": 4, "connections": 7});
