@@ -74,7 +74,13 @@ pub use exchange::{
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp"
-    )
+    ),
+    validation = Rule::new(
+        "!has(self.spec.clusterRef) || has(oldSelf.spec.clusterRef) || !has(oldSelf.status) || !has(oldSelf.status.cluster) \
+         || (has(self.spec.clusterRef.__namespace__) \
+         ? oldSelf.status.cluster == self.spec.clusterRef.__namespace__ + '/' + self.spec.clusterRef.name \
+         : oldSelf.status.cluster.endsWith('/' + self.spec.clusterRef.name))"
+    ).message("clusterRef must name the Cluster in status.cluster: an account cannot move between clusters; create a new Account")
 )]
 #[x_kube(validation = Rule::new(
     "!has(oldSelf.clusterRef) || (has(self.clusterRef) && self.clusterRef == oldSelf.clusterRef)"
@@ -254,6 +260,10 @@ pub struct AccountStatus {
     /// The account's public key, which identifies it on the servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_key: Option<String>,
+    /// The Cluster that serves the account, as `namespace/name`. The account stays there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 317))]
+    pub cluster: Option<String>,
     /// Public key of the current signing key. Unset if the identity key signs user JWTs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signing_key: Option<String>,

@@ -152,7 +152,13 @@ impl<K: Topological> Reconciliation<'_, K> {
                         world: &self.topology.world,
                         cluster: &cluster,
                     };
-                    site.reconciler.reconcile_one(&tenancy, other).await
+                    let mut outcome = site.reconciler.reconcile_one(&tenancy, other).await;
+                    if let Status::Account(status) = &mut outcome.status
+                        && status.public_key.is_some()
+                    {
+                        status.cluster = Some(cluster.id());
+                    }
+                    outcome
                 }
             },
             Ok(Site::External(site)) => {

@@ -314,6 +314,12 @@ fn an_account_stays_on_its_cluster_when_there_are_more() {
     };
     let found = world.cluster_of(&account(json!({"publicKey": "A"})));
     assert_eq!(found.map(|found| found.name).as_deref(), Ok("b"));
+    let pinned = |id: &str| world.cluster_of(&account(json!({"publicKey": "A", "cluster": id})));
+    assert_eq!(pinned("shop/a").map(|found| found.name).as_deref(), Ok("a"));
+    assert!(matches!(
+        pinned("shop/gone"),
+        Err(world::NoCluster::NotFound { .. })
+    ));
     let new = world.cluster_of(&account(json!({})));
     assert!(matches!(new, Err(world::NoCluster::Several { .. })));
 }

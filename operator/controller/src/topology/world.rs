@@ -62,9 +62,20 @@ impl World {
         if let Some(points) = &account.spec.cluster_ref {
             return self.cluster_named(points, namespace);
         }
+        let pinned = account
+            .status
+            .as_ref()
+            .and_then(|it| it.cluster.as_ref()?.split_once('/'));
+        if let Some((of, name)) = pinned {
+            let points = ClusterRef {
+                name: name.to_owned(),
+                namespace: Some(of.to_owned()),
+            };
+            return self.cluster_named(&points, namespace);
+        }
         let found = self.clusters().filter(|found| found.namespace == namespace);
         let mut found: Vec<ClusterView> = found.collect();
-        // An account that is on a Cluster came when there was no other, so that it is on the oldest.
+        // Earlier releases did not record the Cluster. Their account came when there was no other, so it is on the oldest.
         found.sort_by_key(|cluster| cluster.created);
         let is_one_chosen = found.len() == 1 || is_known(account);
         match found.into_iter().next() {

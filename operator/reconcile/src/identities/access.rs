@@ -14,10 +14,14 @@ pub(super) fn account(resources: &dyn Lookup, id: &ResourceId, key: &str) -> Opt
     (is_same && !resources.is_elsewhere(&account)).then_some(account)
 }
 
-/// Whether the cluster no longer allows the account's namespace.
+/// Whether the cluster no longer allows the account's namespace, or the Account has left for another cluster. This one would
+/// not learn of its later revocations.
 pub(super) fn is_suspended(resources: &dyn Lookup, ledger: &Ledger) -> bool {
     let account = ledger.account();
-    account.is_some_and(|account| !resources.admits(&account.namespace))
+    let has_left = |id: &ResourceId| matches!(resources.find(id), Some(Resource::Account(it)) if resources.is_elsewhere(&it));
+    account.is_some_and(|id| {
+        !resources.admits(&id.namespace) || has_left(&id) && !resources.shares_accounts()
+    })
 }
 
 /// Applies the Account's `revokeIssuedBefore`, once that time has come.
