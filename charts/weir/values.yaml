@@ -68,9 +68,17 @@ deletionProtection:
   admissionPolicy: true
 
 podTemplatePolicy:
-  # Install a ValidatingAdmissionPolicy that lets only those who may create pods set env, volumes, containers, security
-  # contexts and the ServiceAccount in a `podTemplate`. Without it, whoever may write a Cluster can read every Secret of its namespace.
+  # Install a ValidatingAdmissionPolicy that lets only those who may create pods set a Cluster's image, or env, volumes,
+  # containers, security contexts and the ServiceAccount in a `podTemplate`. Without it, whoever may write a Cluster can read every
+  # Secret of its namespace.
   enabled: true
+
+secretPolicy:
+  # Install ValidatingAdmissionPolicies that let a resource name only Secrets that its author may get. Without them, whoever may
+  # write a Stream can read the Secrets of its namespace.
+  enabled: true
+  # The URLs that `connection.servers` may name, to which the operator's pod connects. `*` allows all, and an empty list none.
+  allowedServers: ["*"]
 
 uninstall:
   # Remove Weir's finalizers in a pre-delete hook Job that runs the operator's image. Without it, Users and resources with

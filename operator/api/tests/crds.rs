@@ -6,6 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use api::crds;
+use serde_json::Value;
 
 const FOLDERS: [&str; 2] = ["crds", "charts/weir/files/crds"];
 
@@ -56,4 +57,90 @@ fn definitions_fit_a_client_side_apply() {
             definition.metadata.name
         );
     }
+}
+
+/// The path of every field below a schema, and whether it has no fields itself.
+fn fields(schema: &Value, path: &str, out: &mut Vec<(String, bool)>) {
+    let (schema, prefix) = match schema["items"].get("properties") {
+        Some(_) => (&schema["items"], format!("{path}[].")),
+        None => (schema, format!("{path}.")),
+    };
+    let properties = schema["properties"].as_object();
+    out.push((path.to_owned(), properties.is_none()));
+    for (name, field) in properties.into_iter().flatten() {
+        fields(
+            field,
+            format!("{prefix}{name}").trim_start_matches('.'),
+            out,
+        );
+    }
+}
+
+#[test]
+fn the_policy_covers_every_field_that_names_a_secret_an_image_or_a_destination() {
+    let policy: Value =
+        serde_yaml::from_str(include_str!("../../../charts/weir/files/field-policy.yaml")).unwrap();
+    let mut uncovered = Vec::new();
+    for definition in crds::definitions() {
+        let definition = serde_json::to_value(definition).unwrap();
+        let plural = &definition["spec"]["names"]["plural"];
+        let mut groups = policy["groups"].as_array().unwrap().iter();
+        let group = groups
+            .find(|group| group["resources"].as_array().unwrap().contains(plural))
+            .unwrap();
+        let list = |name: &str| -> Vec<&str> {
+            let listed = group[name]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str);
+            listed
+                .chain(
+                    group[name]
+                        .as_object()
+                        .into_iter()
+                        .flatten()
+                        .map(|(key, _)| &**key),
+                )
+                .collect()
+        };
+        let mut all = Vec::new();
+        let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+        fields(&schema["properties"]["spec"], "", &mut all);
+        for listed in ["secrets", "destinations", "exempt"]
+            .into_iter()
+            .flat_map(list)
+        {
+            assert!(
+                all.iter().any(|(path, _)| path == listed),
+                "{plural} have no {listed}"
+            );
+        }
+        for (path, _) in all.iter().filter(|(_, is_leaf)| *is_leaf) {
+            let is_in = |name| {
+                let is_below = |prefix: &&str| {
+                    path.strip_prefix(prefix)
+                        .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+                };
+                list(name).iter().any(is_below)
+            };
+            let lower = path.to_lowercase();
+            let ends = |words: &[&str]| words.iter().any(|word| lower.ends_with(word));
+            let needed = if lower.contains("secret") && !ends(&["ref.key"]) {
+                "secrets"
+            } else if ends(&["image", "serviceaccountname"]) {
+                "pod"
+            } else if ends(&[
+                "url", "urls", "uri", "servers", "brokers", "endpoint", "host", "address",
+            ]) {
+                "destinations"
+            } else {
+                continue;
+            };
+            if ![needed, "pod", "exempt"].into_iter().any(is_in) {
+                uncovered.push(format!("{plural}: {path} belongs in {needed}"));
+            }
+        }
+    }
+    assert!(uncovered.is_empty(), "{uncovered:#?}");
 }

@@ -9,6 +9,7 @@ mod bridges;
 pub(crate) mod clusters;
 mod enforcement;
 mod kinds;
+mod lending;
 mod object;
 mod reading;
 mod sites;

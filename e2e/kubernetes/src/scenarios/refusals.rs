@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::Outcome;
 use crate::objects::{ACCOUNT, CLUSTER, CONSUMER, KV_BUCKET, Kind, STREAM, USER};
 use crate::programs::kubectl;
+use crate::waiting::{SOON, wait};
 use crate::world::World;
 
 /// A wrong resource: its kind, its name, its spec, and what its author is told.
@@ -84,11 +85,94 @@ pub async fn at_apply(_world: &mut World) -> anyhow::Result<Outcome> {
         let refusal = format!("{refusal:#}");
         ensure!(refusal.contains(advice), "{kind} {spec}: {refusal}");
     }
+    of_secrets().await?;
     let (.., advice) = WRONG[0];
     Ok(Outcome::Passed(format!(
         "{} wrong resources are each refused with advice, such as: {advice}",
         WRONG.len()
     )))
+}
+
+/// Specs that use the Secret `NAME`, or need permission to create pods.
+const PRIVILEGED: &[(&str, &str)] = &[
+    (
+        "Stream",
+        "{connection: {servers: ['nats://sink.invalid'], tokenSecretRef: {name: NAME, key: k}}}",
+    ),
+    ("Account", "{keySecretRef: {name: NAME, key: k}}"),
+    (
+        "Cluster",
+        "{logins: [{username: x, passwordSecretRef: {name: NAME, key: k}, userRef: {name: x}}]}",
+    ),
+    (
+        "Cluster",
+        "{leafnodeRemotes: [{name: x, accountRef: {name: x}, urls: ['nats://sink.invalid:7422'], credentialsSecretName: NAME}]}",
+    ),
+    (
+        "Backup",
+        "{accountRef: {name: x}, repository: {s3: {bucket: any, secretName: NAME}}}",
+    ),
+];
+
+/// Somebody who may write resources may name only the Secrets that they may get, and no image.
+async fn of_secrets() -> anyhow::Result<()> {
+    let resources =
+        "--resource=streams.weir.dev,accounts.weir.dev,clusters.weir.dev,backups.weir.dev";
+    kubectl(&["create", "role", "writer", "--verb=create", resources]).await?;
+    kubectl(&[
+        "create",
+        "role",
+        "reader",
+        "--verb=get",
+        "--resource=secrets",
+        "--resource-name=own",
+    ])
+    .await?;
+    for role in ["writer", "reader"] {
+        kubectl(&[
+            "create",
+            "rolebinding",
+            role,
+            "--role",
+            role,
+            "--user=writer",
+        ])
+        .await?;
+    }
+    let create = async |kind: &str, spec: String| {
+        let mut file = tempfile::NamedTempFile::new()?;
+        write!(
+            file,
+            "{{apiVersion: weir.dev/v1alpha1, kind: {kind}, metadata: {{name: x}}, spec: {spec}}}"
+        )?;
+        let path = file.path().display().to_string();
+        kubectl(&["create", "--dry-run=server", "--as=writer", "-f", &path]).await
+    };
+    let refuse = async |kind: &str, spec: String, reason: &str| {
+        let refusal = create(kind, spec.clone()).await.err();
+        let refusal = refusal.with_context(|| format!("{kind} {spec} was accepted"))?;
+        ensure!(
+            format!("{refusal:#}").contains(reason),
+            "{kind} {spec}: {refusal:#}"
+        );
+        Ok(())
+    };
+    for (kind, spec) in PRIVILEGED {
+        let own = async || create(kind, spec.replace("NAME", "own")).await;
+        wait(SOON, "a Secret of one's own may be named", own).await;
+        refuse(
+            kind,
+            spec.replace("NAME", "other"),
+            "uses Secret other requires permission",
+        )
+        .await?;
+    }
+    refuse(
+        "Cluster",
+        "{image: 'other:1'}".to_owned(),
+        "permission to create pods",
+    )
+    .await
 }
 
 /// What may not change in a resource that is there.
@@ -105,6 +189,12 @@ pub async fn of_changes(world: &mut World) -> anyhow::Result<Outcome> {
             "shop",
             json!({"keySecretRef": {"name": "any", "key": "seed"}}),
             "keySecretRef is immutable: the key is the account's identity; create a new Account",
+        ),
+        (
+            ACCOUNT,
+            "shop",
+            json!({"clusterRef": {"name": "other"}}),
+            "an account cannot move between clusters; create a new Account",
         ),
         (
             USER,

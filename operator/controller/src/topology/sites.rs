@@ -15,6 +15,7 @@ use reconcile::{
 };
 
 use super::clusters::ClusterView;
+use super::lending;
 use crate::cluster::certificates::{Certificates, Listener, TlsSecret};
 use crate::cluster::names;
 use crate::explain::chain;
@@ -311,8 +312,13 @@ impl Sites {
     }
 
     async fn entry(&self, namespace: &str, secret: &str, key: &str) -> Result<String, Obstacle> {
-        let data = self.secret(namespace, secret).await?.data;
-        let bytes = data.and_then(|mut data| data.remove(key));
+        let found = self.secret(namespace, secret).await?;
+        if let Some((reason, message)) =
+            lending::refusal(&found).filter(|_| !lending::is_login(&found, key))
+        {
+            return Err(Obstacle::Stalled { reason, message });
+        }
+        let bytes = found.data.and_then(|mut data| data.remove(key));
         let text = bytes.and_then(|ByteString(bytes)| String::from_utf8(bytes).ok());
         text.ok_or_else(|| no_entry(secret, key))
     }

@@ -9,12 +9,8 @@ use reconcile::bridge::{Health, Reading, State, admit, restrict};
 use super::build::{self, Inputs};
 use super::{Halt, Reconciliation, observe};
 use crate::cluster::apply::hash;
-use crate::context::MANAGER;
-use crate::secrets::MANAGED_BY;
 use crate::topology::clusters::ClusterView;
 use crate::topology::world::NoCluster;
-
-const TOKEN_TYPE: &str = "kubernetes.io/service-account-token";
 
 impl Reconciliation<'_> {
     pub(super) async fn run(&self) -> Result<(Health, Option<Reading>), Halt> {
@@ -90,15 +86,8 @@ impl Reconciliation<'_> {
                     format!("Secret {name} does not exist; create it or correct the reference");
                 return Err(Health::waiting("SecretNotFound", message).into());
             };
-            // A bridge sends what a Secret holds to a server of its author's choice.
-            let is_managed = secret.labels().get(MANAGED_BY);
-            if is_managed.is_some_and(|by| by == MANAGER)
-                || secret.type_.as_deref() == Some(TOKEN_TYPE)
-            {
-                let message = format!(
-                    "Secret {name} belongs to the operator or to a ServiceAccount; use a Secret of your own"
-                );
-                return Err(Health::stalled("SecretNotAllowed", message).into());
+            if let Some((reason, message)) = crate::topology::lending::refusal(&secret) {
+                return Err(Health::stalled(reason, message).into());
             }
             secrets.push(secret);
         }

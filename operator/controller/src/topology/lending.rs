@@ -1,0 +1,31 @@
+//! Which Secrets a resource may send to a server of its author's choice.
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
+
+use crate::context::MANAGER;
+use crate::secrets::MANAGED_BY;
+
+const TOKEN_TYPE: &str = "kubernetes.io/service-account-token";
+
+/// The reason of a condition, and its message, unless the Secret is the author's own.
+pub(super) fn refusal(secret: &Secret) -> Option<(&'static str, String)> {
+    let is_managed = secret
+        .labels()
+        .get(MANAGED_BY)
+        .is_some_and(|by| by == MANAGER);
+    (is_managed || secret.type_.as_deref() == Some(TOKEN_TYPE)).then(|| {
+        let name = secret.name_any();
+        let message = format!(
+            "Secret {name} belongs to the operator or to a ServiceAccount; use a Secret of your own"
+        );
+        ("SecretNotAllowed", message)
+    })
+}
+
+/// A User's credentials are made for logging in, so a `connection` may use them.
+pub(super) fn is_login(secret: &Secret, key: &str) -> bool {
+    let mut owners = secret.owner_references().iter();
+    matches!(key, "user.creds" | "user.jwt" | "username" | "password")
+        && owners.any(|owner| owner.api_version == api::API_VERSION && owner.kind == "User")
+}
