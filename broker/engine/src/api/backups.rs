@@ -25,7 +25,8 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome 
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    if !subject::is_valid_publish(request.deliver_subject.as_bytes()) {
+    let deliver = request.deliver_subject.as_bytes();
+    if !subject::is_valid_publish(deliver) || jetstream::destination::is_reserved(deliver) {
         return ApiError::SNAPSHOT_DELIVER_SUBJECT_INVALID.into();
     }
     let slot = api.backups.holding(&job.account);

@@ -389,7 +389,7 @@ impl Outcome {
                     subject,
                     headers,
                     payload,
-                } if republishes => {
+                } if republishes && !jetstream::destination::is_reserved(&subject) => {
                     self.republished.push(Outgoing {
                         subject,
                         shown: None,

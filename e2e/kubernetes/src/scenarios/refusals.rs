@@ -6,9 +6,8 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 
 use super::Outcome;
-use crate::objects::{ACCOUNT, CLUSTER, CONSUMER, KV_BUCKET, Kind, STREAM, USER};
+use crate::objects::{ACCOUNT, CLUSTER, CONSUMER, KV_BUCKET, Kind, SOON, STREAM, USER, wait};
 use crate::programs::kubectl;
-use crate::waiting::{SOON, wait};
 use crate::world::World;
 
 /// A wrong resource: its kind, its name, its spec, and what its author is told.
