@@ -33,6 +33,7 @@ mod mqtt_failover;
 mod mqtt_listener;
 mod mqtt_routing;
 mod quorum_loss;
+mod rate_limits;
 mod reference;
 mod refusals;
 mod restart;

@@ -250,3 +250,60 @@ async fn the_subjects_and_queue_groups_of_the_store_are_reserved() {
     nats.publish("$MQTT.sess.x", "", "", "ordinary").await;
     assert_eq!(device.receive().await.text(), "ordinary");
 }
+
+#[tokio::test]
+async fn a_shared_subscription_delivers_to_the_member_that_may_read() {
+    let site = Site::start(&account(Some("subscribe: {deny: 'jobs.payroll'}"), "")).await;
+    let (mut denied, mut permitted) = (site.device("device").await, site.device("admin").await);
+    assert_eq!(denied.subscribe("$share/workers/jobs/#", 1).await, 1);
+    assert_eq!(permitted.subscribe("$share/workers/jobs/#", 1).await, 1);
+    let mut writer = site.open(Connect::new(V5, "writer"), "admin").await;
+    for _ in 0..20 {
+        assert_eq!(
+            writer.publish(Message::new("jobs/payroll", "x", 1)).await,
+            0
+        );
+    }
+    for _ in 0..20 {
+        assert_eq!(permitted.receive().await.topic, "jobs/payroll");
+    }
+    denied.ping().await;
+    assert!(denied.take_skipped().is_empty());
+}
+
+#[tokio::test]
+async fn a_retained_message_needs_its_publishers_permission() {
+    let mut site = Site::start(&account(Some(""), "")).await;
+    let mut device = site.device("device").await;
+    for topic in ["secret/a", "usual/a"] {
+        device
+            .publish(Message::new(topic, "old", 1).retained())
+            .await;
+    }
+    site.reconfigure(&account(NO_SECRETS, ""));
+    site.broker.logs("Reloaded server configuration").await;
+    let mut admin = site.device("admin").await;
+    admin.subscribe("+/a", 1).await;
+    assert_eq!(admin.receive().await.topic, "usual/a");
+}
+
+#[tokio::test]
+async fn no_subject_that_a_client_chooses_reaches_the_journal() {
+    let site = Site::start(&account(None, "")).await;
+    let mut device = site.device("admin").await;
+    let admin = raw::Client::connect(site.broker.setup.client_port, "admin").await;
+    admin.create_stream(json!({"name": "S", "subjects": ["s"], "republish": {"src": "s", "dest": "$MQTT.state"}})).await;
+    admin.request("s", "", "{not a record}").await;
+    let to_journal = json!({"deliver_subject": "$MQTT.state"});
+    let snapshot = admin.try_api("STREAM.SNAPSHOT.S", to_journal.clone()).await;
+    assert_eq!(snapshot["error"]["err_code"], 10015);
+    let consumer = admin
+        .try_api(
+            "CONSUMER.CREATE.S",
+            json!({"stream_name": "S", "config": to_journal}),
+        )
+        .await;
+    assert_eq!(consumer["error"]["err_code"], 10112);
+    assert_eq!(device.subscribe("a", 1).await, 1);
+    assert!(!site.broker.log().contains("MQTT session store failed"));
+}
