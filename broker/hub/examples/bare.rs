@@ -41,6 +41,6 @@ async fn main() -> std::io::Result<()> {
     options.server.port = port;
     let hub = Hub::new(options, Arc::new(Open));
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
-    hub.serve_clients(listener).await;
+    hub.clients.serve(listener).await;
     Ok(())
 }

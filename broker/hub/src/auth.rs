@@ -97,3 +97,24 @@ impl From<AuthFailure> for wire::Error {
         }
     }
 }
+
+/// Admits everybody to the global account.
+pub struct AllowAll;
+
+impl Authenticator for AllowAll {
+    fn auth_required(&self) -> bool {
+        false
+    }
+
+    fn nonce_required(&self) -> bool {
+        false
+    }
+
+    fn authenticate(&self, request: ConnectRequest) -> BoxFuture<'_, Result<Login, AuthFailure>> {
+        let login = Login::unrestricted(
+            identity::authenticator::GLOBAL_ACCOUNT,
+            &request.options.user,
+        );
+        Box::pin(std::future::ready(Ok(login)))
+    }
+}

@@ -31,9 +31,9 @@ use tokio::{
 use wire::{CloseReason, ConnectOptions};
 
 use crate::{
-    hub::Hub,
-    linger::{self, Guest},
-    mishap::Mishaps,
+    linger::{self, OpenConnection},
+    panics::PanicCounter,
+    shared::Shared,
     transport::Transport,
 };
 
@@ -192,12 +192,12 @@ pub(crate) struct Driver<P> {
     /// For `leftover`, if it is long or will be.
     memory: Option<Box<Holding>>,
     anonymous: Arc<Share>,
-    mishaps: Arc<Mishaps>,
-    guest: Guest,
+    panics: Arc<PanicCounter>,
+    open: OpenConnection,
 }
 
 impl<P: Protocol> Driver<P> {
-    pub fn new(endpoint: Endpoint, protocol: P, hub: &Hub) -> Driver<P> {
+    pub fn new(endpoint: Endpoint, protocol: P, shared: &Shared) -> Driver<P> {
         Driver {
             connection: endpoint.connection,
             protocol,
@@ -209,9 +209,9 @@ impl<P: Protocol> Driver<P> {
             is_paused: false,
             waiting: None,
             memory: None,
-            anonymous: hub.memory().inbound.share(ANONYMOUS),
-            mishaps: hub.mishaps.clone(),
-            guest: hub.guests.welcome(),
+            anonymous: shared.router.memory().inbound.share(ANONYMOUS),
+            panics: shared.panics.clone(),
+            open: shared.open.register(),
         }
     }
 
@@ -228,21 +228,21 @@ impl<P: Protocol> Driver<P> {
 
     /// Runs the connection to its end, which is a panic at worst.
     pub async fn run(mut self) {
-        let mishaps = self.mishaps.clone();
-        if mishaps.contain_task(self.turns()).await.is_none() {
+        let panics = self.panics.clone();
+        if panics.contain_task(self.turns()).await.is_none() {
             tracing::error!(cid = self.connection.id, "connection closed after a panic");
             self.connection.close(CloseReason::InternalError);
         }
-        mishaps.contain_task(self.say_goodbye()).await;
-        mishaps.contain(|| batch::run(|| self.protocol.end()));
+        panics.contain_task(self.say_goodbye()).await;
+        panics.contain(|| batch::run(|| self.protocol.end()));
         // Everything is written. The system goes on with it, even if this process ends now.
-        drop(self.guest);
+        drop(self.open);
         self.connection.release_socket();
         let socket = self.socket.and_then(Arc::into_inner).map(|plain| plain.0);
         if !is_gone(self.connection.close_reason()) {
             // Apart, so that a connection that lives needs no room for it.
             let end = Box::pin(hang_up(socket, self.transport));
-            mishaps.contain_task(end).await;
+            panics.contain_task(end).await;
         }
     }
 
@@ -351,7 +351,7 @@ impl<P: Protocol> Driver<P> {
                 self.process_leftover()
             } else {
                 let read = self.read(cx);
-                if let Some(Transport::Packed(packed)) = &mut self.transport
+                if let Some(Transport::Compressed(packed)) = &mut self.transport
                     && packed.take_progress()
                 {
                     self.note_activity();

@@ -8,7 +8,6 @@
 //! - [`dial`]: who keeps the outbound connections; [`session`]: the protocol of one connection.
 
 mod dial;
-mod options;
 mod session;
 
 use std::{
@@ -29,19 +28,23 @@ use routing::{
 use tokio::{net::TcpListener, sync::watch};
 use wire::{CloseReason, ServerInfo, encode};
 
-pub use self::options::{GatewayOptions, GatewayRemote};
 use crate::{
-    hub::{Hub, Phase},
-    leaf::PROTOCOL,
-    link::{self, GatewayLink, GatewaySnapshot, Handshake, RemoteServer},
-    listener::learn_port,
-    route::{Passwords, addresses_of, host_and_port, split},
+    accept::learn_port,
+    address::{addresses_of, host_and_port, split},
+    link::{self, GatewayLink, GatewaySnapshot, Handshake, PROTOCOL, RemoteServer},
+    options::{GatewayOptions, GatewayRemote},
+    route::{Advertisements, ClusterChange, ClusterObserver, Passwords, Routes},
+    shared::{Phase, Shared},
 };
+use routing::Router;
 
 /// Other clusters that are known at once.
 const CLUSTERS_MAX: usize = 256;
 
-pub(crate) struct Gateways {
+pub struct Gateways {
+    router: Arc<Router>,
+    shared: Arc<Shared>,
+    routes: Arc<Routes>,
     options: ArcSwapOption<GatewayOptions>,
     port: AtomicU64,
     passwords: Passwords,
@@ -96,8 +99,13 @@ impl GatewayOptions {
 }
 
 impl Gateways {
-    pub fn new(options: Option<GatewayOptions>) -> Gateways {
-        Gateways {
+    pub(crate) fn new(shared: &Arc<Shared>, routes: &Arc<Routes>) -> Arc<Gateways> {
+        let options = shared.options().gateway.clone();
+        let gateways = Arc::new(Gateways {
+            router: shared.router.clone(),
+            shared: shared.clone(),
+            routes: routes.clone(),
+
             port: AtomicU64::new(
                 options
                     .as_ref()
@@ -106,7 +114,9 @@ impl Gateways {
             options: ArcSwapOption::from(options.map(Arc::new)),
             passwords: Passwords::default(),
             table: Mutex::default(),
-        }
+        });
+        routes.add_observer(&gateways);
+        gateways
     }
 
     pub fn connections(&self) -> Vec<Arc<Connection>> {
@@ -119,32 +129,33 @@ impl Gateways {
     }
 }
 
-impl Hub {
-    pub fn gateway(&self) -> Option<Arc<GatewayOptions>> {
-        self.gateways.options.load_full()
+impl Gateways {
+    pub fn options(&self) -> Option<Arc<GatewayOptions>> {
+        self.options.load_full()
     }
 
     /// 0 without gateways.
-    pub fn gateway_port(&self) -> u16 {
-        self.gateways.port.load(Ordering::Relaxed) as u16
+    pub fn port(&self) -> u16 {
+        self.port.load(Ordering::Relaxed) as u16
     }
 
     /// Dials the other clusters and accepts their servers until shutdown.
-    pub async fn serve_gateways(self: &Arc<Self>, listener: TcpListener) {
-        learn_port(&self.gateways.port, &listener);
-        self.gateways.table.lock().is_serving = true;
-        self.dial_configured_gateways();
-        self.discover_gateways_of_peers();
-        self.announce_to_routes();
-        self.accept_until(Phase::Stopped, listener, |socket, peer| {
-            tokio::spawn(session::accept(self.clone(), Handshake::new(socket, peer)));
-        })
-        .await;
+    pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
+        learn_port(&self.port, &listener);
+        self.table.lock().is_serving = true;
+        self.dial_configured();
+        self.discover_from_peers();
+        self.routes.announce();
+        self.shared
+            .accept_until(Phase::Stopped, listener, |socket, peer| {
+                tokio::spawn(session::accept(self.clone(), Handshake::new(socket, peer)));
+            })
+            .await;
     }
 
     /// Replaces everything but the name and where it listens. Does nothing on a server that started without gateways.
-    pub fn set_gateway(self: &Arc<Self>, options: GatewayOptions) {
-        let Some(before) = self.gateway() else {
+    pub fn set_options(self: &Arc<Self>, options: GatewayOptions) {
+        let Some(before) = self.options() else {
             return;
         };
         let options = Arc::new(GatewayOptions {
@@ -152,8 +163,8 @@ impl Hub {
             host: before.host.clone(),
             ..options
         });
-        self.gateways.options.store(Some(options.clone()));
-        let mut table = self.gateways.table.lock();
+        self.options.store(Some(options.clone()));
+        let mut table = self.table.lock();
         table.clusters.retain(|name, _| {
             let is_removed = before.remote(name).is_some() && options.remote(name).is_none();
             options.allows(name) && !is_removed
@@ -162,30 +173,30 @@ impl Hub {
             entry.connection.wish(wish::REAUTHENTICATE);
         }
         drop(table);
-        self.dial_configured_gateways();
-        self.announce_to_routes();
-        self.announce_to_gateways();
+        self.dial_configured();
+        self.routes.announce();
+        self.announce();
     }
 
-    fn dial_configured_gateways(self: &Arc<Self>) {
-        for remote in self.gateway().iter().flat_map(|options| &options.remotes) {
-            self.discover_gateway(&remote.name, &[]);
+    fn dial_configured(self: &Arc<Self>) {
+        for remote in self.options().iter().flat_map(|options| &options.remotes) {
+            self.discover(&remote.name, &[]);
         }
     }
 
     /// Dials the clusters that the other servers of this one are connected to.
-    pub(crate) fn discover_gateways_of_peers(self: &Arc<Self>) {
+    pub(crate) fn discover_from_peers(self: &Arc<Self>) {
         for (name, addresses) in self.routes.advertised(|peer| &peer.gateways) {
-            self.discover_gateway(&name, &addresses);
+            self.discover(&name, &addresses);
         }
     }
 
     /// Learns of a cluster or of more of its addresses, and dials it unless that is done already.
-    fn discover_gateway(self: &Arc<Self>, name: &str, addresses: &[String]) {
-        let Some(options) = self.gateway().filter(|options| options.allows(name)) else {
+    fn discover(self: &Arc<Self>, name: &str, addresses: &[String]) {
+        let Some(options) = self.options().filter(|options| options.allows(name)) else {
             return;
         };
-        let mut table = self.gateways.table.lock();
+        let mut table = self.table.lock();
         let found: Vec<_> = link::discovered(addresses).collect();
         if let Some(cluster) = table.clusters.get_mut(name) {
             let new: Vec<_> = found
@@ -214,8 +225,8 @@ impl Hub {
     }
 
     /// `host:port` of a cluster's servers, the configured ones first.
-    fn gateway_addresses(&self, name: &str, cluster: Option<&Cluster>) -> Vec<String> {
-        let options = self.gateway();
+    fn addresses(&self, name: &str, cluster: Option<&Cluster>) -> Vec<String> {
+        let options = self.options();
         let configured = options
             .iter()
             .filter_map(|options| options.remote(name))
@@ -233,20 +244,20 @@ impl Hub {
     }
 
     /// The clusters that this server has an outbound connection to, with their addresses.
-    pub(crate) fn connected_gateways(&self) -> Vec<(String, Vec<String>)> {
-        let table = self.gateways.table.lock();
+    pub(crate) fn connected(&self) -> Vec<(String, Vec<String>)> {
+        let table = self.table.lock();
         let connected = table
             .clusters
             .iter()
             .filter(|(name, _)| table.links(name, true).next().is_some());
         connected
-            .map(|(name, cluster)| (name.clone(), self.gateway_addresses(name, Some(cluster))))
+            .map(|(name, cluster)| (name.clone(), self.addresses(name, Some(cluster))))
             .collect()
     }
 
     /// Whether a nats-server is at the other end of a gateway connection.
     pub fn has_foreign_gateway(&self) -> bool {
-        let table = self.gateways.table.lock();
+        let table = self.table.lock();
         let mut remotes = table
             .connections
             .values()
@@ -255,11 +266,11 @@ impl Hub {
     }
 
     /// Every other cluster, by name.
-    pub fn gateway_snapshots(&self) -> Vec<GatewaySnapshot> {
-        let Some(options) = self.gateway() else {
+    pub fn snapshots(&self) -> Vec<GatewaySnapshot> {
+        let Some(options) = self.options() else {
             return Vec::new();
         };
-        let table = self.gateways.table.lock();
+        let table = self.table.lock();
         let connected = table
             .connections
             .values()
@@ -282,7 +293,7 @@ impl Hub {
             GatewaySnapshot {
                 name: name.clone(),
                 is_configured: options.remote(name).is_some(),
-                addresses: self.gateway_addresses(name, cluster),
+                addresses: self.addresses(name, cluster),
                 outbound: links(name, true).pop(),
                 inbound: links(name, false),
                 error: cluster.map_or(String::new(), |cluster| cluster.error.clone()),
@@ -292,32 +303,25 @@ impl Hub {
     }
 
     /// Where other clusters find this server.
-    pub(crate) fn own_gateway_urls(&self) -> Vec<String> {
-        let Some(options) = self
-            .gateway()
-            .filter(|_| self.gateways.table.lock().is_serving)
-        else {
+    pub(crate) fn own_urls(&self) -> Vec<String> {
+        let Some(options) = self.options().filter(|_| self.table.lock().is_serving) else {
             return Vec::new();
         };
-        let mut urls = addresses_of(
-            options.advertise.as_deref(),
-            &options.host,
-            self.gateway_port(),
-        );
+        let mut urls = addresses_of(options.advertise.as_deref(), &options.host, self.port());
         urls.truncate(1);
         if urls.is_empty() {
             // A machine with nothing but loopback.
-            urls.push(host_and_port("127.0.0.1", self.gateway_port()));
+            urls.push(host_and_port("127.0.0.1", self.port()));
         }
         urls
     }
 
-    fn gateway_info(&self, options: &GatewayOptions) -> ServerInfo {
-        let mut urls = self.own_gateway_urls();
+    fn info(&self, options: &GatewayOptions) -> ServerInfo {
+        let mut urls = self.own_urls();
         let own_url = urls.first().cloned().unwrap_or_default();
         urls.extend(self.routes.advertised(|peer| &peer.gateway_urls));
         urls.dedup();
-        let (host, port) = split(&own_url, self.gateway_port());
+        let (host, port) = split(&own_url, self.port());
         ServerInfo {
             proto: PROTOCOL,
             host,
@@ -332,15 +336,14 @@ impl Hub {
             gateway_iom: true,
             xkey: String::new(),
             weir_link: link::VERSION,
-            ..self.base_info()
+            ..self.shared.base_info()
         }
     }
 
     /// Tells the servers that dialled this one where this cluster is, and which others it is connected to.
-    pub(crate) fn announce_to_gateways(&self) {
+    pub(crate) fn announce(&self) {
         let inbound = |entry: &&Entry| !entry.is_outbound && entry.remote.is_some();
         let entries: Vec<Entry> = self
-            .gateways
             .table
             .lock()
             .connections
@@ -352,22 +355,20 @@ impl Hub {
     }
 
     fn announce_to(&self, inbound: &[Entry]) {
-        let Some(options) = self.gateway().filter(|_| !inbound.is_empty()) else {
+        let Some(options) = self.options().filter(|_| !inbound.is_empty()) else {
             return;
         };
         let others = self
-            .connected_gateways()
+            .connected()
             .into_iter()
             .map(|(name, addresses)| ServerInfo {
-                server_id: self.options().server.server_id.clone(),
+                server_id: self.shared.options().server.server_id.clone(),
                 gateway: name,
                 gateway_urls: addresses,
                 gateway_cmd: wire::gateway::GOSSIP,
                 ..ServerInfo::default()
             });
-        let infos: Vec<ServerInfo> = std::iter::once(self.gateway_info(&options))
-            .chain(others)
-            .collect();
+        let infos: Vec<ServerInfo> = std::iter::once(self.info(&options)).chain(others).collect();
         batch::run(|| {
             for Entry {
                 connection, remote, ..
@@ -386,10 +387,11 @@ impl Hub {
     }
 
     /// Whether a server of this cluster has that name: names must be unique in a super-cluster.
-    fn check_gateway_server_name(&self, name: &str) -> Result<(), wire::Error> {
-        if name != self.server_name()
+    fn check_server_name(&self, name: &str) -> Result<(), wire::Error> {
+        if name != self.router.server_name()
             && self
-                .route_peers()
+                .routes
+                .peers()
                 .iter()
                 .all(|peer| peer.server_name != name)
         {
@@ -399,5 +401,20 @@ impl Hub {
             text: format!("Remote server has a duplicate name: {name:?}"),
             reason: CloseReason::DuplicateServerName,
         })
+    }
+}
+
+impl ClusterObserver for Gateways {
+    fn advertise(&self, own: &mut Advertisements) {
+        own.gateway_urls = self.own_urls();
+        own.gateways = self.connected();
+    }
+
+    fn cluster_changed(self: Arc<Self>, change: ClusterChange) {
+        match change {
+            ClusterChange::ClientUrls => {}
+            ClusterChange::LinkUrls => self.announce(),
+            ClusterChange::Gateways => self.discover_from_peers(),
+        }
     }
 }

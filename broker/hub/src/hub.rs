@@ -1,4 +1,9 @@
-//! The hub: the listeners and live connections of a server, on top of its [`Router`].
+//! Assembles the listeners and live connections of a server on top of its [`Router`].
+
+mod peer_counts;
+mod reload;
+pub(crate) mod snapshot;
+mod sweeper;
 
 use std::{
     collections::VecDeque,
@@ -16,77 +21,37 @@ use routing::{
     rate::Rate,
     sharing::Sharing,
 };
+use routing::{
+    connection::Connection,
+    snapshot::{SubscriptionSnapshot, sub_snapshot},
+    subscription::Target,
+};
 use tokio::sync::watch;
 use wire::CloseReason;
 
 use crate::{
     auth::Authenticator,
-    closed::PastTotals,
+    client::Clients,
+    close::disconnect,
     gateway::Gateways,
     leaf::Leaves,
-    linger::Guests,
-    mishap::Mishaps,
-    mqtt::relay::Relays,
-    mqtt_listener::MqttOptions,
-    options::{Advertised, JetStreamInfo, Limits, Options, TlsOptions},
-    reload::send_away,
+    mqtt::Mqtt,
+    options::Options,
     route::Routes,
-    snapshot::ConnectionSnapshot,
-    sweeper,
-    watch::ClientWatcher,
-    websocket::WebSocketOptions,
+    shared::{Phase, Shared},
+    websocket_listener::WebSockets,
 };
 
-/// Where the hub is in its life.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
-    Running,
-    /// No new clients; the ones that are here are asked to leave, then made to.
-    LameDuck,
-    Stopped,
-}
-
-/// All live connections of a server, and everything they have in common. Always behind an `Arc`.
-///
-/// Accounts, subscriptions and publishing are those of its [`Router`], which it dereferences to.
+/// The parts, each of which uses only those before it. Its own methods concern several of them.
 pub struct Hub {
-    pub(crate) router: Arc<Router>,
-    pub(crate) outbound: Arc<routing::outbound::Pool>,
-    options: Options,
-    pub(crate) limits: ArcSwap<Limits>,
-    pub(crate) tls: ArcSwapOption<TlsOptions>,
-    pub(crate) advertised: ArcSwap<Advertised>,
-    pub(crate) jetstream: ArcSwap<JetStreamInfo>,
-    pub(crate) websocket: ArcSwapOption<WebSocketOptions>,
-    pub(crate) mqtt: ArcSwapOption<MqttOptions>,
-    authenticator: Arc<dyn Authenticator>,
-    pub(crate) closed: Mutex<VecDeque<ConnectionSnapshot>>,
-    pub(crate) past: PastTotals,
-    pub(crate) mishaps: Arc<Mishaps>,
-    pub(crate) guests: Guests,
-    pub(crate) handshakes: Rate,
-    pub(crate) websocket_handshakes: Rate,
-    pub(crate) mqtt_handshakes: Rate,
-    /// Errors of clients in the log.
-    pub(crate) mistakes: Rate,
-    pub(crate) client_watcher: ArcSwapOption<ClientWatcher>,
-    pub(crate) routes: Arc<Routes>,
-    pub(crate) leaves: Leaves,
-    pub(crate) relays: Relays,
-    pub(crate) gateways: Gateways,
-    pub(crate) link_changes: watch::Sender<u64>,
-    pub(crate) client_port: AtomicU64,
-    pub(crate) websocket_port: AtomicU64,
-    phase: watch::Sender<Phase>,
-    started: SystemTime,
-}
-
-impl Deref for Hub {
-    type Target = Arc<Router>;
-
-    fn deref(&self) -> &Arc<Router> {
-        &self.router
-    }
+    pub router: Arc<Router>,
+    pub shared: Arc<Shared>,
+    pub routes: Arc<Routes>,
+    pub clients: Arc<Clients>,
+    pub leaves: Arc<Leaves>,
+    pub gateways: Arc<Gateways>,
+    pub mqtt: Arc<Mqtt>,
+    pub websockets: Arc<WebSockets>,
 }
 
 impl Hub {
@@ -108,85 +73,44 @@ impl Hub {
                 .cloned(),
             system_account: options.system_account.clone(),
             no_match_cache: options.no_match_cache,
-            mesh: mesh.clone(),
+            mesh,
             memory: options.memory.clone(),
+        });
+        let shared = Arc::new(Shared::new(router.clone(), options, authenticator));
+        let routes = Routes::new(&shared);
+        let clients = Clients::new(&shared, &routes);
+        let leaves = Leaves::new(&shared, &routes);
+        let gateways = Gateways::new(&shared, &routes);
+        let mqtt = Mqtt::new(&shared, &routes, &leaves);
+        let websockets = Arc::new(WebSockets {
+            router: router.clone(),
+            shared: shared.clone(),
+            clients: clients.clone(),
+            leaves: leaves.clone(),
+            mqtt: mqtt.clone(),
+            handshakes: Rate::new(),
         });
         let hub = Arc::new(Hub {
             router,
-            relays: Relays::default(),
-            leaves: Leaves::new(options.leafnodes.clone()),
-            gateways: Gateways::new(options.gateway.clone()),
-            link_changes: watch::Sender::new(0),
-            outbound: routing::outbound::Pool::new(options.limits.max_pending_total),
-            limits: ArcSwap::from_pointee(options.limits.clone()),
-            tls: ArcSwapOption::from(options.tls.clone().map(Arc::new)),
-            routes: Routes::new(options.cluster.clone(), &options.system_account, mesh),
-            websocket: ArcSwapOption::from(options.websocket.clone().map(Arc::new)),
-            mqtt: ArcSwapOption::from(options.mqtt.clone().map(Arc::new)),
-            advertised: ArcSwap::from_pointee(options.advertised.clone()),
-            jetstream: ArcSwap::default(),
-            client_port: AtomicU64::new(u64::from(options.server.port)),
-            websocket_port: AtomicU64::new(
-                options
-                    .websocket
-                    .as_ref()
-                    .map_or(0, |websocket| u64::from(websocket.port)),
-            ),
-            options,
-            authenticator,
-            closed: Mutex::default(),
-            past: PastTotals::default(),
-            mishaps: Arc::default(),
-            guests: Guests::default(),
-            handshakes: Rate::new(),
-            websocket_handshakes: Rate::new(),
-            mqtt_handshakes: Rate::new(),
-            mistakes: Rate::new(),
-            client_watcher: ArcSwapOption::empty(),
-            phase: watch::Sender::new(Phase::Running),
-            started: SystemTime::now(),
+            shared,
+            routes,
+            clients,
+            leaves,
+            gateways,
+            mqtt,
+            websockets,
         });
         sweeper::start(&hub);
         hub
     }
 
-    /// Whether clients must identify themselves.
-    pub fn is_auth_required(&self) -> bool {
-        self.authenticator.auth_required()
-    }
-
-    /// What the hub was told when it started.
-    pub fn options(&self) -> &Options {
-        &self.options
-    }
-
-    /// When the hub was made.
-    pub fn started(&self) -> SystemTime {
-        self.started
-    }
-
-    pub fn limits(&self) -> arc_swap::Guard<Arc<Limits>> {
-        self.limits.load()
-    }
-
-    /// TLS on the client port, as new connections meet it.
-    pub fn tls(&self) -> Option<Arc<TlsOptions>> {
-        self.tls.load_full()
-    }
-
-    pub(crate) fn authenticator(&self) -> &dyn Authenticator {
-        &*self.authenticator
-    }
-
-    // Accounts.
-
     /// Ends the account's connections and hides it until somebody asks for it by name again. Clients
     /// are only told when it has expired.
     pub fn remove_account(self: &Arc<Self>, name: &str, reason: CloseReason) -> bool {
-        let Some(account) = self.existing_account(name) else {
+        let Some(account) = self.router.existing_account(name) else {
             return false;
         };
-        self.set_sharing(name, Sharing::default());
+        self.router.set_sharing(name, Sharing::default());
         account.set_removed(true);
         self.kick_account(&account, reason);
         true
@@ -195,7 +119,7 @@ impl Hub {
     /// Sets an account's limits. Connections beyond a lowered `max_connections` are ended, the
     /// youngest first; payload limits reach a connection when it is re-authenticated.
     pub fn update_account(&self, name: &str, limits: &AccountLimits) {
-        let account = self.account(name);
+        let account = self.router.account(name);
         account.set_limits(limits);
         if let Ok(max) = usize::try_from(limits.max_connections) {
             self.keep_oldest(&account, max);
@@ -203,7 +127,7 @@ impl Hub {
         let max = usize::try_from(limits.max_leafnodes).unwrap_or(usize::MAX);
         for link in account.leaves().iter().skip(max) {
             let error = wire::Error::MaxAccountConnections;
-            send_away(&link.connection, &error, error.close_reason());
+            disconnect(&link.connection, &error, error.close_reason());
         }
     }
 
@@ -212,22 +136,20 @@ impl Hub {
             .leaves()
             .into_iter()
             .map(|link| link.connection.clone());
-        for connection in self.members(account).into_iter().chain(leaves) {
+        for connection in self.router.members(account).into_iter().chain(leaves) {
             match reason {
                 CloseReason::AuthenticationExpired => {
-                    send_away(&connection, &wire::Error::AccountExpired, reason);
+                    disconnect(&connection, &wire::Error::AccountExpired, reason);
                 }
                 _ => connection.close(reason),
             }
         }
     }
 
-    // Connections.
-
     /// Ends one client or leafnode connection. Returns whether it existed.
     pub fn kick(&self, cid: u64, reason: CloseReason) -> bool {
-        let client = self.clients.lock().get(&cid).cloned();
-        let connection = client.or_else(|| self.leaf_connections.lock().get(&cid).cloned());
+        let client = self.router.clients.lock().get(&cid).cloned();
+        let connection = client.or_else(|| self.router.leaf_connections.lock().get(&cid).cloned());
         let Some(connection) = connection else {
             return false;
         };
@@ -235,21 +157,9 @@ impl Hub {
         true
     }
 
-    // The end.
-
-    /// Resolves when the phase is at least `phase`.
-    pub async fn reached(&self, phase: Phase) {
-        // The sender lives as long as the hub, so waiting cannot fail.
-        let _ = self.phase.subscribe().wait_for(|now| *now >= phase).await;
-    }
-
-    pub fn phase(&self) -> Phase {
-        *self.phase.borrow()
-    }
-
     /// Closes the clients' listener; who is connected stays. The first step of [`Hub::lame_duck`].
     pub fn stop_accepting(&self) {
-        self.advance(Phase::LameDuck);
+        self.shared.advance(Phase::LameDuck);
     }
 
     /// Closes the listeners, asks clients to leave, and after the grace period makes them. Resolves
@@ -261,8 +171,8 @@ impl Hub {
 
     /// Ends every connection and listener.
     pub fn shutdown(&self) {
-        self.advance(Phase::Stopped);
-        for connection in self.clients.lock().values() {
+        self.shared.advance(Phase::Stopped);
+        for connection in self.router.clients.lock().values() {
             connection.close(CloseReason::ServerShutdown);
         }
         self.routes.close_all();
@@ -274,14 +184,47 @@ impl Hub {
     /// Resolves when every connection has ended and got what was on its way to it. Who ends the server should wait for that
     /// a moment.
     pub async fn emptied(&self) {
-        self.guests.gone().await;
+        self.shared.open.all_closed().await;
+    }
+}
+
+impl Hub {
+    /// Every leafnode and gateway connection, established or not.
+    pub(crate) fn link_connections(&self) -> Vec<Arc<Connection>> {
+        let mut all: Vec<_> = self
+            .router
+            .leaf_connections
+            .lock()
+            .values()
+            .cloned()
+            .collect();
+        all.extend(self.gateways.connections());
+        all
     }
 
-    fn advance(&self, phase: Phase) {
-        self.phase.send_if_modified(|now| {
-            let later = phase > *now;
-            *now = phase.max(*now);
-            later
-        });
+    /// The interest that the peer of a leafnode or outbound gateway link has announced.
+    pub fn link_subscriptions(&self, connection_id: u64) -> Vec<SubscriptionSnapshot> {
+        let leaf = self
+            .router
+            .leaf_connections
+            .lock()
+            .get(&connection_id)
+            .cloned();
+        let accounts = match leaf {
+            Some(leaf) => leaf.facts.lock().account.iter().cloned().collect(),
+            None => self.router.accounts(),
+        };
+        let mut found = Vec::new();
+        for account in accounts {
+            let tag = account.tag();
+            account.with_list(|list| {
+                list.for_each(|_, _, sub| {
+                    if matches!(&sub.target, Target::Link(remote) if remote.link.connection.id == connection_id) {
+                        found.push(sub_snapshot((account.name(), &tag), sub));
+                    }
+                });
+            });
+        }
+        found
     }
 }

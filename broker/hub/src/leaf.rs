@@ -6,7 +6,6 @@
 
 mod accept;
 mod establish;
-mod options;
 mod remotes;
 mod session;
 mod solicit;
@@ -31,24 +30,23 @@ use routing::{
 };
 use wire::{ServerInfo, encode};
 
-pub use self::options::{
-    ClientTls, HttpProxy, LeafListener, LeafOptions, LeafRemote, LeafUrl, Proof, RemoteTerms,
-    Signer,
-};
 use self::remotes::Remote;
+
 use crate::{
-    hub::{Hub, Phase},
-    info::Door,
-    link::{self, LeafRemoteStatus, LeafSnapshot, RemoteServer},
-    options::Compression,
-    packed::CurrentLevel,
-    route::split,
+    address::split,
+    compressed::CurrentLevel,
+    link::{self, LeafRemoteStatus, LeafSnapshot, PROTOCOL, RemoteServer},
+    login::ListenerKind,
+    options::{Compression, LeafOptions},
+    route::{Advertisements, ClusterChange, ClusterObserver, Routes},
+    shared::{Phase, Shared},
 };
+use routing::Router;
 
-/// The server protocol that includes message tracing.
-pub(crate) const PROTOCOL: i32 = 3;
-
-pub(crate) struct Leaves {
+pub struct Leaves {
+    router: Arc<Router>,
+    shared: Arc<Shared>,
+    routes: Arc<Routes>,
     options: ArcSwap<LeafOptions>,
     port: AtomicU64,
     /// Accepted connections that have no session yet.
@@ -116,18 +114,24 @@ impl Negotiated {
 }
 
 impl Leaves {
-    pub fn new(options: LeafOptions) -> Leaves {
+    pub(crate) fn new(shared: &Arc<Shared>, routes: &Arc<Routes>) -> Arc<Leaves> {
+        let options = shared.options().leafnodes.clone();
         let port = options
             .listener
             .as_ref()
             .map_or(0, |listener| listener.port);
-        Leaves {
+        let leaves = Arc::new(Leaves {
+            router: shared.router.clone(),
+            shared: shared.clone(),
+            routes: routes.clone(),
             options: ArcSwap::from_pointee(options),
             port: AtomicU64::new(u64::from(port)),
             handshakes: AtomicUsize::new(0),
             table: Mutex::default(),
             remotes: Mutex::default(),
-        }
+        });
+        routes.add_observer(&leaves);
+        leaves
     }
 
     /// Makes every link compress as much as its round trip calls for.
@@ -145,32 +149,32 @@ impl Leaves {
     }
 }
 
-impl Hub {
-    pub fn leafnodes(&self) -> Arc<LeafOptions> {
-        self.leaves.options.load_full()
+impl Leaves {
+    pub fn options(&self) -> Arc<LeafOptions> {
+        self.options.load_full()
     }
 
     /// 0 without a listener.
-    pub fn leaf_port(&self) -> u16 {
-        self.leaves.port.load(Ordering::Relaxed) as u16
+    pub fn port(&self) -> u16 {
+        self.port.load(Ordering::Relaxed) as u16
     }
 
     /// Replaces everything but where the listener listens. Remotes that are new are dialled, those that are gone are
     /// disconnected, and accepted links are checked again.
-    pub fn set_leafnodes(self: &Arc<Self>, options: LeafOptions) {
+    pub fn set_options(self: &Arc<Self>, options: LeafOptions) {
         let options = Arc::new(options);
-        self.leaves.options.store(options.clone());
-        self.set_leaf_remotes(&options.remotes);
-        for connection in self.leaf_connections.lock().values() {
+        self.options.store(options.clone());
+        self.set_remotes(&options.remotes);
+        for connection in self.router.leaf_connections.lock().values() {
             connection.wish(wish::REAUTHENTICATE);
         }
-        self.announce_to_routes();
-        self.announce_to_leaves();
+        self.routes.announce();
+        self.announce();
     }
 
     /// The established links, by connection id.
-    pub fn leaf_snapshots(&self) -> Vec<LeafSnapshot> {
-        let links: Vec<Established> = self.leaves.table.lock().links.values().cloned().collect();
+    pub fn snapshots(&self) -> Vec<LeafSnapshot> {
+        let links: Vec<Established> = self.table.lock().links.values().cloned().collect();
         let snapshots = links.into_iter().map(|established| LeafSnapshot {
             connection: snapshot(&established.link.connection),
             is_spoke: established.link.kind == LinkKind::Hub,
@@ -187,23 +191,23 @@ impl Hub {
     pub(crate) fn hub_domain(&self, account: &Account) -> Option<String> {
         let mut links = account.leaves().into_iter();
         let link = links.find(|link| link.kind == LinkKind::Hub)?;
-        let table = self.leaves.table.lock();
+        let table = self.table.lock();
         Some(table.links.get(&link.connection.id)?.remote.domain.clone())
     }
 
-    pub fn leaf_remotes(&self) -> Vec<LeafRemoteStatus> {
-        let remotes = self.leaves.remotes.lock();
+    pub fn remotes(&self) -> Vec<LeafRemoteStatus> {
+        let remotes = self.remotes.lock();
         remotes.iter().map(|remote| remote.status()).collect()
     }
 
     /// Where leafnodes find this server; empty if they are not to be told.
-    pub(crate) fn own_leaf_urls(&self) -> Vec<String> {
-        match &self.leafnodes().listener {
-            Some(listener) if !listener.no_advertise && self.phase() == Phase::Running => {
-                let mut urls = crate::route::addresses_of(
+    pub(crate) fn own_urls(&self) -> Vec<String> {
+        match &self.options().listener {
+            Some(listener) if !listener.no_advertise && self.shared.phase() == Phase::Running => {
+                let mut urls = crate::address::addresses_of(
                     listener.advertise.as_deref(),
                     &listener.host,
-                    self.leaf_port(),
+                    self.port(),
                 );
                 urls.truncate(1);
                 urls
@@ -213,64 +217,76 @@ impl Hub {
     }
 
     /// Where leafnodes find the servers of this cluster.
-    pub fn leaf_urls(&self) -> Vec<String> {
-        let mut urls = self.own_leaf_urls();
+    pub fn urls(&self) -> Vec<String> {
+        let mut urls = self.own_urls();
         urls.extend(self.routes.advertised(|peer| &peer.leaf_urls));
         urls.dedup();
         urls
     }
 
     /// What every `INFO` on a leafnode link says.
-    fn leaf_info(&self) -> ServerInfo {
+    fn info(&self) -> ServerInfo {
         let mut info = ServerInfo {
             proto: PROTOCOL,
             auth_required: true,
             info_on_connect: true,
-            cluster: self.leaf_cluster_name(),
+            cluster: self.cluster_name(),
             xkey: String::new(),
             weir_link: link::VERSION,
-            ..self.base_info()
+            ..self.shared.base_info()
         };
-        let options = self.leafnodes();
+        let options = self.options();
         let Some(listener) = &options.listener else {
             return info;
         };
         (info.host, info.port) = split(
             listener.advertise.as_deref().unwrap_or(&listener.host),
-            self.leaf_port(),
+            self.port(),
         );
         info.tls_required = listener.tls.is_some();
         info.tls_verify = listener.tls.as_ref().is_some_and(|tls| tls.verify);
         if !listener.no_advertise {
-            info.leafnode_urls = self.leaf_urls();
-            info.ws_connect_urls = self.connect_urls(Door::WebSockets);
+            info.leafnode_urls = self.urls();
+            info.ws_connect_urls = self.routes.connect_urls(ListenerKind::WebSockets);
         }
         info
     }
 
     /// Empty for a standalone server.
-    fn leaf_cluster_name(&self) -> String {
-        self.cluster_name().unwrap_or_default()
+    fn cluster_name(&self) -> String {
+        self.router.cluster_name().unwrap_or_default()
     }
 
     /// Tells the leafnodes that dialled this server where the servers of its cluster are now.
-    pub(crate) fn announce_to_leaves(&self) {
-        let table = self.leaves.table.lock();
+    pub(crate) fn announce(&self) {
+        let table = self.table.lock();
         let accepted = table.links.values().filter(|link| !link.is_solicited);
         let accepted: Vec<Arc<Link>> = accepted
             .map(|established| established.link.clone())
             .collect();
         drop(table);
-        if accepted.is_empty() || self.phase() == Phase::Stopped {
+        if accepted.is_empty() || self.shared.phase() == Phase::Stopped {
             return;
         }
         let mut line = Vec::new();
-        encode::info(&mut line, &self.leaf_info());
+        encode::info(&mut line, &self.info());
         batch::run(|| {
             for link in accepted {
                 link.connection
                     .send(line.len(), |out| out.extend_from_slice(&line));
             }
         });
+    }
+}
+
+impl ClusterObserver for Leaves {
+    fn advertise(&self, own: &mut Advertisements) {
+        own.leaf_urls = self.own_urls();
+    }
+
+    fn cluster_changed(self: Arc<Self>, change: ClusterChange) {
+        if change == ClusterChange::LinkUrls {
+            self.announce();
+        }
     }
 }

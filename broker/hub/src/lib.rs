@@ -5,54 +5,51 @@
 //!
 //! Start with [`Hub`], then `drive` (the task of one connection) and `client` (the protocol of one client).
 
-mod admission;
+mod accept;
+mod address;
 mod auth;
 mod client;
-mod closed;
+mod close;
+mod compressed;
 mod drive;
-mod elsewhere;
 mod encrypted;
 mod gateway;
 mod hub;
-mod info;
 mod leaf;
 mod linger;
 mod link;
-mod listener;
-mod mishap;
-mod mistakes;
+mod login;
 mod mqtt;
-mod mqtt_listener;
 mod options;
-mod packed;
-mod proxied;
-mod reload;
+mod panics;
 mod route;
-mod snapshot;
-mod sweeper;
+mod shared;
+mod stream;
 mod transport;
-mod watch;
 mod websocket;
+mod websocket_listener;
 
+pub use self::mqtt::Mqtt;
 pub use ::websocket::Origins;
 pub use ::wire::{SubjectPermission, route::compression::Level as CompressionLevel};
-pub use auth::{AuthFailure, Authenticator, ConnectRequest};
-pub use closed::ByKind;
-pub use gateway::{GatewayOptions, GatewayRemote};
-pub use hub::{Hub, Phase};
-pub use info::NotAsked;
-pub use leaf::{
-    ClientTls, HttpProxy, LeafListener, LeafOptions, LeafRemote, LeafUrl, Proof, RemoteTerms,
-    Signer,
+pub use address::host_and_port;
+pub use auth::{AllowAll, AuthFailure, Authenticator, ConnectRequest};
+pub use client::{Clients, NotAsked};
+pub use gateway::Gateways;
+pub use hub::{
+    Hub,
+    snapshot::{AccountSnapshot, Totals},
 };
+pub use leaf::Leaves;
 pub use link::{GatewayLink, GatewaySnapshot, LeafRemoteStatus, LeafSnapshot, RemoteServer};
-pub use mqtt_listener::MqttOptions;
 pub use options::{
-    Admission, Advertised, ClusterOptions, Compression, HandshakeFirst, JetStreamInfo, Limits,
-    LinkTimeouts, Lookup, Options, RouteTls, RouteUrl, ServerFacts, TlsOptions, WriteTimeout,
+    Admission, Advertised, ClientTls, ClusterOptions, Compression, Cookies, GatewayOptions,
+    GatewayRemote, HandshakeFirst, HttpProxy, JetStreamInfo, LeafListener, LeafOptions, LeafRemote,
+    LeafUrl, Limits, LinkTimeouts, Lookup, MqttOptions, Options, Proof, RemoteTerms, RouteTls,
+    RouteUrl, ServerFacts, Signer, TlsOptions, WebSocketOptions, WriteTimeout,
 };
 pub use route::{
-    AsyncStream, ConfiguredRoute, PeerHello, PeerStreams, RouteEvent, RouteWatcher, host_and_port,
+    ConfiguredRoute, PeerHello, PeerStreams, RouteEvent, RouteSnapshot, RouteWatcher, Routes,
 };
 pub use routing::account::{Account, AccountLimits, InterestWatcher, UNLIMITED};
 pub use routing::backlog::Backlog;
@@ -72,9 +69,11 @@ pub use routing::trace::{
     StreamEntry, Told, Trace, TraceWatcher, report::Report, request::MessageTrace,
 };
 pub use routing::traffic::Traffic;
-pub use routing::{connection::PeerTls, snapshot::Remains};
-pub use snapshot::{
-    AccountSnapshot, ConnectionSnapshot, RouteSnapshot, SubscriptionSnapshot, Totals,
+pub use routing::{
+    Router,
+    connection::PeerTls,
+    snapshot::{ConnectionSnapshot, Remains, SubscriptionSnapshot},
 };
-pub use watch::{ClientEvent, ClientWatcher};
-pub use websocket::{Cookies, WebSocketOptions};
+pub use shared::{ByKind, ClientEvent, ClientWatcher, Phase, Shared};
+pub use stream::AsyncStream;
+pub use websocket_listener::WebSockets;

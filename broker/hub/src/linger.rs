@@ -21,20 +21,20 @@ const PLACES_MAX: usize = 1024;
 
 /// Knows when nothing is left to be written to the connections of a server that ends.
 #[derive(Default)]
-pub(crate) struct Guests(watch::Sender<()>);
+pub(crate) struct OpenConnections(watch::Sender<()>);
 
 /// Held by each connection until its last words are written.
-pub(crate) struct Guest(
+pub(crate) struct OpenConnection(
     #[expect(dead_code, reason = "what counts is that it exists")] watch::Receiver<()>,
 );
 
-impl Guests {
-    pub fn welcome(&self) -> Guest {
-        Guest(self.0.subscribe())
+impl OpenConnections {
+    pub fn register(&self) -> OpenConnection {
+        OpenConnection(self.0.subscribe())
     }
 
     /// Resolves when no connection is left that has something to write.
-    pub async fn gone(&self) {
+    pub async fn all_closed(&self) {
         self.0.closed().await;
     }
 }

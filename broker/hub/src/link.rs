@@ -32,8 +32,11 @@ pub(crate) use self::handshake::{Handshake, within};
 pub use self::status::{
     GatewayLink, GatewaySnapshot, LeafRemoteStatus, LeafSnapshot, RemoteServer,
 };
-use crate::{drive::Next, hub::Hub, route::split};
 
+use crate::{address::split, drive::Next};
+
+/// The server protocol that includes message tracing.
+pub(crate) const PROTOCOL: i32 = 3;
 /// See [`ServerInfo::weir_link`].
 pub(crate) const VERSION: u64 = 1;
 /// Addresses of one remote that are learnt from it.
@@ -157,51 +160,6 @@ pub(crate) fn tls_name<'a>(
 /// Whether the failure of this attempt, counted from 1, is logged.
 pub(crate) fn is_reported(attempt: u64, one_of: u64) -> bool {
     attempt == 1 || attempt.is_multiple_of(one_of)
-}
-
-impl Hub {
-    /// Changes whenever a leafnode or gateway link comes up or goes down.
-    pub fn link_changes(&self) -> watch::Receiver<u64> {
-        self.link_changes.subscribe()
-    }
-
-    pub(crate) fn note_link_change(&self) {
-        self.link_changes.send_modify(|count| *count += 1);
-    }
-
-    /// Every leafnode and gateway connection, established or not.
-    pub(crate) fn link_connections(&self) -> Vec<Arc<Connection>> {
-        let mut all: Vec<_> = self.leaf_connections.lock().values().cloned().collect();
-        all.extend(self.gateways.connections());
-        all
-    }
-
-    /// The interest that the peer of a leafnode or outbound gateway link has announced.
-    pub fn link_subscriptions(&self, connection_id: u64) -> Vec<SubscriptionSnapshot> {
-        let leaf = self.leaf_connections.lock().get(&connection_id).cloned();
-        let accounts = match leaf {
-            Some(leaf) => leaf.facts.lock().account.iter().cloned().collect(),
-            None => self.accounts(),
-        };
-        let mut found = Vec::new();
-        for account in accounts {
-            let tag = account.tag();
-            account.with_list(|list| {
-                list.for_each(|_, _, sub| {
-                    if matches!(&sub.target, Target::Link(remote) if remote.link.connection.id == connection_id) {
-                        found.push(sub_snapshot((account.name(), &tag), sub));
-                    }
-                });
-            });
-        }
-        found
-    }
-
-    /// The servers of the cluster, or what they advertise, have changed.
-    pub(crate) fn announce_to_links(self: &Arc<Self>) {
-        self.announce_to_leaves();
-        self.announce_to_gateways();
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,19 @@
 //! What the hub is told when it starts: who the server is, what it allows, how it is reached.
 
+mod gateway;
+mod leaf;
+mod mqtt;
+mod websocket;
+
+pub use self::{
+    gateway::{GatewayOptions, GatewayRemote},
+    leaf::{
+        ClientTls, HttpProxy, LeafListener, LeafOptions, LeafRemote, LeafUrl, Proof, RemoteTerms,
+        Signer,
+    },
+    mqtt::MqttOptions,
+    websocket::{Cookies, WebSocketOptions},
+};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
@@ -8,11 +22,6 @@ pub use routing::outbound::WriteTimeout;
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 pub use wire::route::compression::Mode as Compression;
-
-use crate::{
-    gateway::GatewayOptions, leaf::LeafOptions, mqtt_listener::MqttOptions,
-    websocket::WebSocketOptions,
-};
 
 /// Everything a hub needs to know before its first connection.
 #[derive(Clone)]

@@ -36,24 +36,27 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
-use routing::{connection::Connection, delivery::WatchId, mesh::Mesh};
+use routing::{
+    connection::{Connection, wish},
+    delivery::WatchId,
+    mesh::Mesh,
+};
+use std::{net::SocketAddr, time::SystemTime};
 use tokio::sync::watch;
 use wire::{CloseReason, SubjectPermission};
 
 pub use self::dialling::ConfiguredRoute;
-pub use self::info::join as host_and_port;
-pub use self::peer::{AsyncStream, PeerHello, PeerStreams};
-pub(crate) use self::{
-    admission::Passwords,
-    info::{addresses_of, split},
-};
+pub use self::peer::{PeerHello, PeerStreams};
+pub(crate) use self::{admission::Passwords, info::Advertisements};
 use self::{
-    info::{Advertisements, PeerInfo},
-    peer::Guest,
+    info::PeerInfo,
+    peer::InboundPeer,
     pool::Pool,
     table::{Peer, Route, Table},
 };
-use crate::{hub::Hub, options::ClusterOptions, snapshot::RouteSnapshot};
+
+use crate::{gateway::Gateways, options::ClusterOptions, shared::Shared};
+use routing::Router;
 
 /// A route came up, went down, or its server said something new about itself.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,46 +73,87 @@ pub struct RouteEvent {
 /// Told about every [`RouteEvent`]. Must be quick, and must not wait for the hub.
 pub type RouteWatcher = Arc<dyn Fn(&RouteEvent) + Send + Sync>;
 
+/// What the other servers of the cluster now advertise differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClusterChange {
+    ClientUrls,
+    /// Of their leafnode, gateway and WebSocket listeners.
+    LinkUrls,
+    /// The other clusters that they are connected to.
+    Gateways,
+}
+
+/// A listener that advertises itself through the routes, or passes on what the other servers advertise.
+pub(crate) trait ClusterObserver: Send + Sync {
+    fn advertise(&self, _own: &mut Advertisements) {}
+    fn cluster_changed(self: Arc<Self>, change: ClusterChange);
+}
+
 /// All routes of this server.
-pub(crate) struct Routes {
+pub struct Routes {
+    router: Arc<Router>,
+    shared: Arc<Shared>,
+    observers: Mutex<Vec<Weak<dyn ClusterObserver>>>,
     options: ArcSwapOption<ClusterOptions>,
-    system_account: String,
-    mesh: Arc<Mesh>,
-    pub port: AtomicU64,
+    port: AtomicU64,
     table: Mutex<Table>,
     passwords: Passwords,
     /// The servers that have streams of their own.
-    guests: Mutex<Vec<Weak<Guest>>>,
+    inbound_peers: Mutex<Vec<Weak<InboundPeer>>>,
     extra: Mutex<serde_json::Value>,
     watchers: Mutex<BTreeMap<WatchId, RouteWatcher>>,
     /// Held while they are told something, so that they hear of one change after the other.
-    telling: Mutex<()>,
+    notifying: Mutex<()>,
     peer_streams: Mutex<Option<PeerStreams>>,
     /// Counts changes of the table and of what is wanted.
     changes: watch::Sender<u64>,
 }
 
 impl Routes {
-    pub fn new(
-        options: Option<ClusterOptions>,
-        system_account: &str,
-        mesh: Arc<Mesh>,
-    ) -> Arc<Routes> {
+    pub(crate) fn new(shared: &Arc<Shared>) -> Arc<Routes> {
+        let options = shared.options().cluster.clone();
         let port = options.as_ref().map_or(0, |options| options.port);
         Arc::new(Routes {
-            mesh,
+            router: shared.router.clone(),
+            shared: shared.clone(),
+            observers: Mutex::default(),
             options: ArcSwapOption::from(options.map(Arc::new)),
-            system_account: system_account.to_owned(),
             port: AtomicU64::new(u64::from(port)),
             table: Mutex::default(),
             passwords: Passwords::default(),
-            guests: Mutex::default(),
+            inbound_peers: Mutex::default(),
             extra: Mutex::new(serde_json::Value::Null),
             watchers: Mutex::default(),
-            telling: Mutex::default(),
+            notifying: Mutex::default(),
             peer_streams: Mutex::default(),
             changes: watch::Sender::new(0),
         })
+    }
+
+    pub(crate) fn add_observer<T: ClusterObserver + 'static>(&self, observer: &Arc<T>) {
+        self.observers.lock().push(Arc::<T>::downgrade(observer));
+    }
+
+    fn observers(&self) -> Vec<Arc<dyn ClusterObserver>> {
+        self.observers
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect()
+    }
+
+    fn report(&self, change: ClusterChange) {
+        for observer in self.observers() {
+            observer.cluster_changed(change);
+        }
+    }
+
+    fn own_advertisements(&self) -> Advertisements {
+        let mut own = Advertisements::default();
+        for observer in self.observers() {
+            observer.advertise(&mut own);
+        }
+        own
     }
 
     /// The cluster as it is configured now; `None` = a lone server.
@@ -119,7 +163,7 @@ impl Routes {
 
     /// Returns whether there is a cluster, and so whether the options took effect. The address it listens
     /// on stays, and its name unless somebody chose another.
-    pub fn set_options(&self, new: ClusterOptions) -> bool {
+    fn set_options(&self, new: ClusterOptions) -> bool {
         let Some(now) = self.options() else {
             return false;
         };
@@ -164,7 +208,7 @@ impl Routes {
     }
 
     pub fn is_clustered(&self) -> bool {
-        self.mesh.is_clustered()
+        self.router.mesh().is_clustered()
     }
 
     /// Whether a connected server has JetStream.
@@ -188,7 +232,7 @@ impl Routes {
     }
 
     /// A list of what each other server says about itself, joined.
-    pub fn advertised<T: Clone>(&self, list: impl Fn(&Advertisements) -> &Vec<T>) -> Vec<T> {
+    pub(crate) fn advertised<T: Clone>(&self, list: impl Fn(&Advertisements) -> &Vec<T>) -> Vec<T> {
         let table = self.table.lock();
         table
             .peers
@@ -206,14 +250,14 @@ impl Routes {
 
     fn wanted_pool(&self) -> Pool {
         self.options().map_or(Pool::default(), |cluster| {
-            Pool::wanted(&cluster, &self.system_account)
+            Pool::wanted(&cluster, &self.shared.options().system_account)
         })
     }
 
     /// Tells the watchers, unless it is not true any more: a route may take the place of another one
     /// between that one's end and this, and then they hear of the new one, before or after.
     fn notify(&self, info: &PeerInfo, up: bool) {
-        let _turn = self.telling.lock();
+        let _turn = self.notifying.lock();
         if self.is_connected(&info.server_id) != up {
             return;
         }
@@ -244,7 +288,7 @@ impl Routes {
     }
 
     fn watch(&self, id: WatchId, watcher: RouteWatcher) {
-        let _turn = self.telling.lock();
+        let _turn = self.notifying.lock();
         for event in self.up() {
             watcher(&event);
         }
@@ -252,44 +296,44 @@ impl Routes {
     }
 }
 
-impl Hub {
+impl Routes {
     /// Whether a server is of this cluster, the name of which may be found in that moment.
-    fn is_member(&self, info: &PeerInfo) -> bool {
-        let is_member = self.routes.is_member(info);
+    fn admit_to_cluster(&self, info: &PeerInfo) -> bool {
+        let is_member = self.is_member(info);
         self.adopt_cluster_name();
         is_member
     }
 
     pub(crate) fn adopt_cluster_name(&self) {
-        if let Some(cluster) = self.cluster() {
-            self.set_cluster_name(&cluster.name);
+        if let Some(cluster) = self.options() {
+            self.router.set_cluster_name(&cluster.name);
         }
     }
 
     /// Calls `watcher` for every route that is up, and whenever one comes up, goes down or its server says
     /// something new, until [`Hub::unwatch_routes`].
-    pub fn on_route_change(&self, watcher: RouteWatcher) -> WatchId {
-        let id = WatchId(self.next_id());
-        self.routes.watch(id, watcher);
+    pub fn on_change(&self, watcher: RouteWatcher) -> WatchId {
+        let id = WatchId(self.router.next_id());
+        self.watch(id, watcher);
         id
     }
 
     /// Once this returns the watcher is not called any more. Not to be called by a watcher.
-    pub fn unwatch_routes(&self, id: WatchId) {
-        let _turn = self.routes.telling.lock();
-        self.routes.watchers.lock().remove(&id);
+    pub fn unwatch(&self, id: WatchId) {
+        let _turn = self.notifying.lock();
+        self.watchers.lock().remove(&id);
     }
 
     /// What the other servers are told about this one beyond the protocol. They find it in
     /// [`RouteEvent::extra`]. May be called at any time.
-    pub fn set_route_info_extra(self: &Arc<Self>, extra: serde_json::Value) {
-        *self.routes.extra.lock() = extra;
-        self.announce_to_routes();
+    pub fn set_info_extra(self: &Arc<Self>, extra: serde_json::Value) {
+        *self.extra.lock() = extra;
+        self.announce();
     }
 
     /// Says whether another server answers. The servers' own queue groups prefer those that do.
     pub fn set_responsive(&self, server_id: &str, is_responsive: bool) {
-        let table = self.routes.table.lock();
+        let table = self.table.lock();
         for route in table
             .peers
             .get(server_id)
@@ -301,15 +345,10 @@ impl Hub {
         }
     }
 
-    /// The cluster this server is a member of, as it is configured now.
-    pub fn cluster(&self) -> Option<Arc<ClusterOptions>> {
-        self.routes.options()
-    }
-
     /// Every connection to another server, by server id.
-    pub fn route_snapshots(&self) -> Vec<RouteSnapshot> {
-        let peers: Vec<Peer> = self.routes.table.lock().peers.values().cloned().collect();
-        let own_id = &self.options().server.server_id;
+    pub fn snapshots(&self) -> Vec<RouteSnapshot> {
+        let peers: Vec<Peer> = self.table.lock().peers.values().cloned().collect();
+        let own_id = &self.shared.options().server.server_id;
         let snapshots = peers.iter().flat_map(|peer| {
             let routes = peer.routes();
             routes.map(|route| snapshot(peer, route, own_id))
@@ -318,14 +357,14 @@ impl Hub {
     }
 
     /// What the configuration lets in through routes, and what it lets out; `None` = everything.
-    pub fn route_permissions(&self) -> (Option<SubjectPermission>, Option<SubjectPermission>) {
-        let cluster = self.routes.options();
+    pub fn permissions(&self) -> (Option<SubjectPermission>, Option<SubjectPermission>) {
+        let cluster = self.options();
         cluster.map_or((None, None), |cluster| info::permissions(&cluster))
     }
 
     /// The other servers of the cluster there is a route to.
-    pub fn route_peers(&self) -> Vec<RouteEvent> {
-        self.routes.up()
+    pub fn peers(&self) -> Vec<RouteEvent> {
+        self.up()
     }
 }
 
@@ -346,7 +385,7 @@ fn snapshot(peer: &Peer, route: &Route, own_id: &str) -> RouteSnapshot {
         peer: connection.peer,
         start: connection.started,
         last_activity: connection.started + last_in,
-        rtt: crate::snapshot::rtt(connection),
+        rtt: routing::snapshot::rtt(connection),
         uptime,
         idle: uptime.saturating_sub(last_in),
         pending_bytes,
@@ -367,13 +406,69 @@ fn snapshot(peer: &Peer, route: &Route, own_id: &str) -> RouteSnapshot {
     }
 }
 
+impl Routes {
+    /// Replaces what this server tells and demands of its peers. Who dialled this server and would
+    /// not be let in any more is disconnected. Does nothing on a lone server: whether a server is a
+    /// member of a cluster is decided when it starts.
+    pub fn reconfigure(self: &Arc<Self>, cluster: ClusterOptions) {
+        let permissions = cluster.permissions.clone();
+        if !self.set_options(cluster) {
+            return;
+        }
+        self.adopt_cluster_name();
+        self.router
+            .mesh()
+            .set_route_permissions(permissions, &self.router.accounts());
+        for route in self.connections() {
+            route.wish(wish::REAUTHENTICATE);
+        }
+        let routes = self.clone();
+        tokio::spawn(async move { routes.recheck_peers().await });
+        self.announce();
+    }
+}
+
+/// One connection to another server.
+#[derive(Clone, Debug)]
+pub struct RouteSnapshot {
+    pub rid: u64,
+    pub remote_id: String,
+    pub remote_name: String,
+    /// This server dialled.
+    pub did_solicit: bool,
+    /// The peer was named in the configuration.
+    pub is_configured: bool,
+    pub peer: SocketAddr,
+    pub start: SystemTime,
+    pub last_activity: SystemTime,
+    pub rtt: Option<Duration>,
+    pub uptime: Duration,
+    pub idle: Duration,
+    pub pending_bytes: usize,
+    pub in_messages: u64,
+    pub out_messages: u64,
+    pub in_bytes: u64,
+    pub out_bytes: u64,
+    pub subscriptions: usize,
+    pub tls: bool,
+    /// What the other server's permissions allow; `None` = everything.
+    pub import: Option<SubjectPermission>,
+    pub export: Option<SubjectPermission>,
+    /// The account that has it for itself.
+    pub account: Option<String>,
+    /// How this side compresses now, in nats-server's words.
+    pub compression: &'static str,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_what_is_still_true_is_told_of_a_route() {
-        let routes = Routes::new(None, "", Arc::default());
+    #[tokio::test]
+    async fn only_what_is_still_true_is_told_of_a_route() {
+        let routes = crate::Hub::new(crate::Options::default(), Arc::new(crate::auth::AllowAll))
+            .routes
+            .clone();
         let heard = Arc::new(Mutex::new(Vec::new()));
         let log = heard.clone();
         let watcher: RouteWatcher = Arc::new(move |event| log.lock().push(event.up));

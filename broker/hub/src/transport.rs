@@ -9,7 +9,9 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use wire::CloseReason;
 
-use crate::{encrypted::Encrypted, packed::Packed, route::AsyncStream, websocket::WebSocket};
+use crate::{
+    compressed::Compressed, encrypted::Encrypted, stream::AsyncStream, websocket::WebSocket,
+};
 
 /// A transport with a state of its own, which only the connection's task may touch. Plain sockets
 /// are in [`routing::connection::Connection`], where everybody can write to them.
@@ -17,7 +19,7 @@ pub(crate) enum Transport {
     Tls(Box<Encrypted>),
     WebSocket(Box<WebSocket>),
     /// A compressed server link.
-    Packed(Box<Packed>),
+    Compressed(Box<Compressed>),
     /// TLS inside a tunnel that is encrypted itself.
     Tunnelled(Box<dyn AsyncStream>),
 }
@@ -27,7 +29,7 @@ impl Transport {
     pub fn say_goodbye(&mut self, reason: CloseReason) {
         match self {
             Transport::Tls(tls) => tls.say_goodbye(),
-            Transport::Packed(_) | Transport::Tunnelled(_) => {}
+            Transport::Compressed(_) | Transport::Tunnelled(_) => {}
             Transport::WebSocket(websocket) => websocket.say_goodbye(reason),
         }
     }
@@ -42,7 +44,7 @@ impl AsyncRead for Transport {
         match self.get_mut() {
             Transport::Tls(tls) => Pin::new(tls).poll_read(cx, room),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_read(cx, room),
-            Transport::Packed(packed) => Pin::new(packed).poll_read(cx, room),
+            Transport::Compressed(packed) => Pin::new(packed).poll_read(cx, room),
             Transport::Tunnelled(stream) => Pin::new(stream).poll_read(cx, room),
         }
     }
@@ -57,7 +59,7 @@ impl AsyncWrite for Transport {
         match self.get_mut() {
             Transport::Tls(tls) => Pin::new(tls).poll_write(cx, bytes),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_write(cx, bytes),
-            Transport::Packed(packed) => Pin::new(packed).poll_write(cx, bytes),
+            Transport::Compressed(packed) => Pin::new(packed).poll_write(cx, bytes),
             Transport::Tunnelled(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
     }
@@ -66,7 +68,7 @@ impl AsyncWrite for Transport {
         match self.get_mut() {
             Transport::Tls(tls) => Pin::new(tls).poll_flush(cx),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_flush(cx),
-            Transport::Packed(packed) => Pin::new(packed).poll_flush(cx),
+            Transport::Compressed(packed) => Pin::new(packed).poll_flush(cx),
             Transport::Tunnelled(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
@@ -75,7 +77,7 @@ impl AsyncWrite for Transport {
         match self.get_mut() {
             Transport::Tls(tls) => Pin::new(tls).poll_shutdown(cx),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_shutdown(cx),
-            Transport::Packed(packed) => Pin::new(packed).poll_shutdown(cx),
+            Transport::Compressed(packed) => Pin::new(packed).poll_shutdown(cx),
             Transport::Tunnelled(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }

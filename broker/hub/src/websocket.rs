@@ -1,9 +1,6 @@
 //! The transport of WebSocket clients: frames around the bytes of the client protocol.
 //!
-//! To the rest of the hub it is a stream like that of TLS. `listen` is the way to it: the HTTP
-//! request that every such connection starts with.
-
-mod listen;
+//! To the rest of the hub it is a stream like that of TLS.
 
 use std::{
     cell::RefCell,
@@ -16,10 +13,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use websocket::{CloseCode, Event, Failure, Reader, ReaderOptions, Writer, WriterOptions};
 use wire::CloseReason;
 
-use crate::route::AsyncStream;
+use routing::{claimed::CookieLogin, connection::PeerTls};
 
-pub(crate) use listen::Greeted;
-pub use listen::{Cookies, WebSocketOptions};
+use crate::stream::AsyncStream;
 
 /// Bytes read from the socket at once.
 const READ_BYTES: usize = 16 * 1024;
@@ -304,4 +300,11 @@ fn close_code(reason: CloseReason) -> CloseCode {
         | MaxSubscriptionsExceeded => CloseCode::PolicyViolation,
         _ => CloseCode::InternalError,
     }
+}
+
+/// What is known of a WebSocket client before its first operation.
+pub(crate) struct Upgraded {
+    pub websocket: Box<WebSocket>,
+    pub tls: Option<Box<PeerTls>>,
+    pub cookies: Box<CookieLogin>,
 }

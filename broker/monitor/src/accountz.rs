@@ -82,7 +82,7 @@ pub fn accountz(sources: &Sources, options: &AccountzOptions) -> Result<Accountz
     let hub = &sources.hub;
     let (accounts, account_detail) = match options.account.as_str() {
         "" => {
-            let accounts = hub.accounts();
+            let accounts = hub.router.accounts();
             (
                 accounts
                     .iter()
@@ -94,9 +94,9 @@ pub fn accountz(sources: &Sources, options: &AccountzOptions) -> Result<Accountz
         name => (Vec::new(), Some(account_info(sources, name)?)),
     };
     Ok(Accountz {
-        server_id: hub.options().server.server_id.clone(),
+        server_id: hub.shared.options().server.server_id.clone(),
         now: text::now(),
-        system_account: hub.options().system_account.clone(),
+        system_account: hub.shared.options().system_account.clone(),
         accounts,
         account_detail,
     })
@@ -105,13 +105,16 @@ pub fn accountz(sources: &Sources, options: &AccountzOptions) -> Result<Accountz
 /// Details of one account.
 pub fn account_info(sources: &Sources, name: &str) -> Result<AccountInfo, BadRequest> {
     let hub = &sources.hub;
-    let found = hub.existing_account(name).zip(hub.account_snapshot(name));
+    let found = hub
+        .router
+        .existing_account(name)
+        .zip(hub.account_snapshot(name));
     let Some((account, snapshot)) = found else {
         return Err(BadRequest::new(format!("Account {name} does not exist")));
     };
     let engine = sources.engine();
-    let sharing = hub.sharing(name);
-    let system_account = &hub.options().system_account;
+    let sharing = hub.router.sharing(name);
+    let system_account = &hub.shared.options().system_account;
     let is_system = name == system_account;
     let mut exports: Vec<_> = sharing.exports.iter().map(ExportInfo::from).collect();
     if is_system {
@@ -289,7 +292,7 @@ pub fn account_statz(sources: &Sources, options: &AccountStatzOptions) -> Accoun
         options.include_unused || snapshot.connections + snapshot.leafnodes > 0
     };
     AccountStatz {
-        server_id: hub.options().server.server_id.clone(),
+        server_id: hub.shared.options().server.server_id.clone(),
         now: text::now(),
         account_statz: snapshots
             .into_iter()

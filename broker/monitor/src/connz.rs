@@ -118,7 +118,7 @@ pub fn connz(sources: &Sources, options: &ConnzOptions) -> Result<Connz, BadRequ
         .map(|connection| info(hub, &mut leaves, connection, options))
         .collect();
     Ok(Connz {
-        server_id: hub.options().server.server_id.clone(),
+        server_id: hub.shared.options().server.server_id.clone(),
         now: text::now(),
         num_connections: connections.len(),
         total,
@@ -131,14 +131,19 @@ pub fn connz(sources: &Sources, options: &ConnzOptions) -> Result<Connz, BadRequ
 fn candidates(hub: &Hub, options: &ConnzOptions) -> Vec<ConnectionSnapshot> {
     let mut found = Vec::new();
     if options.state != ConnectionState::Open {
-        found.extend(hub.closed_connections());
+        found.extend(hub.shared.closed_connections());
     }
     if options.state != ConnectionState::Closed {
         found.extend(match options.acc.as_str() {
-            "" => hub.connections(),
-            account => hub.connections_of(account),
+            "" => hub.router.connections(),
+            account => hub.router.connections_of(account),
         });
-        found.extend(hub.leaf_snapshots().into_iter().map(|link| link.connection));
+        found.extend(
+            hub.leaves
+                .snapshots()
+                .into_iter()
+                .map(|link| link.connection),
+        );
     }
     found.retain(|connection| options.acc.is_empty() || options.acc == connection.account);
     found
@@ -168,7 +173,7 @@ fn subscriptions(
     match &connection.remains {
         Some(remains) => remains.subscriptions.clone(),
         None if connection.is_leaf => leaves.of(hub, connection),
-        None => hub.subscriptions_of(connection.cid),
+        None => hub.router.subscriptions_of(connection.cid),
     }
 }
 
@@ -220,8 +225,8 @@ fn info(
         (false, _) => Default::default(),
         (true, Some(remains)) => (Vec::new(), remains.token.clone()),
         (true, None) => (
-            hub.certificates_of(connection.cid),
-            hub.token_of(connection.cid),
+            hub.router.certificates_of(connection.cid),
+            hub.router.token_of(connection.cid),
         ),
     };
     let login = connection.login.as_deref().filter(|_| options.auth);

@@ -80,8 +80,11 @@ pub struct RemoteInfo {
 
 pub fn gatewayz(sources: &Sources, options: &GatewayzOptions) -> Gatewayz {
     let hub = &sources.hub;
-    let listener = hub.gateway().map(|gateway| listener(hub, &gateway));
-    let mut clusters = hub.gateway_snapshots();
+    let listener = hub
+        .gateways
+        .options()
+        .map(|gateway| listener(hub, &gateway));
+    let mut clusters = hub.gateways.snapshots();
     clusters.retain(|cluster| options.name.is_empty() || options.name == cluster.name);
     clusters.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     let remotes = clusters.iter().map(remote).collect();
@@ -99,7 +102,7 @@ pub fn gatewayz(sources: &Sources, options: &GatewayzOptions) -> Gatewayz {
     }
     let is_missing = listener.is_some() && !options.name.is_empty() && outbound_gateways.is_empty();
     Gatewayz {
-        server_id: hub.options().server.server_id.clone(),
+        server_id: hub.shared.options().server.server_id.clone(),
         now: text::now(),
         listener,
         outbound_gateways: (!is_missing).then_some(outbound_gateways),
@@ -113,8 +116,8 @@ fn listener(hub: &Hub, gateway: &GatewayOptions) -> Listener {
     let split = address.rsplit_once(':');
     let (host, port) = match split.and_then(|(host, port)| Some((host, port.parse().ok()?))) {
         Some(advertised) => advertised,
-        None if address.is_empty() => (gateway.host.as_str(), hub.gateway_port()),
-        None => (address, hub.gateway_port()),
+        None if address.is_empty() => (gateway.host.as_str(), hub.gateways.port()),
+        None => (address, hub.gateways.port()),
     };
     Listener {
         name: gateway.name.clone(),
@@ -154,7 +157,7 @@ fn outbound(hub: &Hub, link: GatewayLink, configured: bool, options: &GatewayzOp
 /// Lists this server's accounts, whose interest it announces over the link.
 fn inbound(hub: &Hub, link: GatewayLink, options: &GatewayzOptions) -> LinkInfo {
     let accounts = match options.lists_accounts() {
-        true => hub.accounts(),
+        true => hub.router.accounts(),
         false => Vec::new(),
     };
     let names = accounts.iter().map(|account| account.name());

@@ -170,7 +170,7 @@ fn look(sources: &Sources, options: &HealthzOptions, found: &mut Found) {
 }
 
 fn look_at_leaf_remotes(sources: &Sources, found: &mut Found) {
-    let remotes = sources.hub.leaf_remotes().into_iter();
+    let remotes = sources.hub.leaves.remotes().into_iter();
     let mut errors: Vec<String> = remotes
         .filter(|remote| !remote.is_connected)
         .map(|remote| {

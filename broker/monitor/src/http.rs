@@ -130,7 +130,7 @@ pub fn router(sources: &Arc<Sources>, base_path: &str) -> Router {
     router = router.route(&format!("{base}{SAFEZ}"), any(safety));
     let index = |State(sources): State<Arc<Sources>>| async move {
         sources.count_request("/");
-        let page = index::page(&sources.hub.options().server.version);
+        let page = index::page(&sources.hub.shared.options().server.version);
         answer(
             StatusCode::OK,
             "text/html; charset=utf-8",

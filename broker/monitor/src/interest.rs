@@ -22,7 +22,7 @@ impl LeafInterest {
 
 fn read(hub: &Hub, name: &str) -> ByLink {
     let mut by_link = ByLink::new();
-    let Some(account) = hub.existing_account(name) else {
+    let Some(account) = hub.router.existing_account(name) else {
         return by_link;
     };
     let tag = account.tag();

@@ -174,7 +174,7 @@ pub fn jsz(sources: &Sources, options: &JszOptions) -> Result<JsInfo, BadRequest
     let engine = sources.engine();
     let mut info = JsInfo {
         stats: engine.as_ref().map(stats).unwrap_or_default(),
-        server_id: sources.hub.options().server.server_id.clone(),
+        server_id: sources.hub.shared.options().server.server_id.clone(),
         now: text::now(),
         disabled: engine.is_none(),
         config: config(sources, true),
@@ -246,7 +246,7 @@ pub fn account_detail(
     let Some(engine) = sources.engine() else {
         return Err(BadRequest::new("jetstream not enabled"));
     };
-    if sources.hub.existing_account(name).is_none() {
+    if sources.hub.router.existing_account(name).is_none() {
         return Err(BadRequest::new(format!("account {name:?} not found")));
     }
     if engine.accounts().account_limits(name).is_none() {

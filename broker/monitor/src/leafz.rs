@@ -72,10 +72,10 @@ impl From<LeafRemoteStatus> for RemoteInfo {
 pub fn leafz(sources: &Sources, options: &LeafzOptions) -> Leafz {
     let hub = &sources.hub;
     let is_wanted = |account: &str| options.account.is_empty() || options.account == account;
-    let mut links = hub.leaf_snapshots();
+    let mut links = hub.leaves.snapshots();
     links.retain(|link| is_wanted(&link.connection.account));
     links.sort_unstable_by_key(|link| link.connection.cid);
-    let mut remotes = hub.leaf_remotes();
+    let mut remotes = hub.leaves.remotes();
     remotes.retain(|remote| is_wanted(&remote.account));
     let mut interest = LeafInterest::default();
     let info = |link: LeafSnapshot| {
@@ -86,7 +86,7 @@ pub fn leafz(sources: &Sources, options: &LeafzOptions) -> Leafz {
         info(link, subscriptions)
     };
     Leafz {
-        server_id: hub.options().server.server_id.clone(),
+        server_id: hub.shared.options().server.server_id.clone(),
         now: text::now(),
         leafnodes: links.len(),
         leafs: links.into_iter().map(info).collect(),

@@ -61,17 +61,17 @@ pub struct RouteInfo {
 /// The routes, and what the servers at their other ends want to hear.
 pub fn routez(sources: &Sources, options: &RoutezOptions) -> Routez {
     let hub = &sources.hub;
-    let server = &hub.options().server;
+    let server = &hub.shared.options().server;
     let mut subscriptions = match options.subscriptions || options.subscriptions_detail {
         true => hub.route_subscriptions(),
         false => HashMap::new(),
     };
-    let routes = hub.route_snapshots().into_iter().map(|route| {
+    let routes = hub.routes.snapshots().into_iter().map(|route| {
         let list = subscriptions.remove(&route.rid).unwrap_or_default();
         info(route, list, options.subscriptions_detail)
     });
     let routes: Vec<RouteInfo> = routes.collect();
-    let (import, export) = hub.route_permissions();
+    let (import, export) = hub.routes.permissions();
     Routez {
         server_id: server.server_id.clone(),
         server_name: server.server_name.clone(),

@@ -25,7 +25,7 @@ pub struct SafezOptions {
 
 /// What relies on the server; `None` if the cluster has no such server.
 pub async fn safez(sources: &Sources, options: &SafezOptions) -> Option<StopSafety> {
-    let own = &sources.hub.options().server.server_name;
+    let own = &sources.hub.shared.options().server.server_name;
     let named = Some(options.server.as_str()).filter(|name| !name.is_empty());
     match sources.engine() {
         Some(engine) => engine.stop_safety(named).await,

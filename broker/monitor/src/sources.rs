@@ -191,7 +191,7 @@ impl Sources {
 
     /// How many other servers share the system account, over links of any kind.
     pub fn other_servers(&self) -> usize {
-        let peers = self.hub.route_peers();
+        let peers = self.hub.routes.peers();
         let peers = peers.iter().map(|peer| peer.server_id.as_str());
         self.servers.count_with(peers)
     }

@@ -39,20 +39,28 @@ pub struct ServerInfo {
 
 /// This server as the sender of its next system message.
 pub fn server_info(sources: &Sources) -> ServerInfo {
-    let server = &sources.hub.options().server;
-    let cluster = sources.hub.cluster().map(|cluster| cluster.name.clone());
-    let gateway = sources.hub.gateway().map(|gateway| gateway.name.clone());
+    let server = &sources.hub.shared.options().server;
+    let cluster = sources
+        .hub
+        .routes
+        .options()
+        .map(|cluster| cluster.name.clone());
+    let gateway = sources
+        .hub
+        .gateways
+        .options()
+        .map(|gateway| gateway.name.clone());
     // A standalone leafnode is a cluster of its own name.
-    let is_leafnode = !sources.hub.leafnodes().remotes.is_empty();
+    let is_leafnode = !sources.hub.leaves.options().remotes.is_empty();
     let own = is_leafnode.then(|| server.server_name.clone());
     let facts = sources.facts();
     let jetstream = sources.engine().is_some();
     ServerInfo {
         name: server.server_name.clone(),
-        host: sources.hub.client_place().0,
+        host: sources.hub.shared.client_address().0,
         id: server.server_id.clone(),
         cluster: gateway.or(cluster).or(own).unwrap_or_default(),
-        domain: sources.hub.jetstream().domain.clone(),
+        domain: sources.hub.shared.jetstream().domain.clone(),
         ver: server.version.clone(),
         tags: facts.tags.clone(),
         metadata: facts.metadata.clone(),
@@ -139,7 +147,7 @@ fn is_zero(value: &u64) -> bool {
 /// How many accounts have clients, leafnodes or streams here. The system account always counts.
 fn active_accounts(sources: &Sources) -> usize {
     let hub = &sources.hub;
-    let mut active = HashSet::from([hub.options().system_account.clone()]);
+    let mut active = HashSet::from([hub.shared.options().system_account.clone()]);
     let accounts = hub.account_snapshots().into_iter();
     active.extend(
         accounts
@@ -163,7 +171,8 @@ pub fn statsz(sources: &Sources) -> ServerStats {
     let totals = hub.totals();
     let clients = ClientTraffic::new(sources);
     let routes: Vec<RouteStat> = hub
-        .route_snapshots()
+        .routes
+        .snapshots()
         .into_iter()
         .map(|route| RouteStat {
             rid: route.rid,
@@ -175,7 +184,7 @@ pub fn statsz(sources: &Sources) -> ServerStats {
         .collect();
     let cores = process::cores();
     ServerStats {
-        start: text::timestamp(hub.started()),
+        start: text::timestamp(hub.shared.started()),
         mem: process::memory_bytes(),
         cores,
         cpu: sources.cpu.percent(),
@@ -195,7 +204,8 @@ pub fn statsz(sources: &Sources) -> ServerStats {
         active_servers: sources.other_servers() + 1,
         routes,
         gateways: hub
-            .gateway_snapshots()
+            .gateways
+            .snapshots()
             .into_iter()
             .filter_map(gateway)
             .collect(),

@@ -123,14 +123,14 @@ pub fn subsz(sources: &Sources, options: &SubszOptions) -> Result<Subsz, BadRequ
     let mut found = Vec::new();
     if options.subscriptions {
         for account in &accounts {
-            found.extend(hub.subscriptions(account));
+            found.extend(hub.router.subscriptions(account));
         }
         found.retain(|sub| test.is_empty() || subject::matches(sub.subject.as_bytes(), test));
     }
     let total = found.len();
     let page = found.into_iter().skip(offset).take(limit);
     Ok(Subsz {
-        server_id: hub.options().server.server_id.clone(),
+        server_id: hub.shared.options().server.server_id.clone(),
         now: text::now(),
         stats: SublistStats::new(count(hub, &options.account), &accounts),
         total,
@@ -142,8 +142,8 @@ pub fn subsz(sources: &Sources, options: &SubszOptions) -> Result<Subsz, BadRequ
 
 fn wanted_accounts(hub: &Hub, name: &str) -> Vec<Arc<Account>> {
     match name {
-        "" => hub.accounts(),
-        name => hub.existing_account(name).into_iter().collect(),
+        "" => hub.router.accounts(),
+        name => hub.router.existing_account(name).into_iter().collect(),
     }
 }
 

@@ -252,7 +252,7 @@ impl ClientTraffic {
     /// Everything but what leafnodes, gateways and the present routes moved.
     pub fn new(sources: &Sources) -> ClientTraffic {
         let totals = sources.hub.totals();
-        let routes = sources.hub.route_snapshots();
+        let routes = sources.hub.routes.snapshots();
         let without = |all: u64, of_route: fn(&RouteSnapshot) -> u64| {
             all.saturating_sub(routes.iter().map(of_route).sum())
         };
@@ -279,13 +279,13 @@ impl ClientTraffic {
 
 pub fn varz(sources: &Sources) -> Varz {
     let hub = &sources.hub;
-    let server = hub.options().server.clone();
-    let limits = hub.limits().clone();
+    let server = hub.shared.options().server.clone();
+    let limits = hub.shared.limits().clone();
     let facts = sources.facts();
     let totals = hub.totals();
     let clients = ClientTraffic::new(sources);
     let cores = process::cores();
-    let (host, port) = hub.client_place();
+    let (host, port) = hub.shared.client_address();
     Varz {
         server_id: server.server_id,
         server_name: server.server_name,
@@ -299,8 +299,8 @@ pub fn varz(sources: &Sources) -> Varz {
         tls_required: facts.tls_required,
         tls_verify: facts.tls_verify,
         tls_ocsp_peer_verify: facts.tls_ocsp_peer_verify,
-        connect_urls: hub.client_urls(),
-        ws_connect_urls: hub.websocket_urls(),
+        connect_urls: hub.routes.client_urls(),
+        ws_connect_urls: hub.routes.websocket_urls(),
         max_connections: limits.max_connections,
         max_subscriptions: limits.max_subscriptions,
         ping_interval: text::nanos(limits.ping_interval),
@@ -313,7 +313,7 @@ pub fn varz(sources: &Sources) -> Varz {
         max_control_line: limits.max_control_line,
         max_payload: limits.max_payload,
         max_pending: limits.max_pending,
-        remotes: hub.route_peers().len(),
+        remotes: hub.routes.peers().len(),
         cluster: cluster(sources),
         gateway: links::gateway(sources),
         leaf: links::leaf(sources),
@@ -323,9 +323,9 @@ pub fn varz(sources: &Sources) -> Varz {
         tls_timeout: facts.tls_timeout.as_secs_f64(),
         write_deadline: text::nanos(limits.write_deadline),
         write_timeout: facts.write_timeout,
-        start: text::timestamp(hub.started()),
+        start: text::timestamp(hub.shared.started()),
         now: text::now(),
-        uptime: text::lasted(hub.started().elapsed().unwrap_or_default()),
+        uptime: text::lasted(hub.shared.started().elapsed().unwrap_or_default()),
         mem: process::memory_bytes(),
         cores,
         gomaxprocs: cores,
@@ -355,7 +355,7 @@ pub fn varz(sources: &Sources) -> Varz {
         feature_flags: FeatureFlags::default(),
         trusted_operators_jwt: facts.trusted_operators_jwt.clone(),
         trusted_operators_claim: facts.trusted_operators_claim.clone(),
-        system_account: hub.options().system_account.clone(),
+        system_account: hub.shared.options().system_account.clone(),
         trust: sources.trust(),
         slow_consumer_stats: totals.slow_consumers.into(),
         stale_connection_stats: totals.stale_connections.into(),
@@ -384,8 +384,8 @@ fn listener(
 }
 
 fn cluster(sources: &Sources) -> ClusterVarz {
-    let Some(cluster) = sources.hub.cluster() else {
-        let gateway = sources.hub.gateway();
+    let Some(cluster) = sources.hub.routes.options() else {
+        let gateway = sources.hub.gateways.options();
         return ClusterVarz {
             name: gateway.map_or(String::new(), |gateway| gateway.name.clone()),
             ..ClusterVarz::default()

@@ -39,18 +39,20 @@ pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
     let domain = Domain::of(options);
     let map = |account: &str, sharing: &Sharing, configured: &[options::Mapping]| {
         let mappings = domain.add_to(account, sharing, mappings(configured));
-        hub.set_mappings(account, &domain.add_default_to(account, mappings))
+        hub.router
+            .set_mappings(account, &domain.add_default_to(account, mappings))
     };
-    hub.account(GLOBAL_ACCOUNT);
+    hub.router.account(GLOBAL_ACCOUNT);
     map(GLOBAL_ACCOUNT, &Sharing::default(), &options.mappings)?;
     let system = system_account(options);
-    hub.account(&system);
+    hub.router.account(&system);
     let has_claims = !options.operators.is_empty() || !options.trusted_keys.is_empty();
     if !has_claims && options.accounts.iter().all(|one| one.name != system) {
         map(&system, &Sharing::default(), &[])?;
     }
     for account in &options.accounts {
-        hub.account(&account.name)
+        hub.router
+            .account(&account.name)
             .rate_limits
             .set(account.rate_limits);
         hub.update_account(
@@ -64,12 +66,12 @@ pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
         );
         let sharing = sharing::configured(account);
         map(&account.name, &sharing, &account.mappings)?;
-        hub.set_sharing(&account.name, sharing);
+        hub.router.set_sharing(&account.name, sharing);
         let trace = account.message_trace.as_ref().map(|trace| MessageTrace {
             destination: trace.destination.clone(),
             sampling_percent: trace.sampling_percent,
         });
-        hub.set_message_trace(&account.name, trace);
+        hub.router.set_message_trace(&account.name, trace);
     }
     Ok(())
 }

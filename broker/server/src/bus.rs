@@ -40,7 +40,7 @@ impl HubBus {
         if let Some(account) = self.accounts.read().get(name) {
             return account.clone();
         }
-        let account = self.hub.account(name);
+        let account = self.hub.router.account(name);
         self.accounts
             .write()
             .insert(name.to_owned(), account.clone());
@@ -55,9 +55,9 @@ impl HubBus {
         handler: Arc<dyn Handler>,
     ) -> SubscriptionId {
         let handler = Arc::new(Adapter(handler));
-        let id = self.hub.subscribe(account, subject, group, handler);
+        let id = self.hub.router.subscribe(account, subject, group, handler);
         if !self.note(|listening| listening.subscriptions.insert(id)) {
-            self.hub.unsubscribe(id);
+            self.hub.router.unsubscribe(id);
         }
         SubscriptionId(id.0)
     }
@@ -86,7 +86,7 @@ impl Bus for HubBus {
     fn unsubscribe(&self, id: SubscriptionId) {
         let id = hub::SubscriptionId(id.0);
         self.note(|listening| listening.subscriptions.remove(&id));
-        self.hub.unsubscribe(id);
+        self.hub.router.unsubscribe(id);
     }
 
     fn publish(&self, account: &str, messages: &[Outgoing]) {
@@ -96,7 +96,7 @@ impl Bus for HubBus {
     fn publish_wills(&self, account: &str, wills: &[Outgoing]) {
         let account = self.account(account);
         let mut publisher = Publisher::deferred(&account);
-        self.hub.batch(|| {
+        self.hub.router.batch(|| {
             wills
                 .iter()
                 .for_each(|will| _ = publisher.publish(&publish(will)))
@@ -107,7 +107,7 @@ impl Bus for HubBus {
         let account = self.account(account);
         let mut missed = Vec::new();
         let mut publisher = Publisher::new(&account);
-        self.hub.batch(|| {
+        self.hub.router.batch(|| {
             for (position, message) in messages.iter().enumerate() {
                 if !publisher.publish(&publish(message)) {
                     missed.push(position);
@@ -118,7 +118,9 @@ impl Bus for HubBus {
     }
 
     fn has_interest(&self, account: &str, subject: &str) -> bool {
-        self.hub.has_interest(&self.account(account), subject)
+        self.hub
+            .router
+            .has_interest(&self.account(account), subject)
     }
 
     fn backlog(&self, account: &str, subject: &str) -> Backlog {
@@ -134,22 +136,24 @@ impl Bus for HubBus {
 
     fn has_literal_interest(&self, account: &str, subject: &str) -> bool {
         self.hub
+            .router
             .has_literal_interest(&self.account(account), subject)
     }
 
     fn has_subscriber(&self, account: &str, subject: &str, queue: Option<&str>) -> bool {
         self.hub
+            .router
             .has_subscriber(&self.account(account), subject, queue)
     }
 
     fn max_payload(&self, account: &str) -> u64 {
         let of_account = u64::try_from(self.account(account).limits().max_payload);
-        let of_server = self.hub.limits().max_payload as u64;
+        let of_server = self.hub.shared.limits().max_payload as u64;
         of_account.map_or(of_server, |max| max.min(of_server))
     }
 
     fn client(&self, connection: u64) -> Value {
-        let info = self.hub.client_info(connection);
+        let info = self.hub.router.client_info(connection);
         info.and_then(|info| serde_json::to_value(info).ok())
             .unwrap_or_default()
     }
@@ -160,9 +164,9 @@ impl Bus for HubBus {
         subject: &str,
         watcher: InterestWatcher,
     ) -> Option<WatchId> {
-        let id = self.hub.watch_interest(account, subject, watcher);
+        let id = self.hub.router.watch_interest(account, subject, watcher);
         if !self.note(|listening| listening.watches.insert(id)) {
-            self.hub.unwatch_interest(id);
+            self.hub.router.unwatch_interest(id);
         }
         Some(WatchId(id.0))
     }
@@ -170,20 +174,20 @@ impl Bus for HubBus {
     fn unwatch_interest(&self, id: WatchId) {
         let id = hub::WatchId(id.0);
         self.note(|listening| listening.watches.remove(&id));
-        self.hub.unwatch_interest(id);
+        self.hub.router.unwatch_interest(id);
     }
 
     fn stop_listening(&self) {
         let Some(listening) = self.listening.lock().take() else {
             return;
         };
-        self.hub.batch(|| {
+        self.hub.router.batch(|| {
             for id in listening.subscriptions {
-                self.hub.unsubscribe(id);
+                self.hub.router.unsubscribe(id);
             }
         });
         for id in listening.watches {
-            self.hub.unwatch_interest(id);
+            self.hub.router.unwatch_interest(id);
         }
     }
 }
@@ -259,7 +263,7 @@ impl Follower for Decision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::Everybody;
+    use hub::AllowAll;
 
     #[tokio::test]
     async fn nothing_is_listened_to_once_jetstream_stops() {
@@ -267,7 +271,7 @@ mod tests {
         impl Handler for Deaf {
             fn deliver(&self, _: &Incoming<'_>) {}
         }
-        let bus = HubBus::new(Hub::new(hub::Options::default(), Arc::new(Everybody)));
+        let bus = HubBus::new(Hub::new(hub::Options::default(), Arc::new(AllowAll)));
         bus.subscribe("A", "before", Arc::new(Deaf));
         assert!(bus.has_interest("A", "before"));
         bus.stop_listening();
@@ -277,9 +281,9 @@ mod tests {
 
     #[tokio::test]
     async fn messages_that_reach_nobody_are_named() {
-        let bus = HubBus::new(Hub::new(hub::Options::default(), Arc::new(Everybody)));
+        let bus = HubBus::new(Hub::new(hub::Options::default(), Arc::new(AllowAll)));
         let hear = |_: &Delivery<'_>| {};
-        bus.hub.subscribe("A", "heard", None, Arc::new(hear));
+        bus.hub.router.subscribe("A", "heard", None, Arc::new(hear));
         let messages = ["heard", "missed", "heard"].map(|subject| Outgoing::new(subject, ""));
         assert_eq!(bus.deliver("A", &messages), [1]);
     }

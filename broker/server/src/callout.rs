@@ -82,14 +82,14 @@ impl Callouts {
     ) -> anyhow::Result<Answered> {
         let hub = self.hub.get().and_then(Weak::upgrade);
         let hub = hub.context("server is shutting down")?;
-        let timeout = hub.limits().auth_timeout;
+        let timeout = hub.shared.limits().auth_timeout;
         let user = KeyPair::from_entropy(Kind::User, rand::random()).public_key();
         let question = self.question(&hub, delegation, request, (&user, timeout))?;
         self.hear(&hub, &delegation.account);
         let reply = format!("{}{:032x}", self.inbox, rand::random::<u128>());
         let (sender, answer) = oneshot::channel();
         let waits = Waits::new(&self.waiting, &reply, sender);
-        let account = hub.account(&delegation.account);
+        let account = hub.router.account(&delegation.account);
         let publish = Publish {
             subject: SUBJECT.as_bytes(),
             reply: reply.as_bytes(),
@@ -99,7 +99,7 @@ impl Callouts {
         };
         // A service that starts only now may still hear the next question: whoever asks waits as long
         // as for one that is slow.
-        let is_heard = hub.publish(&account, &publish);
+        let is_heard = hub.router.publish(&account, &publish);
         drop(hub);
         let answer = tokio::time::timeout(timeout, answer).await;
         drop(waits);
@@ -130,7 +130,7 @@ impl Callouts {
                 AuthError::Service(reason) => reason.clone(),
                 reason => reason.to_string(),
             };
-            hub.note_refusal(cid, account, &reason);
+            hub.router.note_refusal(cid, account, &reason);
         }
     }
 
@@ -152,7 +152,8 @@ impl Callouts {
             }
         };
         let subject = format!("{}*", self.inbox);
-        hub.subscribe(account, &subject, None, Arc::new(handler));
+        hub.router
+            .subscribe(account, &subject, None, Arc::new(handler));
     }
 
     fn question(
@@ -192,11 +193,11 @@ impl Callouts {
     }
 
     fn asking_server(&self, hub: &Hub, delegation: &Delegation) -> AskingServer {
-        let options = hub.options();
+        let options = hub.shared.options();
         let cluster = options.cluster.as_ref();
         AskingServer {
             name: options.server.server_name.clone(),
-            host: hub.client_place().0,
+            host: hub.shared.client_address().0,
             id: options.server.server_id.clone(),
             version: options.server.version.clone(),
             cluster: cluster

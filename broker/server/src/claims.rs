@@ -56,8 +56,11 @@ impl Claims {
             return;
         };
         let limits = &claims.body.limits;
-        hub.account(account).set_tag(&claims.name);
-        hub.account(account).rate_limits.set(limits.rate_limits);
+        hub.router.account(account).set_tag(&claims.name);
+        hub.router
+            .account(account)
+            .rate_limits
+            .set(limits.rate_limits);
         hub.update_account(
             account,
             &AccountLimits {
@@ -76,11 +79,12 @@ impl Claims {
             mappings = domain.add_default_to(account, mappings);
         }
         let imports = sharing::imported_services(&sharing);
-        hub.set_sharing(account, sharing);
-        if let Err(error) = hub.set_mappings(account, &mappings) {
+        hub.router.set_sharing(account, sharing);
+        if let Err(error) = hub.router.set_mappings(account, &mappings) {
             tracing::warn!(account, %error, "ignoring invalid subject mappings in account JWT");
         }
-        hub.set_message_trace(account, accounts::claimed_message_trace(claims));
+        hub.router
+            .set_message_trace(account, accounts::claimed_message_trace(claims));
         if let Some(engine) = self.jetstream.get()
             && account != self.system_account
         {

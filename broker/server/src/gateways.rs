@@ -24,7 +24,7 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow
     tracing::info!("Gateway name is {}", routes::cluster_name(options));
     tracing::info!("Listening for gateways connections on {address}");
     let hub = hub.clone();
-    tokio::spawn(async move { hub.serve_gateways(listener).await });
+    tokio::spawn(async move { hub.gateways.serve(listener).await });
     Ok(())
 }
 

@@ -317,7 +317,7 @@ fn open_wal(
 }
 
 fn engine_options(options: &Options, hub: &Hub, store_dir: PathBuf) -> EngineOptions {
-    let server = &hub.options().server;
+    let server = &hub.shared.options().server;
     let is_clustered = options.cluster.port.is_some();
     EngineOptions {
         server_name: server.server_name.clone(),

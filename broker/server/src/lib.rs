@@ -42,8 +42,6 @@ mod sizing;
 mod start;
 mod switch;
 mod system;
-#[cfg(test)]
-mod test_support;
 mod tls;
 mod trust;
 mod uplinks;

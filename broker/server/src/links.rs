@@ -215,7 +215,7 @@ impl Links {
         let mut stores = self.store.subscribe();
         loop {
             *self.lineage.write() = lineages.borrow_and_update().clone();
-            self.hub.set_route_info_extra(self.hello());
+            self.hub.routes.set_info_extra(self.hello());
             let mut refused = Vec::new();
             self.places.write().connected.retain(|node, place| {
                 let is_compatible = self.check(*node, place);
@@ -318,7 +318,7 @@ impl Links {
         });
         let (engine, hub, server_id) = (engine.clone(), self.hub.clone(), server_id.to_owned());
         let on_change = Box::new(move |is_up| {
-            hub.set_responsive(&server_id, is_up);
+            hub.routes.set_responsive(&server_id, is_up);
             others.reconnect(node);
             engine.peer_changed(node, is_up);
         });
@@ -346,18 +346,19 @@ impl Presence {
         let (hub, max_rtt) = (links.hub.clone(), links.max_rtt);
         *links.lineage.write() = engine.lineage().borrow().clone();
         let service = Arc::new(Answers(engine.clone(), links.clone()));
-        hub.on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
-            if let Some(from) = Hello::decode(&hello.hello) {
-                let stream: Box<dyn PeerStream> = Box::new(stream);
-                tokio::spawn(peers::serve(from, stream, service.clone(), max_rtt));
-            }
-        }));
-        hub.set_route_info_extra(links.hello());
+        hub.routes
+            .on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
+                if let Some(from) = Hello::decode(&hello.hello) {
+                    let stream: Box<dyn PeerStream> = Box::new(stream);
+                    tokio::spawn(peers::serve(from, stream, service.clone(), max_rtt));
+                }
+            }));
+        hub.routes.set_info_extra(links.hello());
         let mut tasks = JoinSet::new();
         tasks.spawn(links.clone().announce(engine.clone(), peers.clone()));
         tasks.spawn(foreign::run(links.clone(), engine.clone()));
         let (following, callers) = (links.clone(), peers.clone());
-        let watch = hub.on_route_change(Arc::new(move |event: &RouteEvent| {
+        let watch = hub.routes.on_change(Arc::new(move |event: &RouteEvent| {
             following.follow(event, &engine, &callers);
         }));
         Presence {
@@ -372,9 +373,9 @@ impl Presence {
     pub async fn end(mut self) {
         self.tasks.shutdown().await;
         let hub = &self.links.hub;
-        hub.set_route_info_extra(Value::Null);
-        hub.end_peer_streams();
-        hub.unwatch_routes(self.watch);
+        hub.routes.set_info_extra(Value::Null);
+        hub.routes.end_peer_streams();
+        hub.routes.unwatch(self.watch);
         self.links.detector.unwatch_all();
         *self.links.places.write() = Places::default();
         self.peers.forget_all();
@@ -407,7 +408,7 @@ impl Dialer for Links {
                 ));
             };
             let hello = links.hello();
-            let stream = links.hub.dial_peer(&address, &hello).await?;
+            let stream = links.hub.routes.dial_peer(&address, &hello).await?;
             Ok(Box::new(stream) as Box<dyn PeerStream>)
         })
     }

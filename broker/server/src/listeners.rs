@@ -96,8 +96,8 @@ impl Listeners<TcpListener> {
                 host_and_port(routes::host(options), port_of(&listener)?)
             );
             let serving = hub.clone();
-            tokio::spawn(async move { serving.serve_routes(listener).await });
-            hub.set_routes(&routes::urls(options)?);
+            tokio::spawn(async move { serving.routes.serve(listener).await });
+            hub.routes.set_routes(&routes::urls(options)?);
         }
         if let Some(listener) = self.websockets {
             websocket::serve(listener, options, hub);
@@ -113,7 +113,7 @@ impl Listeners<TcpListener> {
             tracing::info!("PROXY protocol enabled for client connections");
         }
         let (hub, clients) = (hub.clone(), self.clients);
-        tokio::spawn(async move { hub.serve_clients(clients).await });
+        tokio::spawn(async move { hub.clients.serve(clients).await });
         Ok(())
     }
 }

@@ -69,7 +69,7 @@ pub fn sources(
         ..facts(options, hub)
     };
     let (state, jetstream) = (hub.clone(), jetstream.clone());
-    let healthy = move || match state.phase() {
+    let healthy = move || match state.shared.phase() {
         Phase::Running if jetstream.has_failed() => {
             Err(Unready::JetStream(ApiError::NOT_ENABLED.to_string()))
         }
@@ -99,7 +99,7 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
     let operators: Vec<&str> = operators.map(|operator| token_in(&operator.text)).collect();
     ServerFacts {
         // Also where clients are not told so, because one of the users is for those that present nothing.
-        auth_required: hub.is_auth_required() || has_users(options),
+        auth_required: hub.shared.is_auth_required() || has_users(options),
         tls_required: tls.is_some() && !options.allow_non_tls,
         tls_verify: tls.is_some_and(|tls| tls.verify || tls.verify_and_map),
         tls_ocsp_peer_verify: !options.allow_non_tls && tls.is_some_and(ocsp::clients::asks),
@@ -289,7 +289,7 @@ pub async fn profile(
 
 fn stopped(hub: &Arc<Hub>) -> impl Future<Output = ()> + Send + 'static {
     let hub = hub.clone();
-    async move { hub.reached(Phase::Stopped).await }
+    async move { hub.shared.reached(Phase::Stopped).await }
 }
 
 /// A JSON object without the fields that Go's `omitempty` leaves out.

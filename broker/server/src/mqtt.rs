@@ -37,7 +37,7 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow
         scheme(options)
     );
     let hub = hub.clone();
-    tokio::spawn(async move { hub.serve_mqtt(listener).await });
+    tokio::spawn(async move { hub.mqtt.serve(listener).await });
     Ok(())
 }
 

@@ -228,41 +228,44 @@ impl Reloader {
         let parts = &self.parts;
         let changed = plan.parts();
         client_port::log_protocol(after);
-        parts.hub.set_tls(prepared.tls);
+        parts.hub.clients.set_tls(prepared.tls);
         if let (Some(certificates), Some(new)) = (&parts.monitoring, prepared.monitoring) {
             certificates.store(new);
         }
-        parts.hub.set_websocket(prepared.websocket);
-        parts.hub.set_mqtt(prepared.mqtt);
+        parts.hub.shared.set_websocket(prepared.websocket);
+        parts.hub.mqtt.set_options(prepared.mqtt);
         if let Some(cluster) = prepared.cluster {
-            parts.hub.set_cluster(cluster);
+            parts.hub.routes.reconfigure(cluster);
         }
         if [Part::Tls, Part::WebSocket, Part::Mqtt]
             .iter()
             .any(|part| changed.contains(part))
         {
-            parts.hub.recheck_certificates(|kind, certificates| {
-                let tls = match kind {
-                    ConnectionKind::WebSocket | ConnectionKind::MqttWs => {
-                        after.websocket.tls.as_ref()
-                    }
-                    ConnectionKind::Mqtt => after.mqtt.tls.as_ref(),
-                    // `set_leafnodes` checks these.
-                    _ if kind.is_leafnode() => None,
-                    _ => after.tls.as_ref(),
-                };
-                tls.is_none_or(|tls| tls::is_pinned(tls, certificates))
-            });
+            parts
+                .hub
+                .clients
+                .recheck_certificates(|kind, certificates| {
+                    let tls = match kind {
+                        ConnectionKind::WebSocket | ConnectionKind::MqttWs => {
+                            after.websocket.tls.as_ref()
+                        }
+                        ConnectionKind::Mqtt => after.mqtt.tls.as_ref(),
+                        // `set_leafnodes` checks these.
+                        _ if kind.is_leafnode() => None,
+                        _ => after.tls.as_ref(),
+                    };
+                    tls.is_none_or(|tls| tls::is_pinned(tls, certificates))
+                });
         }
         if changed.contains(&Part::Routes) {
-            parts.hub.set_routes(&prepared.routes);
+            parts.hub.routes.set_routes(&prepared.routes);
         }
         parts.hub.set_advertised(client_port::advertised(after));
         self.apply_to_accounts(before, after, prepared.rules, prepared.place);
         // After the accounts, which new remotes may be bound to.
-        parts.hub.set_leafnodes(prepared.leafnodes);
+        parts.hub.leaves.set_options(prepared.leafnodes);
         if let Some(gateway) = prepared.gateway {
-            parts.hub.set_gateway(gateway);
+            parts.hub.gateways.set_options(gateway);
         }
         if changed.contains(&Part::Limits) {
             parts.hub.set_limits(client_port::limits(after));
@@ -315,7 +318,7 @@ impl Reloader {
 
     fn apply_to_jetstream(&self, engine: &Engine, after: &Options) {
         engine.set_tags(after.server_tags.clone());
-        if let Some(cluster) = self.parts.hub.cluster() {
+        if let Some(cluster) = self.parts.hub.routes.options() {
             engine.set_cluster_name(&cluster.name);
         }
         jetstream::federate(after, engine);

@@ -81,7 +81,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     }
     reloader.parts().files.write(&options)?;
     listeners.serve(&options, &hub)?;
-    hub.set_leafnodes(leafnodes::hub_options(
+    hub.leaves.set_options(leafnodes::hub_options(
         &options,
         &reloader.parts().trust.known,
     )?);

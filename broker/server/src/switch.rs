@@ -98,7 +98,7 @@ impl Switch {
         accounts::admit(options, &jetstream.engine);
         federate(options, &jetstream.engine);
         self.running.set(Some(jetstream.engine.clone()));
-        self.hub.set_jetstream(JetStreamInfo {
+        self.hub.shared.set_jetstream(JetStreamInfo {
             is_on: true,
             domain: options.jetstream.domain.clone().unwrap_or_default(),
         });
@@ -124,8 +124,8 @@ impl Switch {
             is_on: false,
             domain: options.jetstream.domain.clone().unwrap_or_default(),
         };
-        if self.running.get().is_none() && *self.hub.jetstream() != info {
-            self.hub.set_jetstream(info);
+        if self.running.get().is_none() && *self.hub.shared.jetstream() != info {
+            self.hub.shared.set_jetstream(info);
         }
     }
 
@@ -143,9 +143,9 @@ impl Switch {
             return;
         };
         tracing::info!("Initiating JetStream Shutdown...");
-        self.hub.set_jetstream(JetStreamInfo {
+        self.hub.shared.set_jetstream(JetStreamInfo {
             is_on: false,
-            domain: self.hub.jetstream().domain.clone(),
+            domain: self.hub.shared.jetstream().domain.clone(),
         });
         self.running.set(None);
         state.remains = jetstream.engine.remains();

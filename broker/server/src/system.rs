@@ -93,7 +93,7 @@ pub fn start(
     let shared = Arc::new(Shared {
         hub: hub.clone(),
         sources,
-        system: hub.account(system_account),
+        system: hub.router.account(system_account),
         waiting,
         waiting_of_users,
         reload,
@@ -152,7 +152,7 @@ impl Drop for SystemServices {
             .into_values()
             .flatten()
         {
-            self.shared.hub.unsubscribe(id);
+            self.shared.hub.router.unsubscribe(id);
         }
     }
 }
@@ -160,7 +160,7 @@ impl Drop for SystemServices {
 impl Shared {
     /// Services for the system account's users: everything about every server and account.
     fn serve_system(self: &Arc<Self>) {
-        let id = &self.hub.options().server.server_id;
+        let id = &self.hub.shared.options().server.server_id;
         let mut ids = Vec::new();
         for (name, service) in OfServer::ALL {
             let asked = Asked::Server(*service);
@@ -192,7 +192,7 @@ impl Shared {
 
     /// Services for the users of every other account: about themselves and their account.
     fn serve_accounts(self: &Arc<Self>) {
-        for account in self.hub.accounts() {
+        for account in self.hub.router.accounts() {
             let name = account.name();
             {
                 let mut served = self.subscriptions.lock();
@@ -219,6 +219,7 @@ impl Shared {
 
     fn listen_in(self: &Arc<Self>, account: &str, subject: &str, asked: Asked) -> SubscriptionId {
         self.hub
+            .router
             .subscribe(account, subject, None, self.handler(asked))
     }
 
@@ -230,6 +231,7 @@ impl Shared {
         asked: Asked,
     ) -> SubscriptionId {
         self.hub
+            .router
             .subscribe_local(account, subject, None, self.handler(asked))
     }
 
@@ -260,9 +262,9 @@ impl Shared {
 
     /// Whether the system account may reach servers beyond this server's routes.
     fn may_have_links(&self) -> bool {
-        let leafnodes = self.hub.leafnodes();
+        let leafnodes = self.hub.leaves.options();
         let mut remotes = leafnodes.remotes.iter();
-        self.hub.gateway().is_some()
+        self.hub.gateways.options().is_some()
             || leafnodes.listener.is_some()
             || remotes.any(|remote| remote.terms.account == self.system.name())
     }
@@ -273,7 +275,7 @@ impl Shared {
             payload,
             ..Publish::default()
         };
-        self.hub.publish(account, &publish);
+        self.hub.router.publish(account, &publish);
     }
 }
 
@@ -322,7 +324,7 @@ async fn answer_one(shared: &Shared, request: &Request) {
         payload: &payload,
         ..Publish::default()
     };
-    shared.hub.publish(&request.account, &publish);
+    shared.hub.router.publish(&request.account, &publish);
 }
 
 async fn follow_accounts(shared: Arc<Shared>) {

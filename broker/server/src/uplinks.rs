@@ -12,11 +12,11 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Follows the remotes as long as the hub exists.
 pub fn follow(hub: &Arc<Hub>, jetstream: &Running) {
-    let mut changes = hub.link_changes();
+    let mut changes = hub.shared.link_changes();
     let (hub, jetstream) = (Arc::downgrade(hub), jetstream.clone());
     tokio::spawn(async move {
         let mut outages = Outages::default();
-        while let Some(remotes) = hub.upgrade().map(|hub| hub.leaf_remotes()) {
+        while let Some(remotes) = hub.upgrade().map(|hub| hub.leaves.remotes()) {
             let accounts = outages.update(remotes, Instant::now());
             if let Some(engine) = jetstream.get() {
                 engine.set_uplinks(accounts);

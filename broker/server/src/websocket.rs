@@ -36,7 +36,7 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) {
         tracing::warn!("Websocket not configured with TLS. DO NOT USE IN PRODUCTION!");
     }
     let hub = hub.clone();
-    tokio::spawn(async move { hub.serve_websockets(listener).await });
+    tokio::spawn(async move { hub.websockets.serve(listener).await });
 }
 
 /// What the hub is told about it.

@@ -7,12 +7,13 @@ use tokio::{sync::watch, time::sleep};
 use wire::{CloseReason, ConnectOptions, ServerInfo, route::encode};
 
 use super::{GatewayOptions, session::GatewaySession};
+
+use super::Gateways;
 use crate::{
-    hub::{Hub, Phase},
-    leaf::ClientTls,
+    address::host_and_port,
     link::{self, Handshake, refused},
-    options::RouteUrl,
-    route::host_and_port,
+    options::{ClientTls, RouteUrl},
+    shared::Phase,
 };
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,14 +24,18 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A link that ends sooner counts as a failed attempt: a refusal comes only after the handshake.
 const ESTABLISHED_AFTER: Duration = Duration::from_secs(2);
 
-pub(super) async fn keep_connected(hub: Arc<Hub>, name: String, mut woken: watch::Receiver<()>) {
+pub(super) async fn keep_connected(
+    gateways: Arc<Gateways>,
+    name: String,
+    mut woken: watch::Receiver<()>,
+) {
     let (mut failures, mut was_connected) = (0, false);
-    while let Some(options) = hub.gateway() {
+    while let Some(options) = gateways.options() {
         woken.mark_unchanged();
         let mut failure = None;
-        for url in urls(&hub, &options, &name) {
-            let outcome = connect(&hub, &options, &name, &url, failures, woken.clone()).await;
-            if woken.has_changed().is_err() || hub.phase() == Phase::Stopped {
+        for url in urls(&gateways, &options, &name) {
+            let outcome = connect(&gateways, &options, &name, &url, failures, woken.clone()).await;
+            if woken.has_changed().is_err() || gateways.shared.phase() == Phase::Stopped {
                 return;
             }
             failure = outcome
@@ -39,7 +44,7 @@ pub(super) async fn keep_connected(hub: Arc<Hub>, name: String, mut woken: watch
             let Some((_, error)) = &failure else {
                 break;
             };
-            hub.note_gateway_error(&name, error.to_string());
+            gateways.note_error(&name, error.to_string());
         }
         match failure {
             None => (failures, was_connected) = (0, true),
@@ -59,7 +64,7 @@ pub(super) async fn keep_connected(hub: Arc<Hub>, name: String, mut woken: watch
         }
         if options.remote(&name).is_none()
             && failures > u64::from(options.connect_retries)
-            && hub.forget_gateway(&name)
+            && gateways.forget(&name)
         {
             return;
         }
@@ -73,21 +78,21 @@ pub(super) async fn keep_connected(hub: Arc<Hub>, name: String, mut woken: watch
             changed = woken.changed() => if changed.is_err() {
                 return;
             },
-            () = hub.reached(Phase::Stopped) => return,
+            () = gateways.shared.reached(Phase::Stopped) => return,
         }
     }
 }
 
-impl Hub {
-    pub(super) fn note_gateway_error(&self, name: &str, error: String) {
-        if let Some(cluster) = self.gateways.table.lock().clusters.get_mut(name) {
+impl Gateways {
+    pub(super) fn note_error(&self, name: &str, error: String) {
+        if let Some(cluster) = self.table.lock().clusters.get_mut(name) {
             cluster.error = error;
         }
     }
 
     /// Gives up a discovered cluster, unless one of its servers is connected to this one.
-    fn forget_gateway(&self, name: &str) -> bool {
-        let mut table = self.gateways.table.lock();
+    fn forget(&self, name: &str) -> bool {
+        let mut table = self.table.lock();
         let is_gone = table.links(name, false).next().is_none();
         if is_gone {
             table.clusters.remove(name);
@@ -97,12 +102,12 @@ impl Hub {
 }
 
 /// The addresses for one round of attempts. Configured ones come first: advertised ones may be unreachable from here.
-fn urls(hub: &Hub, options: &GatewayOptions, name: &str) -> Vec<RouteUrl> {
+fn urls(gateways: &Gateways, options: &GatewayOptions, name: &str) -> Vec<RouteUrl> {
     let mut urls = options
         .remote(name)
         .map_or(Vec::new(), |remote| remote.urls.clone());
     urls.shuffle(&mut rand::rng());
-    let table = hub.gateways.table.lock();
+    let table = gateways.table.lock();
     let mut discovered = table
         .clusters
         .get(name)
@@ -123,7 +128,7 @@ fn urls(hub: &Hub, options: &GatewayOptions, name: &str) -> Vec<RouteUrl> {
 
 /// Runs one connection to its end. Fails if it did not become a link.
 async fn connect(
-    hub: &Arc<Hub>,
+    gateways: &Arc<Gateways>,
     options: &GatewayOptions,
     name: &str,
     url: &RouteUrl,
@@ -132,10 +137,10 @@ async fn connect(
 ) -> io::Result<()> {
     let mut removed = pin!(async { while woken.changed().await.is_ok() {} });
     let (handshake, info) = tokio::select! {
-        opened = Box::pin(open(hub, options, name, url, attempt)) => opened?,
+        opened = Box::pin(open(gateways, options, name, url, attempt)) => opened?,
         () = &mut removed => return Ok(()),
     };
-    let driver = GatewaySession::outbound(hub, handshake, &info);
+    let driver = GatewaySession::outbound(gateways, handshake, &info);
     let connection = driver.connection().clone();
     let mut running = pin!(driver.run());
     tokio::select! {
@@ -145,7 +150,7 @@ async fn connect(
             running.await;
         }
     }
-    let table = hub.gateways.table.lock();
+    let table = gateways.table.lock();
     match table.clusters.get(name) {
         Some(cluster) if connection.started_at.elapsed() < ESTABLISHED_AFTER => {
             Err(refused(cluster.error.clone()))
@@ -155,7 +160,7 @@ async fn connect(
 }
 
 async fn open(
-    hub: &Hub,
+    gateways: &Gateways,
     options: &GatewayOptions,
     name: &str,
     url: &RouteUrl,
@@ -202,7 +207,8 @@ async fn open(
             "the remote gateway lacks interest-only mode: upgrade it to nats-server 2.9 or later",
         ));
     }
-    hub.check_gateway_server_name(&info.server_name)
+    gateways
+        .check_server_name(&info.server_name)
         .map_err(io::Error::other)?;
     let (user, pass) = url
         .user
@@ -215,13 +221,13 @@ async fn open(
         tls_required: tls.is_some(),
         user,
         pass,
-        name: hub.options().server.server_id.clone(),
+        name: gateways.shared.options().server.server_id.clone(),
         gateway: options.name.clone(),
         ..ConnectOptions::default()
     };
     let mut lines = Vec::new();
     encode::connect(&mut lines, &connect);
-    wire::encode::info(&mut lines, &hub.gateway_info(options));
+    wire::encode::info(&mut lines, &gateways.info(options));
     handshake.write(&lines).await?;
     Ok((handshake, info))
 }

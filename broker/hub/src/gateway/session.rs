@@ -19,17 +19,19 @@ use wire::{
 };
 
 use super::{Entry, GatewayOptions};
+
+use super::Gateways;
 use crate::{
     drive::{Driver, Next, Payer, Protocol},
-    hub::{Hub, Phase},
     link::{self, Handshake, LinkSession, RemoteServer, jetstream},
+    shared::Phase,
 };
 
 /// Bytes that may wait for another cluster before the connection is cut.
 const PENDING_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 pub(super) struct GatewaySession {
-    hub: Arc<Hub>,
+    gateways: Arc<Gateways>,
     connection: Arc<Connection>,
     limits: route::Limits,
     /// The other cluster; empty until an inbound connection names it.
@@ -52,14 +54,14 @@ enum State {
 }
 
 /// Something has connected to the gateway port.
-pub(super) async fn accept(hub: Arc<Hub>, handshake: Handshake) {
-    let Some(options) = hub.gateway() else {
+pub(super) async fn accept(gateways: Arc<Gateways>, handshake: Handshake) {
+    let Some(options) = gateways.options() else {
         return;
     };
     let peer = handshake.peer;
-    match Box::pin(greet(&hub, &options, handshake)).await {
+    match Box::pin(greet(&gateways, &options, handshake)).await {
         Ok(handshake) => {
-            let driver = GatewaySession::start(&hub, handshake, false, |_| {});
+            let driver = GatewaySession::start(&gateways, handshake, false, |_| {});
             let limit_ms = options.auth_timeout.as_millis() as u64;
             driver
                 .connection()
@@ -69,58 +71,58 @@ pub(super) async fn accept(hub: Arc<Hub>, handshake: Handshake) {
         }
         // Whoever only looks whether the port is open makes no mistake.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
-        Err(error) => {
-            hub.log_link_error(format_args!("{peer} - Gateway handshake failed: {error}"))
-        }
+        Err(error) => gateways
+            .shared
+            .log_link_error(format_args!("{peer} - Gateway handshake failed: {error}")),
     }
 }
 
 async fn greet(
-    hub: &Hub,
+    gateways: &Gateways,
     options: &GatewayOptions,
     mut handshake: Handshake,
 ) -> io::Result<Handshake> {
     if let Some(tls) = &options.tls {
         handshake = handshake.accept_tls(&tls.server, tls.timeout).await?;
     }
-    handshake.write_info(&hub.gateway_info(options)).await?;
+    handshake.write_info(&gateways.info(options)).await?;
     Ok(handshake)
 }
 
 impl GatewaySession {
     /// Starts the session of a connection on which `CONNECT` and `INFO` have been sent.
     pub fn outbound(
-        hub: &Arc<Hub>,
+        gateways: &Arc<Gateways>,
         handshake: Handshake,
         info: &ServerInfo,
     ) -> Driver<GatewaySession> {
-        GatewaySession::start(hub, handshake, true, |session| {
+        GatewaySession::start(gateways, handshake, true, |session| {
             let link = session.establish(info);
-            hub.mesh().add_outbound_gateway(link.clone());
+            gateways.router.mesh().add_outbound_gateway(link.clone());
             session.state = State::Outbound(RemoteSubscriptions::new(link));
             session.learn_addresses(info);
-            hub.note_gateway_error(&info.gateway, String::new());
+            gateways.note_error(&info.gateway, String::new());
             let who = protocol_log::name(&session.connection);
             tracing::info!(
                 "{who} - Outbound gateway connection to {:?} ({:?}) registered",
                 info.gateway,
                 info.server_id
             );
-            hub.announce_to_routes();
-            hub.announce_to_gateways();
-            hub.note_link_change();
+            gateways.routes.announce();
+            gateways.announce();
+            gateways.shared.note_link_change();
         })
     }
 
     fn start(
-        hub: &Arc<Hub>,
+        gateways: &Arc<Gateways>,
         handshake: Handshake,
         is_outbound: bool,
         prepare: impl FnOnce(&mut GatewaySession),
     ) -> Driver<GatewaySession> {
         let (endpoint, unread) = handshake.finish(
-            hub,
-            hub.next_id(),
+            &gateways.shared,
+            gateways.router.next_id(),
             OriginKind::Gateway,
             PENDING_BYTES_MAX,
             "",
@@ -131,16 +133,16 @@ impl GatewaySession {
             is_outbound,
             remote: None,
         };
-        hub.gateways
+        gateways
             .table
             .lock()
             .connections
             .insert(connection.id, entry);
-        if hub.phase() == Phase::Stopped {
+        if gateways.shared.phase() == Phase::Stopped {
             connection.close(CloseReason::ServerShutdown);
         }
         let mut session = GatewaySession {
-            hub: hub.clone(),
+            gateways: gateways.clone(),
             connection,
             // A stranger cannot make this server buffer a message.
             limits: route::Limits {
@@ -153,7 +155,7 @@ impl GatewaySession {
             has_warned_of_mixing: false,
         };
         prepare(&mut session);
-        Driver::new(endpoint, session, hub).with_leftover(unread)
+        Driver::new(endpoint, session, &gateways.shared).with_leftover(unread)
     }
 
     fn establish(&mut self, info: &ServerInfo) -> Arc<Link> {
@@ -169,8 +171,8 @@ impl GatewaySession {
             kind: LinkKind::Gateway,
             dialect: Dialect::Gateway {
                 local_name: self
-                    .hub
-                    .gateway()
+                    .gateways
+                    .options()
                     .map_or(String::new(), |options| options.name.clone()),
                 switched: Default::default(),
             },
@@ -186,7 +188,6 @@ impl GatewaySession {
             .store(u64::MAX, Ordering::Relaxed);
         self.connection.set_trait(traits::INTRODUCED, true);
         if let Some(entry) = self
-            .hub
             .gateways
             .table
             .lock()
@@ -200,13 +201,7 @@ impl GatewaySession {
 
     /// What a cluster says about itself replaces what was heard of it.
     fn learn_addresses(&self, info: &ServerInfo) {
-        if let Some(cluster) = self
-            .hub
-            .gateways
-            .table
-            .lock()
-            .clusters
-            .get_mut(&self.cluster)
+        if let Some(cluster) = self.gateways.table.lock().clusters.get_mut(&self.cluster)
             && !info.gateway_urls.is_empty()
         {
             cluster.discovered = link::discovered(&info.gateway_urls).collect();
@@ -221,13 +216,13 @@ impl GatewaySession {
             }
             State::Authorized(options) => {
                 let options = std::mem::take(options);
-                self.hub.check_gateway_server_name(&info.server_name)?;
+                self.gateways.check_server_name(&info.server_name)?;
                 self.register_inbound(options, info);
             }
             State::Inbound { .. } => {}
             State::Outbound(_) if info.gateway == self.cluster => self.learn_addresses(info),
             State::Outbound(_) if info.gateway_cmd == wire::gateway::GOSSIP => {
-                self.hub.discover_gateway(&info.gateway, &info.gateway_urls);
+                self.gateways.discover(&info.gateway, &info.gateway_urls);
             }
             State::Outbound(_) => {}
         }
@@ -236,21 +231,24 @@ impl GatewaySession {
 
     fn register_inbound(&mut self, options: Box<ConnectOptions>, info: &ServerInfo) {
         let link = self.establish(info);
-        let hub = &self.hub;
+        let gateways = &self.gateways;
         let who = protocol_log::name(&self.connection);
         tracing::info!(
             "{who} - Inbound gateway connection from {:?} ({:?}) registered",
             info.gateway,
             info.server_id
         );
-        hub.mesh().add_listener(link.clone());
-        hub.mesh().announce_all(&link, &hub.accounts());
-        hub.discover_gateway(&info.gateway, &info.gateway_urls);
-        let table = hub.gateways.table.lock();
+        gateways.router.mesh().add_listener(link.clone());
+        gateways
+            .router
+            .mesh()
+            .announce_all(&link, &gateways.router.accounts());
+        gateways.discover(&info.gateway, &info.gateway_urls);
+        let table = gateways.table.lock();
         let entry = table.connections.get(&self.connection.id).cloned();
         drop(table);
-        hub.announce_to(entry.as_slice());
-        hub.note_link_change();
+        gateways.announce_to(entry.as_slice());
+        gateways.shared.note_link_change();
         self.state = State::Inbound {
             options,
             link,
@@ -266,7 +264,7 @@ impl GatewaySession {
             return Err(Error::Malformed { verb: "RS+" });
         };
         if jetstream::is_foreign_clustering(&interest.subject)
-            && self.hub.jetstream().is_on
+            && self.gateways.shared.jetstream().is_on
             && !std::mem::replace(&mut self.has_warned_of_mixing, true)
         {
             tracing::error!(
@@ -274,12 +272,12 @@ impl GatewaySession {
                 self.cluster
             );
         }
-        subscriptions.add(&self.hub.known_account(name), interest);
+        subscriptions.add(&self.gateways.router.known_account(name), interest);
         Ok(())
     }
 
     async fn authorize(&self, connect: &ConnectOptions) -> Result<(), Error> {
-        let options = self.hub.gateway().ok_or(Error::WrongPort)?;
+        let options = self.gateways.options().ok_or(Error::WrongPort)?;
         if connect.gateway.is_empty() {
             return Err(Error::WrongPortGateway);
         }
@@ -289,7 +287,6 @@ impl GatewaySession {
             (None, Some((user, password))) => {
                 connect.user == *user
                     && self
-                        .hub
                         .gateways
                         .passwords
                         .is_right(password, &connect.pass)
@@ -331,7 +328,7 @@ impl LinkSession for GatewaySession {
             (Op::Msg(message), State::Inbound { link, messages, .. })
                 if message.origin.is_none() =>
             {
-                messages.receive(&self.hub, link, &message);
+                messages.receive(&self.gateways.router, link, &message);
             }
             (Op::Err(text), _) => {
                 self.note_error(link::peer_error(text));
@@ -408,28 +405,30 @@ impl Protocol for GatewaySession {
     }
 
     fn end(&mut self) {
-        let (hub, connection) = (&self.hub, &self.connection);
+        let (gateways, connection) = (&self.gateways, &self.connection);
         connection.close(CloseReason::ClientClosed);
-        hub.mesh().forget(connection);
-        hub.gateways.table.lock().connections.remove(&connection.id);
+        gateways.router.mesh().forget(connection);
+        gateways.table.lock().connections.remove(&connection.id);
         let (who, reason) = (protocol_log::name(connection), connection.close_reason());
         if let Some(error) = &self.error {
-            hub.log_link_error(format_args!("{who} - Gateway Error '{error}'"));
+            gateways
+                .shared
+                .log_link_error(format_args!("{who} - Gateway Error '{error}'"));
         }
-        hub.count_past(connection, reason);
+        gateways.shared.add_to_totals(connection, reason);
         if let State::Outbound(subscriptions) = &mut self.state {
             subscriptions.clear();
-            hub.note_gateway_error(
+            gateways.note_error(
                 &self.cluster,
                 self.error
                     .take()
                     .unwrap_or_else(|| reason.name().to_owned()),
             );
-            hub.announce_to_routes();
+            gateways.routes.announce();
         }
         if connection.has_trait(traits::INTRODUCED) {
             tracing::info!(gateway = ?self.cluster, "{who} - Gateway connection closed: {}", reason.name());
-            hub.note_link_change();
+            gateways.shared.note_link_change();
         }
     }
 }

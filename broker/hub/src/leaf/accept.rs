@@ -10,39 +10,44 @@ use tokio::net::TcpListener;
 use wire::ServerInfo;
 
 use super::{
-    LeafListener, Negotiated,
+    Negotiated,
     session::{LeafSession, Role},
 };
+
+use super::Leaves;
 use crate::{
-    hub::{Hub, Phase},
-    info,
+    accept::learn_port,
     link::{Handshake, refused, within},
-    listener::learn_port,
+    login,
     options::HandshakeFirst,
+    options::LeafListener,
+    shared::Phase,
 };
 
-impl Hub {
+impl Leaves {
     /// Accepts leafnodes until lame duck mode or shutdown closes the listener.
-    pub async fn serve_leafnodes(self: &Arc<Self>, listener: TcpListener) {
-        learn_port(&self.leaves.port, &listener);
-        self.announce_to_routes();
-        self.accept_until(Phase::LameDuck, listener, |socket, peer| {
-            tokio::spawn(self.clone().accept_leaf(Handshake::new(socket, peer)));
-        })
-        .await;
+    pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
+        learn_port(&self.port, &listener);
+        self.routes.announce();
+        self.shared
+            .accept_until(Phase::LameDuck, listener, |socket, peer| {
+                tokio::spawn(self.clone().accept(Handshake::new(socket, peer)));
+            })
+            .await;
     }
 
-    pub(crate) async fn accept_leaf(self: Arc<Self>, handshake: Handshake) {
-        let (id, peer, nonce) = (self.next_id(), handshake.peer, info::nonce());
-        let pending = self.leaves.handshakes.fetch_add(1, Ordering::Relaxed);
-        let is_full = pending + self.leaf_connections.lock().len() >= self.limits().max_connections;
-        let greeted = match &self.leafnodes().listener {
+    pub(crate) async fn accept(self: Arc<Self>, handshake: Handshake) {
+        let (id, peer, nonce) = (self.router.next_id(), handshake.peer, login::nonce());
+        let pending = self.handshakes.fetch_add(1, Ordering::Relaxed);
+        let is_full = pending + self.router.leaf_connections.lock().len()
+            >= self.shared.limits().max_connections;
+        let greeted = match &self.options().listener {
             _ if is_full => Err(refused("maximum connections exceeded")),
             // Apart, so that a link that lives needs no memory for it.
             Some(listener) => Box::pin(self.greet(listener, handshake, id, &nonce)).await,
             None => Err(refused("leafnodes are not accepted")),
         };
-        self.leaves.handshakes.fetch_sub(1, Ordering::Relaxed);
+        self.handshakes.fetch_sub(1, Ordering::Relaxed);
         match greeted {
             Ok((handshake, compression)) => {
                 LeafSession::start(&self, handshake, id, &nonce, Role::Accepted, compression)
@@ -51,7 +56,7 @@ impl Hub {
             }
             // Whoever only looks whether the port is open makes no mistake.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
-            Err(error) => self.log_link_error(format_args!(
+            Err(error) => self.shared.log_link_error(format_args!(
                 "{peer} - lid:{id} - Leafnode handshake failed: {error}"
             )),
         }
@@ -67,7 +72,7 @@ impl Hub {
         let mut info = ServerInfo {
             client_id: id,
             nonce: nonce.to_owned(),
-            ..self.leaf_info()
+            ..self.info()
         };
         if !handshake.is_deflated {
             listener

@@ -21,12 +21,14 @@ use super::{
     Established, Identity,
     session::{Bound, LeafSession, Role},
 };
+
 use crate::{
-    admission::{grant_responses, set_expiry},
     auth::{AuthFailure, ConnectRequest},
+    close::disconnect,
     drive::Protocol,
-    link::{LinkSession, RemoteServer, jetstream::leaf_filter},
-    reload::send_away,
+    link::jetstream::leaf_filter,
+    link::{LinkSession, RemoteServer},
+    login::{grant_responses, set_expiry},
 };
 
 /// Entries of a deny list that a leafnode sends; each costs time for every message.
@@ -74,16 +76,16 @@ impl LeafSession {
         if let Some(level) = &self.compression.level {
             level.set_anonymous(false);
         }
-        let account = self.hub.account(&login.account);
+        let account = self.leaves.router.account(&login.account);
         let mut rules = login.permissions.rules().cloned().unwrap_or_default();
         let info = ServerInfo {
             client_id: self.connection.id,
             import: told(&rules.subscribe),
             export: told(&rules.publish).filter(|_| rules.allow_responses.is_none()),
             remote_account: account.name().to_owned(),
-            acc_is_sys: account.name() == self.hub.system_account(),
+            acc_is_sys: account.name() == self.leaves.router.system_account(),
             connect_info: true,
-            ..self.hub.leaf_info()
+            ..self.leaves.info()
         };
         let denied = options.deny_pub.iter().take(DENIES_MAX);
         rules
@@ -161,7 +163,7 @@ impl LeafSession {
             (facts.name, facts.introduced) = (peer.server.name.as_str().into(), true);
         }
         remote.note_established();
-        self.bind(self.hub.account(&terms.account), peer, None)
+        self.bind(self.leaves.router.account(&terms.account), peer, None)
     }
 
     fn check_server(&self, options: &ConnectOptions) -> Result<(), Error> {
@@ -177,13 +179,13 @@ impl LeafSession {
                 CloseReason::ProtocolViolation,
             ));
         }
-        if !options.cluster.is_empty() && options.cluster == self.hub.leaf_cluster_name() {
+        if !options.cluster.is_empty() && options.cluster == self.leaves.cluster_name() {
             return Err(refuse(
                 "remote leafnode has same cluster name",
                 CloseReason::ClusterNamesIdentical,
             ));
         }
-        let leafnodes = self.hub.leafnodes();
+        let leafnodes = self.leaves.options();
         match leafnodes
             .listener
             .as_ref()
@@ -208,8 +210,8 @@ impl LeafSession {
             (facts.nonce.to_string(), facts.tls.as_deref().cloned())
         };
         let accepts = self
-            .hub
-            .leafnodes()
+            .leaves
+            .options()
             .listener
             .as_ref()
             .and_then(|listener| listener.accepts.clone());
@@ -232,7 +234,11 @@ impl LeafSession {
             tls,
             login,
         };
-        self.hub.authenticator().authenticate(request).await
+        self.leaves
+            .shared
+            .authenticator()
+            .authenticate(request)
+            .await
     }
 
     /// Credentials may have been revoked, or permissions changed. The peer learns new ones when it reconnects.
@@ -279,21 +285,23 @@ impl LeafSession {
         peer: Peer,
         answer: Option<&ServerInfo>,
     ) -> Result<(), Error> {
-        let (hub, connection) = (&self.hub, &self.connection);
+        let (leaves, connection) = (&self.leaves, &self.connection);
         let permissions = Permissions::try_new(peer.rules);
         let permissions = permissions
             .map_err(|error| refuse(error.to_string(), CloseReason::ProtocolViolation))?;
-        let is_isolated = peer.is_isolated || hub.leafnodes().isolate;
+        let is_isolated = peer.is_isolated || leaves.options().isolate;
         let site = match peer.server.cluster.as_str() {
-            "" if peer.server.id.is_empty() => format!("{}/{}", hub.server_name(), connection.id),
+            "" if peer.server.id.is_empty() => {
+                format!("{}/{}", leaves.router.server_name(), connection.id)
+            }
             "" => format!("{}/{}", peer.server.id, peer.account),
             cluster => cluster.to_owned(),
         };
-        let has_siblings = hub.mesh().is_clustered() && peer.kind == LinkKind::Hub;
+        let has_siblings = leaves.router.mesh().is_clustered() && peer.kind == LinkKind::Hub;
         let ingress_group = has_siblings.then(|| {
             [
                 b"_ingress_",
-                Site::new(hub.leaf_cluster_name().as_bytes()).as_bytes(),
+                Site::new(leaves.cluster_name().as_bytes()).as_bytes(),
             ]
             .concat()
         });
@@ -308,9 +316,15 @@ impl LeafSession {
             },
             filter: Filter {
                 permissions,
-                ..leaf_filter(hub, account.name(), &peer.server, answer.is_none())
+                ..leaf_filter(
+                    &leaves.shared,
+                    &leaves.options(),
+                    account.name(),
+                    &peer.server,
+                    answer.is_none(),
+                )
             },
-            has_headers: peer.has_headers && !hub.limits().no_header_support,
+            has_headers: peer.has_headers && !leaves.shared.limits().no_header_support,
             reply_hash: Hash::default(),
         });
         let identity = [
@@ -344,16 +358,12 @@ impl LeafSession {
             is_isolated,
             compression: self.compression.clone(),
         };
-        hub.leaves
-            .table
-            .lock()
-            .links
-            .insert(connection.id, established);
+        leaves.table.lock().links.insert(connection.id, established);
         let login = connection.facts.lock().login.clone();
         self.bound = Some(Box::new(Bound {
             throttle: login.map(|login| Throttle::new(&account, &login)),
             subscriptions: RemoteSubscriptions::new(link.clone()),
-            inbound: Inbound::new(hub, account.clone()),
+            inbound: Inbound::new(&leaves.router, account.clone()),
             account,
             link,
             identity,
@@ -364,7 +374,7 @@ impl LeafSession {
 
     /// Ends the link that the same server had before: it may have broken without this side noticing.
     fn replace(&self, identity: &Identity, account: &Account) {
-        let mut table = self.hub.leaves.table.lock();
+        let mut table = self.leaves.table.lock();
         let old = table
             .by_identity
             .insert(identity.clone(), self.connection.id);
@@ -373,7 +383,7 @@ impl LeafSession {
         if let Some(old) = old {
             let reason = CloseReason::DuplicateRemoteLeafNode;
             account.detach_leaf(&old);
-            send_away(&old.connection, &refuse(reason.name(), reason), reason);
+            disconnect(&old.connection, &refuse(reason.name(), reason), reason);
         }
     }
 }

@@ -9,14 +9,16 @@ use tokio::{sync::watch, time::sleep};
 use wire::{CloseReason, ServerInfo};
 
 use super::{
-    LeafRemote, LeafUrl,
     session::{LeafSession, Role},
     solicit::{Solicited, solicit},
 };
+
+use super::Leaves;
 use crate::{
-    hub::{Hub, Phase},
+    address::host_and_port,
     link::{self, LeafRemoteStatus},
-    route::host_and_port,
+    options::{LeafRemote, LeafUrl},
+    shared::Phase,
 };
 
 /// Pauses after errors that a retry will not cure, by a part of their text. They are nats-server's.
@@ -122,9 +124,9 @@ impl Remote {
     }
 }
 
-impl Hub {
-    pub(super) fn set_leaf_remotes(self: &Arc<Self>, wanted: &[LeafRemote]) {
-        let mut remotes = self.leaves.remotes.lock();
+impl Leaves {
+    pub(super) fn set_remotes(self: &Arc<Self>, wanted: &[LeafRemote]) {
+        let mut remotes = self.remotes.lock();
         let mut old = std::mem::take(&mut *remotes);
         for config in wanted {
             let known = old
@@ -150,16 +152,16 @@ impl Hub {
     }
 }
 
-async fn keep_connected(hub: Arc<Hub>, remote: Arc<Remote>) {
-    let (mut failures, mut reported) = (0, hub.leafnodes().connect_error_reports);
+async fn keep_connected(leaves: Arc<Leaves>, remote: Arc<Remote>) {
+    let (mut failures, mut reported) = (0, leaves.options().connect_error_reports);
     for round in 0.. {
         let urls = remote.round();
         for (position, url) in urls.iter().enumerate() {
-            let is_established = connect(&hub, &remote, url, round).await;
-            if *remote.is_removed.borrow() || hub.phase() != Phase::Running {
+            let is_established = connect(&leaves, &remote, url, round).await;
+            if *remote.is_removed.borrow() || leaves.shared.phase() != Phase::Running {
                 return;
             }
-            let (options, error) = (hub.leafnodes(), remote.state.lock().error.clone());
+            let (options, error) = (leaves.options(), remote.state.lock().error.clone());
             if is_established {
                 (failures, reported) = (0, options.reconnect_error_reports);
             } else {
@@ -181,7 +183,7 @@ async fn keep_connected(hub: Arc<Hub>, remote: Arc<Remote>) {
             tokio::select! {
                 () = sleep(pause) => {}
                 () = remote.removed() => return,
-                () = hub.reached(Phase::LameDuck) => return,
+                () = leaves.shared.reached(Phase::LameDuck) => return,
             }
             if is_established {
                 break;
@@ -194,14 +196,14 @@ async fn keep_connected(hub: Arc<Hub>, remote: Arc<Remote>) {
 }
 
 /// Runs one connection to its end. Returns whether it became a link.
-async fn connect(hub: &Arc<Hub>, remote: &Arc<Remote>, url: &LeafUrl, round: u64) -> bool {
+async fn connect(leaves: &Arc<Leaves>, remote: &Arc<Remote>, url: &LeafUrl, round: u64) -> bool {
     let config = remote.config.load_full();
     let configured = config.terms.urls.iter().map(|url| url.host.as_str());
     let tls_name = link::tls_name(&url.host, configured, round);
     let solicited = tokio::select! {
-        solicited = Box::pin(solicit(hub, &config, url, tls_name)) => solicited,
+        solicited = Box::pin(solicit(leaves, &config, url, tls_name)) => solicited,
         () = remote.removed() => return false,
-        () = hub.reached(Phase::Stopped) => return false,
+        () = leaves.shared.reached(Phase::Stopped) => return false,
     };
     let Solicited {
         handshake,
@@ -219,7 +221,14 @@ async fn connect(hub: &Arc<Hub>, remote: &Arc<Remote>, url: &LeafUrl, round: u64
         remote: remote.clone(),
         info: Box::new(info),
     };
-    let driver = LeafSession::start(hub, handshake, hub.next_id(), "", role, compression);
+    let driver = LeafSession::start(
+        leaves,
+        handshake,
+        leaves.router.next_id(),
+        "",
+        role,
+        compression,
+    );
     let connection = driver.connection().clone();
     let mut running = pin!(driver.run());
     tokio::select! {

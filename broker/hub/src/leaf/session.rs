@@ -24,12 +24,13 @@ use super::{
     Identity, Negotiated,
     remotes::{MISCONFIGURED_DELAY, Remote},
 };
+
+use super::Leaves;
 use crate::{
-    admission::max_payload,
     drive::{Driver, Next, Payer, Protocol},
-    hub::{Hub, Phase},
     link::{self, Handshake, LinkSession},
-    watch::ClientEvent,
+    login::max_payload,
+    shared::{ClientEvent, Phase},
 };
 
 /// Time for a hub to answer `CONNECT`, which may include a callout.
@@ -49,7 +50,7 @@ pub(super) enum Role {
 }
 
 pub(super) struct LeafSession {
-    pub hub: Arc<Hub>,
+    pub leaves: Arc<Leaves>,
     pub connection: Arc<Connection>,
     pub role: Role,
     pub compression: Negotiated,
@@ -74,29 +75,38 @@ pub(super) struct Bound {
 
 impl LeafSession {
     pub fn start(
-        hub: &Arc<Hub>,
+        leaves: &Arc<Leaves>,
         handshake: Handshake,
         id: u64,
         nonce: &str,
         role: Role,
         compression: Negotiated,
     ) -> Driver<LeafSession> {
-        let (endpoint, unread) =
-            handshake.finish(hub, id, OriginKind::Leaf, hub.limits().max_pending, nonce);
+        let (endpoint, unread) = handshake.finish(
+            &leaves.shared,
+            id,
+            OriginKind::Leaf,
+            leaves.shared.limits().max_pending,
+            nonce,
+        );
         let connection = endpoint.connection.clone();
-        let limit = match (&role, &hub.leafnodes().listener) {
+        let limit = match (&role, &leaves.options().listener) {
             (Role::Accepted, Some(listener)) => listener.auth_timeout,
             _ => ESTABLISH_TIMEOUT,
         };
         connection
             .deadline_ms
             .store(limit.as_millis() as u64, Ordering::Relaxed);
-        hub.leaf_connections.lock().insert(id, connection.clone());
-        if hub.phase() == Phase::Stopped {
+        leaves
+            .router
+            .leaf_connections
+            .lock()
+            .insert(id, connection.clone());
+        if leaves.shared.phase() == Phase::Stopped {
             connection.close(CloseReason::ServerShutdown);
         }
         let mut session = LeafSession {
-            hub: hub.clone(),
+            leaves: leaves.clone(),
             connection,
             role,
             compression,
@@ -114,7 +124,7 @@ impl LeafSession {
         {
             session.fail(&error);
         }
-        Driver::new(endpoint, session, hub).with_leftover(unread)
+        Driver::new(endpoint, session, &leaves.shared).with_leftover(unread)
     }
 
     fn subscribe(&mut self, interest: &Interest<'_>) -> Result<(), Error> {
@@ -123,7 +133,7 @@ impl LeafSession {
             let text = format!(
                 "Loop detected for leafnode account={:?} between {:?} and {:?}. Delaying attempt to reconnect for {MISCONFIGURED_DELAY:?}",
                 bound.account.name(),
-                self.hub.server_name(),
+                self.leaves.router.server_name(),
                 self.connection.facts.lock().name,
             );
             let reason = CloseReason::ProtocolViolation;
@@ -142,7 +152,9 @@ impl LeafSession {
     fn receive(&mut self, message: &route::Message<'_>) -> Result<(), Error> {
         let bound = self.bound.as_mut().ok_or(Error::AuthorizationViolation)?;
         match (
-            bound.inbound.receive(&self.hub, &bound.link, message),
+            bound
+                .inbound
+                .receive(&self.leaves.router, &bound.link, message),
             &self.role,
         ) {
             (Err(refusal), Role::Accepted) => refusal.error().map_or(Ok(()), Err),
@@ -197,7 +209,7 @@ impl LinkSession for LeafSession {
                 let text = link::peer_error(text);
                 // nats-server keeps the link after these two.
                 if text.starts_with("maximum subscriptions") || text == "Invalid Subscription" {
-                    self.hub.log_link_error(format_args!(
+                    self.leaves.shared.log_link_error(format_args!(
                         "{} - Leafnode Error '{text}'",
                         protocol_log::name(&self.connection)
                     ));
@@ -261,7 +273,7 @@ impl Protocol for LeafSession {
     }
 
     fn refresh_limits(&mut self) {
-        let server = self.hub.limits();
+        let server = self.leaves.shared.limits();
         self.max_control_line = server.max_control_line.saturating_mul(CONTROL_LINE_FACTOR);
         let Some(bound) = &self.bound else {
             return;
@@ -301,13 +313,15 @@ impl Protocol for LeafSession {
     }
 
     fn end(&mut self) {
-        let (hub, connection) = (&self.hub, &self.connection);
+        let (leaves, connection) = (&self.leaves, &self.connection);
         connection.close(CloseReason::ClientClosed);
-        hub.leaf_connections.lock().remove(&connection.id);
+        leaves.router.leaf_connections.lock().remove(&connection.id);
         let (who, reason) = (protocol_log::name(connection), connection.close_reason());
         let remains = Remains::of(connection);
         if let Some(error) = &self.error {
-            hub.log_link_error(format_args!("{who} - Leafnode Error '{error}'"));
+            leaves
+                .shared
+                .log_link_error(format_args!("{who} - Leafnode Error '{error}'"));
         }
         if let Role::Solicited { remote, .. } = &self.role {
             remote.note_end(
@@ -319,7 +333,7 @@ impl Protocol for LeafSession {
         if let Some(mut bound) = self.bound.take() {
             bound.account.detach_leaf(&bound.link);
             bound.subscriptions.clear();
-            let mut table = hub.leaves.table.lock();
+            let mut table = leaves.table.lock();
             table.links.remove(&connection.id);
             if let Some(identity) = bound
                 .identity
@@ -335,9 +349,9 @@ impl Protocol for LeafSession {
                 "{who} - Leafnode connection closed: {}",
                 reason.name()
             );
-            hub.note_link_change();
+            leaves.shared.note_link_change();
         }
-        hub.forget_leaf(connection, remains);
+        leaves.shared.record_closed_leaf(connection, remains);
     }
 }
 
@@ -355,7 +369,9 @@ impl LeafSession {
             "{} - Leafnode connection created",
             protocol_log::name(connection)
         );
-        self.hub.tell(|| ClientEvent::Connected(connected));
-        self.hub.note_link_change();
+        self.leaves
+            .shared
+            .notify_watcher(|| ClientEvent::Connected(connected));
+        self.leaves.shared.note_link_change();
     }
 }

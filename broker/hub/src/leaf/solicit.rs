@@ -5,11 +5,14 @@ use std::{io, sync::Arc};
 use websocket::client::Request;
 use wire::{ConnectOptions, ServerInfo, route::encode};
 
-use super::{LeafRemote, LeafUrl, Negotiated, PROTOCOL, Proof};
+use super::Negotiated;
+
+use super::Leaves;
 use crate::{
-    hub::Hub,
+    address::host_and_port,
+    link::PROTOCOL,
     link::{self, Handshake, refused, within},
-    route::host_and_port,
+    options::{LeafRemote, LeafUrl, Proof},
 };
 
 /// A connection on which `CONNECT` has been sent.
@@ -21,13 +24,18 @@ pub(super) struct Solicited {
 
 /// `tls_name` is what the hub's certificate has to be for.
 pub(super) async fn solicit(
-    hub: &Arc<Hub>,
+    leaves: &Arc<Leaves>,
     remote: &LeafRemote,
     url: &LeafUrl,
     tls_name: &str,
 ) -> io::Result<Solicited> {
     let terms = &remote.terms;
-    if !hub.authenticator().load_account(&terms.account).await {
+    if !leaves
+        .shared
+        .authenticator()
+        .load_account(&terms.account)
+        .await
+    {
         return Err(refused(format!("account {:?} not found", terms.account)));
     }
     let mut handshake = match &terms.proxy {
@@ -50,7 +58,7 @@ pub(super) async fn solicit(
             compression: terms.websocket_compression,
             no_masking: terms.websocket_no_masking,
         };
-        let upgrade = handshake.upgrade_to_websocket(&request, hub.limits().max_payload);
+        let upgrade = handshake.upgrade_to_websocket(&request, leaves.shared.limits().max_payload);
         handshake = within(terms.first_info_timeout, "WebSocket handshake", upgrade).await?;
     }
     let mut info = handshake.read_info(terms.first_info_timeout).await?;
@@ -72,7 +80,7 @@ pub(super) async fn solicit(
     if let Some(level) = &compression.level {
         let own = ServerInfo {
             compression: compression.announced().to_owned(),
-            ..hub.leaf_info()
+            ..leaves.info()
         };
         handshake.write_info(&own).await?;
         handshake = handshake.compress(level.clone());
@@ -92,7 +100,10 @@ pub(super) async fn solicit(
         None => Proof::default(),
     };
     let mut line = Vec::new();
-    encode::connect(&mut line, &connect(hub, remote, url, proof, &compression));
+    encode::connect(
+        &mut line,
+        &connect(leaves, remote, url, proof, &compression),
+    );
     handshake.write(&line).await?;
     Ok(Solicited {
         handshake,
@@ -102,13 +113,17 @@ pub(super) async fn solicit(
 }
 
 fn connect(
-    hub: &Hub,
+    leaves: &Leaves,
     remote: &LeafRemote,
     url: &LeafUrl,
     proof: Proof,
     compression: &Negotiated,
 ) -> ConnectOptions {
-    let (terms, server, jetstream) = (&remote.terms, &hub.options().server, hub.jetstream());
+    let (terms, server, jetstream) = (
+        &remote.terms,
+        &leaves.shared.options().server,
+        leaves.shared.jetstream(),
+    );
     // A discovered address has no user of its own.
     let user = url
         .user
@@ -132,9 +147,9 @@ fn connect(
         name: server.server_name.clone(),
         version: server.version.clone(),
         protocol: i64::from(PROTOCOL),
-        headers: !hub.limits().no_header_support,
+        headers: !leaves.shared.limits().no_header_support,
         server_id: server.server_id.clone(),
-        cluster: hub.leaf_cluster_name(),
+        cluster: leaves.cluster_name(),
         remote_account: terms.account.clone(),
         domain: jetstream.domain.clone(),
         is_hub: terms.is_hub,

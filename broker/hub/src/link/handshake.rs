@@ -25,15 +25,17 @@ use websocket::client::{Answer, Request};
 use wire::{ServerInfo, encode};
 
 use super::{peer_error, refused};
+
 use crate::{
+    address::host_and_port,
+    compressed::{Compressed, CurrentLevel},
     drive::Endpoint,
     encrypted::{self, Encrypted},
-    hub::Hub,
-    leaf::ClientTls,
-    packed::{CurrentLevel, Packed},
-    route::{AsyncStream, host_and_port},
+    options::ClientTls,
+    shared::Shared,
+    stream::AsyncStream,
     transport::Transport,
-    websocket::{Agreement, Greeted, Masking, WebSocket},
+    websocket::{Agreement, Masking, Upgraded, WebSocket},
 };
 
 /// Longest line or HTTP head before the session starts.
@@ -90,7 +92,7 @@ impl Handshake {
         Handshake::on(Stream::Plain(socket), peer)
     }
 
-    pub fn over_websocket(greeted: Greeted, peer: SocketAddr) -> Handshake {
+    pub fn over_websocket(greeted: Upgraded, peer: SocketAddr) -> Handshake {
         let is_deflated = greeted.websocket.is_compressed();
         Handshake {
             tls: greeted.tls,
@@ -287,10 +289,14 @@ impl Handshake {
             // nats-server compresses the frames, not their content.
             Stream::Layered(Transport::WebSocket(websocket)) => {
                 let packed =
-                    |below| Box::new(Packed::s2(below, b"", level)) as Box<dyn AsyncStream>;
+                    |below| Box::new(Compressed::s2(below, b"", level)) as Box<dyn AsyncStream>;
                 Transport::WebSocket(Box::new(websocket.over(packed)))
             }
-            stream => Transport::Packed(Box::new(Packed::s2(stream.boxed(), &self.unread, level))),
+            stream => Transport::Compressed(Box::new(Compressed::s2(
+                stream.boxed(),
+                &self.unread,
+                level,
+            ))),
         };
         Handshake {
             stream: Stream::Layered(transport),
@@ -302,7 +308,7 @@ impl Handshake {
     /// The connection for a session, and the bytes that it has to begin with.
     pub fn finish(
         self,
-        hub: &Hub,
+        shared: &Shared,
         id: u64,
         kind: OriginKind,
         max_pending: usize,
@@ -313,7 +319,7 @@ impl Handshake {
             kind,
             peer: self.peer,
             socket: None,
-            pool: hub.outbound.clone(),
+            pool: shared.outbound.clone(),
             max_pending,
             tls: self.tls,
             nonce: nonce.into(),

@@ -7,7 +7,8 @@
 use routing::link::filter::Filter;
 
 use super::RemoteServer;
-use crate::hub::Hub;
+
+use crate::{options::LeafOptions, shared::Shared};
 
 /// The API, and nats-server's subjects for its own clustering.
 const API: [&str; 3] = ["$JS.API.>", "$JSC.>", "$NRG.>"];
@@ -36,20 +37,21 @@ const PER_CLUSTER: [&str; 18] = [
 ];
 
 pub(crate) fn leaf_filter(
-    hub: &Hub,
+    shared: &Shared,
+    leafnodes: &LeafOptions,
     account: &str,
     remote: &RemoteServer,
     is_solicited: bool,
 ) -> Filter {
-    let (own, leafnodes) = (hub.jetstream(), hub.leafnodes());
-    let is_system = account == hub.system_account();
+    let own = shared.jetstream();
+    let is_system = account == shared.router.system_account();
     let shares_domain = own.is_on && own.domain == remote.domain;
     // Only the side that dials knows whether another of its links carries the system account. If none does, its own
     // filter keeps the two systems apart.
     let mut remotes = leafnodes.remotes.iter();
     let may_extend = !is_solicited
         || !leafnodes.never_extends
-            && remotes.any(|remote| remote.terms.account == hub.system_account());
+            && remotes.any(|remote| remote.terms.account == shared.router.system_account());
     if shares_domain && may_extend && remote.weir_link > 0 {
         return within_one_system(is_system);
     }

@@ -5,9 +5,10 @@ use std::io;
 use base64::{Engine, engine::general_purpose::STANDARD};
 
 use super::{Handshake, refused, within};
+
 use crate::{
-    leaf::{ClientTls, HttpProxy},
-    route::host_and_port,
+    address::host_and_port,
+    options::{ClientTls, HttpProxy},
 };
 
 /// Header lines of a proxy's answer.

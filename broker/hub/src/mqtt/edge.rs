@@ -17,7 +17,8 @@ use routing::{
 use wire::{Error, Field, client::Publish};
 
 use super::relay::Port;
-use crate::hub::Hub;
+
+use super::Mqtt;
 
 /// Characters of a client id that the server assigns.
 const ASSIGNED_ID_LEN: usize = 22;
@@ -25,7 +26,7 @@ const ASSIGNED_ID_LEN: usize = 22;
 const PARENT_SID: &[u8] = b" parent";
 
 pub(super) struct Edge {
-    pub hub: Arc<Hub>,
+    pub mqtt: Arc<Mqtt>,
     pub connection: Arc<Connection>,
     /// From the login on.
     pub member: Option<Member>,
@@ -63,7 +64,7 @@ impl Edge {
 
     #[cold]
     fn deny(&self, error: &Error) -> bool {
-        self.hub.log_mistake(&self.connection, error);
+        self.mqtt.shared.log_violation(&self.connection, error);
         false
     }
 }
@@ -142,7 +143,7 @@ impl Host for Edge {
                 queue: queue.map(text),
             });
         }
-        let max_tokens = self.hub.limits().max_sub_tokens;
+        let max_tokens = self.mqtt.shared.limits().max_sub_tokens;
         max_tokens == 0
             || subject::tokens(subject).count() <= max_tokens
             || self.deny(&Error::TooManyTokens {
@@ -160,7 +161,7 @@ impl Host for Edge {
     }
 
     fn is_source_allowed(&self, source: &[u8], subject: &[u8]) -> bool {
-        let authenticator = self.hub.authenticator();
+        let authenticator = self.mqtt.shared.authenticator();
         let user = std::str::from_utf8(source)
             .ok()
             .and_then(|name| authenticator.configured_permissions(name));

@@ -28,14 +28,15 @@ use super::{
     reasons,
     relay::RelayOptions,
 };
+
+use super::Mqtt;
 use crate::{
-    MqttOptions,
-    admission::{self, Refusal},
     drive::{Next, Payer, Protocol},
-    hub::Hub,
-    snapshot::{Remains, snapshot},
-    watch::ClientEvent,
+    login::{self, Refusal},
+    options::MqttOptions,
+    shared::ClientEvent,
 };
+use routing::snapshot::{Remains, snapshot};
 
 /// How long a connection is not read when its store is congested.
 const CONGESTION_PAUSE: Duration = Duration::from_millis(5);
@@ -86,21 +87,21 @@ impl Protocol for Session {
 
     async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
         let Edge {
-            hub, connection, ..
+            mqtt, connection, ..
         } = &self.edge;
-        let (hub, connection) = (hub.clone(), connection.clone());
+        let (mqtt, connection) = (mqtt.clone(), connection.clone());
         // From here on the authenticator and the store have deadlines of their own.
         connection.deadline_ms.store(u64::MAX, Ordering::Relaxed);
         if self.is_excess {
             return Err(self.refuse(&wire::Error::MaxConnections));
         }
         let options = options.unwrap_or_default();
-        let login = match admission::ask(&hub, &connection, &options, None).await {
+        let login = match login::ask(&mqtt.shared, &connection, &options, None).await {
             Ok(login) => login,
             Err(failure) => return Err(self.refuse(&failure.into())),
         };
         if let Err(next) = self.enter(&login) {
-            admission::note_refused(&hub, &connection, login);
+            login::note_refused(&mqtt.shared, &connection, login);
             return Err(next);
         }
         let account = self
@@ -108,8 +109,9 @@ impl Protocol for Session {
             .member
             .as_ref()
             .map(|it| it.sender.account().clone());
-        admission::remember(&connection, account, options, login);
-        hub.tell(|| ClientEvent::Connected(snapshot(&connection)));
+        login::remember(&connection, account, options, login);
+        mqtt.shared
+            .notify_watcher(|| ClientEvent::Connected(snapshot(&connection)));
         Ok(())
     }
 
@@ -122,7 +124,7 @@ impl Protocol for Session {
         else {
             return Ok(());
         };
-        match admission::check_again(&self.edge.hub, &self.edge.connection, &account).await {
+        match login::check_again(&self.edge.mqtt.shared, &self.edge.connection, &account).await {
             Ok(login) => {
                 self.apply_login(&login);
                 batch::run(|| self.machine.recheck(&mut self.edge));
@@ -149,7 +151,7 @@ impl Protocol for Session {
     }
 
     fn stalls(&self) -> bool {
-        !self.edge.hub.limits().no_fast_producer_stall
+        !self.edge.mqtt.shared.limits().no_fast_producer_stall
     }
 
     fn events(&mut self) -> bool {
@@ -206,15 +208,20 @@ impl Protocol for Session {
 
     fn end(&mut self) {
         let Edge {
-            hub, connection, ..
+            mqtt, connection, ..
         } = &self.edge;
         let remains = Remains::of(connection);
         self.edge.drop_subscriptions();
         if let Some(member) = &self.edge.member {
             member.sender.account().leave();
         }
-        hub.forget_client(connection, remains);
-        let mut rest = Session::new(hub.clone(), connection.clone(), self.options.clone(), false);
+        mqtt.shared.record_closed_client(connection, remains);
+        let mut rest = Session::new(
+            mqtt.clone(),
+            connection.clone(),
+            self.options.clone(),
+            false,
+        );
         std::mem::swap(self, &mut rest);
         if rest.machine.holds_messages() {
             tokio::spawn(tokio::time::timeout(ANSWERS_PATIENCE, rest.await_answers()));
@@ -224,7 +231,7 @@ impl Protocol for Session {
 
 impl Session {
     pub fn new(
-        hub: Arc<Hub>,
+        mqtt: Arc<Mqtt>,
         connection: Arc<Connection>,
         options: Arc<MqttOptions>,
         is_excess: bool,
@@ -245,7 +252,7 @@ impl Session {
             charge,
             machine: Machine::new(settings),
             edge: Edge {
-                hub,
+                mqtt,
                 connection,
                 member: None,
             },
@@ -265,29 +272,29 @@ impl Session {
         });
         let connection = &self.edge.connection;
         connection.facts.lock().mqtt_client = credentials.client_id.into();
-        admission::introduce(connection, &options);
+        login::introduce(connection, &options);
         options
     }
 
     /// Joins the login's account and opens the way to its session store.
     fn enter(&mut self, login: &Login) -> Result<(), Next> {
-        let hub = self.edge.hub.clone();
-        let account = hub.account(&login.account);
-        let Some((domain, is_remote)) = hub.mqtt_store(&self.options, &account) else {
+        let mqtt = self.edge.mqtt.clone();
+        let account = mqtt.router.account(&login.account);
+        let Some((domain, is_remote)) = mqtt.store_of(&self.options, &account) else {
             let detail = "the leafnode link to the session store is down";
-            hub.log_client_error(
+            mqtt.shared.log_client_error(
                 &self.edge.connection,
                 format_args!("unable to connect: {detail}"),
             );
             self.error = Some(Error::new(Reason::ServerUnavailable, detail));
             return Err(self.close(CloseReason::SessionStoreUnavailable));
         };
-        if !is_remote && !hub.authenticator().has_jetstream(account.name()) {
+        if !is_remote && !mqtt.shared.authenticator().has_jetstream(account.name()) {
             let why = format_args!(
                 "unable to connect: JetStream is not enabled for account {:?}; MQTT needs that, or js_domain",
                 account.tag()
             );
-            hub.log_client_error(&self.edge.connection, why);
+            mqtt.shared.log_client_error(&self.edge.connection, why);
             let detail = "JetStream is not enabled for this account";
             self.error = Some(Error::new(Reason::ServerUnavailable, detail));
             return Err(self.close(CloseReason::SessionStoreUnavailable));
@@ -298,19 +305,20 @@ impl Session {
             is_remote,
             replicas: self.options.replicas,
             timeout: self.options.api_timeout,
-            max_payload: hub.limits().max_payload,
+            max_payload: mqtt.shared.limits().max_payload,
         };
         let connection = self.edge.connection.clone();
         let wake = Box::new(move || connection.wish(wish::EVENTS));
-        let is_configured = hub
+        let is_configured = mqtt
+            .shared
             .authenticator()
             .configured_permissions(&login.user)
             .is_some();
         self.edge.member = Some(Member {
             is_remote,
             source: (is_configured && !is_remote).then(|| login.user.as_str().into()),
-            port: hub.relays.open(&hub.router, &account, &relay, wake),
-            sender: Sender::new(&hub, account, self.edge.connection.clone(), login),
+            port: mqtt.relays.open(&mqtt.router, &account, &relay, wake),
+            sender: Sender::new(&mqtt.router, account, self.edge.connection.clone(), login),
         });
         self.apply_login(login);
         Ok(())
@@ -321,8 +329,8 @@ impl Session {
             member.sender.set_login(login);
         }
         self.limit(login);
-        admission::grant_responses(&self.edge.connection, login);
-        admission::set_expiry(&self.edge.connection, login);
+        login::grant_responses(&self.edge.connection, login);
+        login::set_expiry(&self.edge.connection, login);
     }
 
     fn limit(&mut self, login: &Login) {
@@ -330,12 +338,12 @@ impl Session {
             return;
         };
         let account = sender.account();
-        let server = self.edge.hub.limits();
+        let server = self.edge.mqtt.shared.limits();
         let of_account = usize::try_from(account.limits().max_subscriptions).unwrap_or(usize::MAX);
         self.machine.set_limits(Limits {
-            max_payload: admission::max_payload(login, Some(account), &server),
+            max_payload: login::max_payload(login, Some(account), &server),
             max_subject: server.max_control_line,
-            max_subscriptions: admission::max_subscriptions(login, &server).min(of_account),
+            max_subscriptions: login::max_subscriptions(login, &server).min(of_account),
         });
     }
 
@@ -413,13 +421,19 @@ impl Session {
     }
 
     fn fail(&mut self, error: Error) -> Next {
-        self.edge.hub.log_client_error(&self.edge.connection, error);
+        self.edge
+            .mqtt
+            .shared
+            .log_client_error(&self.edge.connection, error);
         self.error = Some(error);
         self.close(reasons::for_monitoring(error))
     }
 
     fn refuse(&self, error: &wire::Error) -> Next {
-        self.edge.hub.log_mistake(&self.edge.connection, error);
+        self.edge
+            .mqtt
+            .shared
+            .log_violation(&self.edge.connection, error);
         self.close(error.close_reason())
     }
 

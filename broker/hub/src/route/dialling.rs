@@ -22,13 +22,14 @@ use super::{
     Routes,
     further::{Place, keep_others},
     handshake::{self, Opened},
-    info::join,
     pool::Share,
     table::Dialling,
 };
+
 use crate::{
-    hub::{Hub, Phase},
+    address::host_and_port,
     options::{ClusterOptions, RouteUrl},
+    shared::Phase,
 };
 
 /// How often the addresses of a name are looked at while a server is found there, or only this one.
@@ -79,23 +80,23 @@ impl Routes {
     }
 }
 
-impl Hub {
+impl Routes {
     /// Keeps a route to each of these servers, for as long as the hub lives or until other ones are
     /// set. Routes to servers that were set before and are not any more end. Users, if there are
     /// any, are used in place of the cluster's own.
     pub fn set_routes(self: &Arc<Self>, urls: &[RouteUrl]) {
         let wanted: BTreeMap<String, Option<(String, String)>> = urls
             .iter()
-            .map(|url| (join(&url.host, url.port), url.user.clone()))
+            .map(|url| (host_and_port(&url.host, url.port), url.user.clone()))
             .collect();
-        self.routes.give_up_but(&wanted);
+        self.give_up_but(&wanted);
         for (address, user) in wanted {
             self.dial_in_background(address, user, true);
         }
     }
 
     pub fn configured_routes(&self) -> Vec<ConfiguredRoute> {
-        let table = self.routes.table.lock();
+        let table = self.table.lock();
         let configured = table.dialled.values().filter(|it| it.is_configured);
         let describe = |Dialling { found, .. }: &Dialling| {
             let ipv6 = found.keys().filter(|address| address.is_ipv6()).count();
@@ -114,12 +115,12 @@ impl Hub {
         user: Option<(String, String)>,
         is_configured: bool,
     ) {
-        if !self.routes.is_clustered() {
+        if !self.is_clustered() {
             return;
         }
-        let id = self.next_id();
+        let id = self.router.next_id();
         let (goes_on, stopped) = watch::channel(());
-        let mut table = self.routes.table.lock();
+        let mut table = self.table.lock();
         let known = table.dialled.get(&address);
         if known.is_some_and(|known| known.is_configured || !is_configured) {
             return;
@@ -244,33 +245,37 @@ impl Pauses {
 }
 
 /// Returns whether to go on.
-pub(super) async fn pause(hub: &Hub, pause: Duration, stopped: &mut watch::Receiver<()>) -> bool {
+pub(super) async fn pause(
+    routes: &Routes,
+    pause: Duration,
+    stopped: &mut watch::Receiver<()>,
+) -> bool {
     tokio::select! {
         () = sleep(pause) => true,
         _ = stopped.changed() => false,
-        () = hub.reached(Phase::Stopped) => false,
+        () = routes.shared.reached(Phase::Stopped) => false,
     }
 }
 
-pub(super) fn is_over(hub: &Hub, stopped: &watch::Receiver<()>) -> bool {
-    hub.phase() == Phase::Stopped || stopped.has_changed().is_err()
+pub(super) fn is_over(routes: &Routes, stopped: &watch::Receiver<()>) -> bool {
+    routes.shared.phase() == Phase::Stopped || stopped.has_changed().is_err()
 }
 
-async fn keep_dialling(hub: Arc<Hub>, target: Target, mut stopped: watch::Receiver<()>) {
-    let Some(mut cluster) = hub.routes.options() else {
+async fn keep_dialling(routes: Arc<Routes>, target: Target, mut stopped: watch::Receiver<()>) {
+    let Some(mut cluster) = routes.options() else {
         return;
     };
     let mut pauses = Pauses::new(&cluster);
     let mut kept = Kept::default();
     let may_end = |kept: &Kept| !target.is_configured && kept.is_empty();
-    while !is_over(&hub, &stopped) {
-        if let Some(now) = hub.routes.options() {
+    while !is_over(&routes, &stopped) {
+        if let Some(now) = routes.options() {
             cluster = now;
         }
         if may_end(&kept) && pauses.failures >= cluster.attempts_max {
             break;
         }
-        let visited = visit(&hub, &cluster, &target, &mut kept, &stopped).await;
+        let visited = visit(&routes, &cluster, &target, &mut kept, &stopped).await;
         if may_end(&kept) && visited.is_ok() {
             // It leads back here.
             break;
@@ -289,7 +294,7 @@ async fn keep_dialling(hub: Arc<Hub>, target: Target, mut stopped: watch::Receiv
         };
         let ended = tokio::select! {
             ended = kept.next_end() => ended,
-            goes_on = pause(&hub, wait, &mut stopped) => match goes_on {
+            goes_on = pause(&routes, wait, &mut stopped) => match goes_on {
                 true => continue,
                 false => break,
             }
@@ -299,25 +304,25 @@ async fn keep_dialling(hub: Arc<Hub>, target: Target, mut stopped: watch::Receiv
             Err(error) => pauses.note_failure(&target.address, &error),
         }
         let wait = pauses.next(cluster.retry_max);
-        if !pause(&hub, wait, &mut stopped).await {
+        if !pause(&routes, wait, &mut stopped).await {
             break;
         }
     }
-    hub.routes.give_up(&target.address, target.id);
+    routes.give_up(&target.address, target.id);
     kept.all_ended().await;
 }
 
 /// Looks who is at the addresses that a target has now, and keeps a route to each server. Fails if an address
 /// did not answer as it should.
 async fn visit(
-    hub: &Arc<Hub>,
+    routes: &Arc<Routes>,
     cluster: &ClusterOptions,
     target: &Target,
     kept: &mut Kept,
     stopped: &watch::Receiver<()>,
 ) -> io::Result<()> {
     let addresses = timeout(cluster.auth_timeout, (cluster.lookup)(&target.address)).await??;
-    hub.routes.update_found(target, |found| {
+    routes.update_found(target, |found| {
         let known = |address: &SocketAddr| (*address, found.get(address).cloned().flatten());
         *found = addresses.iter().map(known).collect();
     });
@@ -327,7 +332,7 @@ async fn visit(
         .take(ADDRESSES_MAX)
         .collect();
     let looks = addresses.into_iter().map(|address| async move {
-        let found = look(hub, target, address).await;
+        let found = look(routes, target, address).await;
         (address, found)
     });
     // Nobody waits for an address that does not answer.
@@ -336,21 +341,20 @@ async fn visit(
     let mut strangers = BTreeSet::new();
     while let Some((address, found)) = looks.next().await {
         let server_id = found.as_ref().ok().map(|found| match found {
-            Found::Myself => hub.options().server.server_id.clone(),
+            Found::Myself => routes.shared.options().server.server_id.clone(),
             Found::Known(server_id) => server_id.clone(),
             Found::Stranger(opened) => opened.info.server_id.clone(),
         });
-        hub.routes
-            .update_found(target, |all| drop(all.insert(address, server_id)));
+        routes.update_found(target, |all| drop(all.insert(address, server_id)));
         match found {
             Ok(Found::Myself) => {}
             Ok(Found::Known(server_id)) => {
-                kept.keep(address, gone(hub.clone(), server_id, stopped.clone()));
+                kept.keep(address, gone(routes.clone(), server_id, stopped.clone()));
             }
             // One server may have several addresses. The next look finds it known.
             Ok(Found::Stranger(opened)) if !strangers.insert(opened.info.server_id.clone()) => {}
             Ok(Found::Stranger(opened)) => {
-                let route = make_route(hub.clone(), *opened, target.clone(), stopped.clone());
+                let route = make_route(routes.clone(), *opened, target.clone(), stopped.clone());
                 kept.keep(address, route);
             }
             Err(error) => outcome = Err(error),
@@ -359,19 +363,19 @@ async fn visit(
     outcome
 }
 
-async fn look(hub: &Hub, target: &Target, address: SocketAddr) -> io::Result<Found> {
+async fn look(routes: &Routes, target: &Target, address: SocketAddr) -> io::Result<Found> {
     let address = address.to_string();
-    if let Some(server_id) = hub.routes.connected_at(&address) {
+    if let Some(server_id) = routes.connected_at(&address) {
         return Ok(Found::Known(server_id));
     }
     let host = handshake::host_of(&target.address);
-    let opened = hub.open(&address, host).await?;
-    let server = &hub.options().server;
+    let opened = routes.open(&address, host).await?;
+    let server = &routes.shared.options().server;
     let server_id = &opened.info.server_id;
     if *server_id == server.server_id {
         return Ok(Found::Myself);
     }
-    if hub.routes.is_connected(server_id) {
+    if routes.is_connected(server_id) {
         return Ok(Found::Known(server_id.clone()));
     }
     if opened.info.server_name == server.server_name {
@@ -383,47 +387,47 @@ async fn look(hub: &Hub, target: &Target, address: SocketAddr) -> io::Result<Fou
 
 /// Waits until there is no route to a server any more.
 async fn gone(
-    hub: Arc<Hub>,
+    routes: Arc<Routes>,
     server_id: String,
     mut stopped: watch::Receiver<()>,
 ) -> io::Result<()> {
     tokio::select! {
-        () = hub.routes.disconnected(&server_id) => {}
+        () = routes.disconnected(&server_id) => {}
         _ = stopped.changed() => {}
-        () = hub.reached(Phase::Stopped) => {}
+        () = routes.shared.reached(Phase::Stopped) => {}
     }
     Ok(())
 }
 
 /// Makes a route of the first connection to a server, with the others that belong to it, until it ends.
 async fn make_route(
-    hub: Arc<Hub>,
+    routes: Arc<Routes>,
     opened: Opened,
     target: Target,
     mut stopped: watch::Receiver<()>,
 ) -> io::Result<()> {
-    let pool = hub.routes.wanted_pool().agreed(&opened.info.pool);
+    let pool = routes.wanted_pool().agreed(&opened.info.pool);
     let place = Place {
         target: target.clone(),
         seen_at: opened.peer,
         told: opened.info.address.clone(),
         server_id: opened.info.server_id.clone(),
     };
-    let beside = |first| keep_others(hub.clone(), place, first, pool.is_on());
-    run(&hub, opened, &target, pool.first(), &mut stopped, beside).await
+    let beside = |first| keep_others(routes.clone(), place, first, pool.is_on());
+    run(&routes, opened, &target, pool.first(), &mut stopped, beside).await
 }
 
 /// Makes a route of a connection and runs it until it ends or is not wanted any more, and beside it
 /// what goes on meanwhile. Fails if it never became one.
 pub(super) async fn run<B: Future<Output = ()>>(
-    hub: &Arc<Hub>,
+    routes: &Arc<Routes>,
     opened: Opened,
     target: &Target,
     share: Share,
     stopped: &mut watch::Receiver<()>,
     beside: impl FnOnce(Arc<Connection>) -> B,
 ) -> io::Result<()> {
-    let (connection, driver) = hub
+    let (connection, driver) = routes
         .introduce(opened, &target.address, target.is_configured, share)
         .await?;
     let mut running = pin!(driver.run());

@@ -11,7 +11,8 @@ use super::{
     handshake::{self, Opened},
     pool::{Pool, Share},
 };
-use crate::hub::Hub;
+
+use super::Routes;
 
 /// Where a server that there is a route to was reached.
 #[derive(Clone)]
@@ -26,16 +27,16 @@ pub(super) struct Place {
 /// Keeps the connections that a server should have beside its first one, as both sides want them
 /// from time to time. They end when this does.
 pub(super) async fn keep_others(
-    hub: Arc<Hub>,
+    routes: Arc<Routes>,
     place: Place,
     first: Arc<Connection>,
     is_pooled: bool,
 ) {
-    let mut changes = hub.routes.changes.subscribe();
+    let mut changes = routes.changes.subscribe();
     let mut kept: Option<(Pool, watch::Sender<()>)> = None;
     loop {
         changes.borrow_and_update();
-        let pool = hub.routes.pool_beside(&place.server_id, &first);
+        let pool = routes.pool_beside(&place.server_id, &first);
         if let Some(pool) = pool
             && kept.as_ref().is_none_or(|(kept, _)| *kept != pool)
         {
@@ -45,11 +46,11 @@ pub(super) async fn keep_others(
                 return;
             }
             drop(kept.take());
-            hub.routes.close_others(&place.server_id);
+            routes.close_others(&place.server_id);
             let (goes_on, stopped) = watch::channel(());
             for share in pool.others() {
-                let (hub, place) = (hub.clone(), place.clone());
-                tokio::spawn(keep_one(hub, place, share, stopped.clone()));
+                let (routes, place) = (routes.clone(), place.clone());
+                tokio::spawn(keep_one(routes, place, share, stopped.clone()));
             }
             kept = Some((pool, goes_on));
         }
@@ -60,13 +61,18 @@ pub(super) async fn keep_others(
 }
 
 /// Keeps one further connection to a server.
-async fn keep_one(hub: Arc<Hub>, place: Place, share: Share, mut stopped: watch::Receiver<()>) {
-    let Some(mut cluster) = hub.routes.options() else {
+async fn keep_one(
+    routes: Arc<Routes>,
+    place: Place,
+    share: Share,
+    mut stopped: watch::Receiver<()>,
+) {
+    let Some(mut cluster) = routes.options() else {
         return;
     };
     let mut pauses = Pauses::new(&cluster);
     loop {
-        if let Some(now) = hub.routes.options() {
+        if let Some(now) = routes.options() {
             cluster = now;
         }
         // Behind one address there may be several servers, so that it does not always lead to this one.
@@ -74,15 +80,15 @@ async fn keep_one(hub: Arc<Hub>, place: Place, share: Share, mut stopped: watch:
             0 => place.seen_at.to_string(),
             _ => place.told.clone(),
         };
-        let outcome = match open_to(&hub, &place, &address).await {
+        let outcome = match open_to(&routes, &place, &address).await {
             Ok(opened) => {
                 let beside = |_| std::future::pending();
                 let share = share.clone();
-                run(&hub, opened, &place.target, share, &mut stopped, beside).await
+                run(&routes, opened, &place.target, share, &mut stopped, beside).await
             }
             Err(error) => Err(error),
         };
-        if is_over(&hub, &stopped) {
+        if is_over(&routes, &stopped) {
             return;
         }
         match outcome {
@@ -90,15 +96,15 @@ async fn keep_one(hub: Arc<Hub>, place: Place, share: Share, mut stopped: watch:
             Err(error) => pauses.note_failure(&address, &error),
         }
         let wait = pauses.next(cluster.retry_max);
-        if !pause(&hub, wait, &mut stopped).await {
+        if !pause(&routes, wait, &mut stopped).await {
             return;
         }
     }
 }
 
-async fn open_to(hub: &Hub, place: &Place, address: &str) -> io::Result<Opened> {
+async fn open_to(routes: &Routes, place: &Place, address: &str) -> io::Result<Opened> {
     let host = handshake::host_of(&place.target.address);
-    let opened = hub.open(address, host).await?;
+    let opened = routes.open(address, host).await?;
     match opened.info.server_id == place.server_id {
         true => Ok(opened),
         false => Err(io::Error::other(

@@ -16,17 +16,20 @@ use wire::{CloseReason, ConnectOptions, route::encode};
 
 use super::{
     info::{PeerInfo, info_line},
-    peer::{self, AsyncStream},
+    peer,
     pool::Share,
     session::{Role, RouteSession},
 };
+
+use super::Routes;
 use crate::{
+    accept::learn_port,
+    compressed::{Compressed, CurrentLevel},
     drive::{Driver, Endpoint},
     encrypted::Encrypted,
-    hub::{Hub, Phase},
-    listener::learn_port,
     options::ClusterOptions,
-    packed::{CurrentLevel, Packed},
+    shared::Phase,
+    stream::AsyncStream,
     transport::Transport,
 };
 
@@ -115,16 +118,16 @@ pub(super) fn host_of(address: &str) -> &str {
     host.trim_matches(['[', ']'])
 }
 
-impl Hub {
+impl Routes {
     /// Connects to a cluster port, reads the server's INFO and encrypts when it asks for it. The
     /// server's certificate has to be for `host`. Takes as long as `auth_timeout` allows.
     pub(super) async fn open(&self, address: &str, host: &str) -> io::Result<Opened> {
-        let Some(cluster) = self.cluster() else {
+        let Some(cluster) = self.options() else {
             let text = "cannot connect to a peer: no cluster is configured";
             return Err(io::Error::other(text));
         };
         let opened = timeout(cluster.auth_timeout, open(&cluster, address, host)).await??;
-        if !self.is_member(&opened.info) {
+        if !self.admit_to_cluster(&opened.info) {
             let theirs = &opened.info.cluster;
             let text = format!("{address} belongs to a different cluster: {theirs:?}");
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
@@ -170,15 +173,16 @@ struct Candidate {
     level: Option<Arc<CurrentLevel>>,
 }
 
-impl Hub {
+impl Routes {
     /// Accepts the other servers of the cluster until shutdown.
-    pub async fn serve_routes(self: &Arc<Self>, listener: TcpListener) {
-        learn_port(&self.routes.port, &listener);
-        let hub = self.clone();
-        self.accept_until(Phase::Stopped, listener, move |stream, peer| {
-            tokio::spawn(accept(hub.clone(), stream, peer));
-        })
-        .await;
+    pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
+        learn_port(&self.port, &listener);
+        let routes = self.clone();
+        self.shared
+            .accept_until(Phase::Stopped, listener, move |stream, peer| {
+                tokio::spawn(accept(routes.clone(), stream, peer));
+            })
+            .await;
     }
 
     /// Introduces this server on a connection it opened to an address, and what the connection is for.
@@ -189,14 +193,14 @@ impl Hub {
         is_configured: bool,
         share: Share,
     ) -> io::Result<(Arc<Connection>, Driver<RouteSession>)> {
-        let Some(cluster) = self.routes.options() else {
+        let Some(cluster) = self.options() else {
             return Err(io::ErrorKind::NotConnected.into());
         };
         let theirs = &opened.info.compression;
         let mode = &cluster.compression;
         let is_compressed = mode.agrees_with(theirs);
-        let (user, pass) = self.routes.credentials_for(address);
-        let server = &self.options().server;
+        let (user, pass) = self.credentials_for(address);
+        let server = &self.shared.options().server;
         let options = ConnectOptions {
             verbose: false,
             pedantic: false,
@@ -217,7 +221,7 @@ impl Hub {
         encode::connect(&mut line, &options);
         let mut io = opened.io;
         timeout(cluster.auth_timeout, io.write(&line)).await??;
-        let json = self.route_info_with(Some(&share));
+        let json = self.info_with(Some(&share));
         let (connection, driver) = self.start_route(Candidate {
             io,
             peer: opened.peer,
@@ -255,8 +259,12 @@ impl Hub {
         };
         let (socket, transport, leftover) = match (io, &level) {
             (io, Some(level)) => {
-                let packed = Packed::new(io.into_stream(), &early, level.clone());
-                (None, Some(Transport::Packed(Box::new(packed))), first_line)
+                let packed = Compressed::new(io.into_stream(), &early, level.clone());
+                (
+                    None,
+                    Some(Transport::Compressed(Box::new(packed))),
+                    first_line,
+                )
             }
             (Io::Plain(stream), None) => (Some(stream), None, [first_line, early].concat()),
             (Io::Tls(stream), None) => {
@@ -265,22 +273,19 @@ impl Hub {
             }
         };
         let new = NewConnection {
-            pool: self.outbound.clone(),
-            id: self.next_id(),
+            pool: self.shared.outbound.clone(),
+            id: self.router.next_id(),
             kind: OriginKind::Route,
             peer,
             socket: None,
-            max_pending: self
-                .routes
-                .options()
-                .map_or(0, |cluster| cluster.max_pending),
+            max_pending: self.options().map_or(0, |cluster| cluster.max_pending),
             tls: encrypted,
             nonce: Box::default(),
         };
         let endpoint = Endpoint::new(new, socket, transport);
         let connection = endpoint.connection.clone();
         let session = RouteSession::new(self.clone(), connection.clone(), role, level);
-        let driver = Driver::new(endpoint, session, self).with_leftover(leftover);
+        let driver = Driver::new(endpoint, session, &self.shared).with_leftover(leftover);
         (connection, driver)
     }
 
@@ -288,25 +293,24 @@ impl Hub {
     fn level_for(&self, first_line: &[u8]) -> Option<Arc<CurrentLevel>> {
         let json = first_line.strip_prefix(b"CONNECT ")?.trim_ascii();
         let theirs = ConnectOptions::parse(json).ok()?.compress_mode;
-        let cluster = self.routes.options()?;
+        let cluster = self.options()?;
         (!theirs.is_empty()).then(|| CurrentLevel::new(cluster.compression.level(&theirs, None)))
     }
 }
 
 /// A server, or something that pretends to be one, connected to the cluster port.
-async fn accept(hub: Arc<Hub>, stream: TcpStream, peer: SocketAddr) {
-    let limit = hub
-        .routes
+async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
+    let limit = routes
         .options()
         .map_or(Duration::ZERO, |cluster| cluster.auth_timeout);
-    match timeout(limit, greet(&hub, stream)).await {
+    match timeout(limit, greet(&routes, stream)).await {
         Ok(Ok((io, buffer, line_len))) if buffer.starts_with(peer::VERB) => {
-            hub.take_over(&buffer, line_len, io, peer).await;
+            routes.take_over(&buffer, line_len, io, peer).await;
         }
         Ok(Ok((io, mut first_line, line_len))) => {
             let early = first_line.split_off(line_len);
-            let level = hub.level_for(&first_line);
-            let (connection, driver) = hub.start_route(Candidate {
+            let level = routes.level_for(&first_line);
+            let (connection, driver) = routes.start_route(Candidate {
                 io,
                 peer,
                 role: Role::Accepted,
@@ -323,12 +327,12 @@ async fn accept(hub: Arc<Hub>, stream: TcpStream, peer: SocketAddr) {
 }
 
 /// Sends INFO, encrypts if configured, and reads until the first line is complete.
-async fn greet(hub: &Hub, mut stream: TcpStream) -> io::Result<(Io, Vec<u8>, usize)> {
+async fn greet(routes: &Routes, mut stream: TcpStream) -> io::Result<(Io, Vec<u8>, usize)> {
     let _ = stream.set_nodelay(true);
     let mut line = Vec::new();
-    info_line(&mut line, &hub.route_info());
+    info_line(&mut line, &routes.info());
     stream.write_all(&line).await?;
-    let tls = hub.routes.options().and_then(|cluster| cluster.tls.clone());
+    let tls = routes.options().and_then(|cluster| cluster.tls.clone());
     let mut io = match tls {
         Some(tls) => {
             let stream = Encrypted::accept(stream, &tls.server).await?;

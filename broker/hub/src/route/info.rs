@@ -16,10 +16,13 @@ use serde_json::Value;
 use wire::{ServerInfo, SubjectPermission};
 
 use super::pool::{Pool, Share};
+
+use super::Routes;
 use crate::{
-    hub::{Hub, Phase},
-    info::Door,
+    address::{host_and_port, with_port},
+    login::ListenerKind,
     options::ClusterOptions,
+    shared::Phase,
 };
 
 /// The key in INFO under which servers of this kind say more than the protocol has keys for.
@@ -91,10 +94,10 @@ struct Own {
 }
 
 impl PeerInfo {
-    fn urls(&self, door: Door) -> &[String] {
-        match door {
-            Door::Clients => &self.connect_urls,
-            Door::WebSockets => &self.ws_connect_urls,
+    fn urls(&self, listener: ListenerKind) -> &[String] {
+        match listener {
+            ListenerKind::Clients => &self.connect_urls,
+            ListenerKind::WebSockets => &self.ws_connect_urls,
         }
     }
 
@@ -136,18 +139,9 @@ impl PeerInfo {
 /// Where a server that listens on `host` can be reached, given where it was seen.
 fn reachable(host: &str, port: u16, seen_at: IpAddr) -> String {
     match host.parse::<IpAddr>() {
-        Ok(ip) if ip.is_unspecified() => join(&seen_at.to_string(), port),
-        Err(_) if host.is_empty() => join(&seen_at.to_string(), port),
-        _ => join(host, port),
-    }
-}
-
-/// `host:port`, with the brackets IPv6 needs.
-pub fn join(host: &str, port: u16) -> String {
-    if host.contains(':') && !host.starts_with('[') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
+        Ok(ip) if ip.is_unspecified() => host_and_port(&seen_at.to_string(), port),
+        Err(_) if host.is_empty() => host_and_port(&seen_at.to_string(), port),
+        _ => host_and_port(host, port),
     }
 }
 
@@ -169,44 +163,24 @@ fn told(rules: &SubjectRules) -> Option<SubjectPermission> {
     })
 }
 
-/// Host and port of an advertised address, which has the listener's port if it names none.
-pub(crate) fn split(address: &str, port: u16) -> (String, u16) {
-    let named = address.rsplit_once(':').and_then(|(host, port)| {
-        let is_host = !host.contains(':') || host.ends_with(']');
-        Some((host, port.parse::<u16>().ok()?)).filter(|_| is_host)
-    });
-    let (host, port) = named.unwrap_or((address, port));
-    (host.trim_matches(['[', ']']).to_owned(), port)
-}
-
-/// An advertised address, with the listener's port if it names none.
-fn with_port(address: &str, port: u16) -> String {
-    let (host, port) = split(address, port);
-    join(&host, port)
-}
-
-impl Hub {
+impl Routes {
     /// The JSON of the INFO line for other servers.
-    pub(super) fn route_info(&self) -> Vec<u8> {
-        self.route_info_with(None)
+    pub(super) fn info(&self) -> Vec<u8> {
+        self.info_with(None)
     }
 
     /// [`Hub::route_info`] as the first words on a connection this server dialled.
-    pub(super) fn route_info_with(&self, share: Option<&Share>) -> Vec<u8> {
-        let mut info = self.base_info();
-        let port = self.routes.port.load(Ordering::Relaxed) as u16;
+    pub(super) fn info_with(&self, share: Option<&Share>) -> Vec<u8> {
+        let mut info = self.shared.base_info();
+        let port = self.port.load(Ordering::Relaxed) as u16;
         let mut own = Own {
-            extra: self.routes.extra.lock().clone(),
-            links: Advertisements {
-                leaf_urls: self.own_leaf_urls(),
-                gateway_urls: self.own_gateway_urls(),
-                gateways: self.connected_gateways(),
-            },
-            pool: self.routes.wanted_pool(),
+            extra: self.extra.lock().clone(),
+            links: self.own_advertisements(),
+            pool: self.wanted_pool(),
             share: share.cloned(),
             ..Own::default()
         };
-        if let Some(cluster) = self.routes.options() {
+        if let Some(cluster) = self.options() {
             info.cluster = cluster.name.clone();
             info.cluster_dynamic = cluster.is_name_open;
             info.host = cluster.host.clone();
@@ -219,10 +193,10 @@ impl Hub {
         }
         info.port = port;
         info.lnoc = true;
-        info.ldm = self.phase() >= Phase::LameDuck;
+        info.ldm = self.shared.phase() >= Phase::LameDuck;
         if !info.ldm {
-            info.connect_urls = self.own_client_urls();
-            info.ws_connect_urls = self.own_websocket_urls();
+            info.connect_urls = self.shared.own_client_urls();
+            info.ws_connect_urls = self.shared.own_websocket_urls();
         }
         own.peers = self.known_peers();
         let mut value = serde_json::to_value(&info).unwrap_or_default();
@@ -233,7 +207,7 @@ impl Hub {
     }
 
     fn known_peers(&self) -> Vec<Known> {
-        let table = self.routes.table.lock();
+        let table = self.table.lock();
         let named = table
             .peers
             .values()
@@ -247,12 +221,12 @@ impl Hub {
     }
 
     /// Sends the present INFO to every server.
-    pub(crate) fn announce_to_routes(self: &Arc<Self>) {
-        let routes = self.routes.first_connections();
+    pub(crate) fn announce(self: &Arc<Self>) {
+        let routes = self.first_connections();
         if routes.is_empty() {
             return;
         }
-        let json = self.route_info();
+        let json = self.info();
         batch::run(|| {
             for route in &routes {
                 route.send(json.len(), |out| info_line(out, &json));
@@ -262,32 +236,32 @@ impl Hub {
 
     /// Where clients find the servers of this cluster. Empty without a cluster.
     pub fn client_urls(&self) -> Vec<String> {
-        self.connect_urls(Door::Clients)
+        self.connect_urls(ListenerKind::Clients)
     }
 
     /// Where clients that speak WebSocket find the servers of this cluster.
     pub fn websocket_urls(&self) -> Vec<String> {
-        self.connect_urls(Door::WebSockets)
+        self.connect_urls(ListenerKind::WebSockets)
     }
 
     /// Where clients of one kind find the servers of this cluster.
-    pub(crate) fn connect_urls(&self, door: Door) -> Vec<String> {
-        if !self.routes.is_clustered() || self.advertised.load().nothing {
+    pub(crate) fn connect_urls(&self, listener: ListenerKind) -> Vec<String> {
+        if !self.is_clustered() || self.shared.advertised.load().nothing {
             return Vec::new();
         }
         let mut urls = BTreeSet::new();
-        let leaving = self.phase() >= Phase::LameDuck;
-        let own = match door {
+        let leaving = self.shared.phase() >= Phase::LameDuck;
+        let own = match listener {
             _ if leaving => Vec::new(),
-            Door::Clients => self.own_client_urls(),
-            Door::WebSockets => self.own_websocket_urls(),
+            ListenerKind::Clients => self.shared.own_client_urls(),
+            ListenerKind::WebSockets => self.shared.own_websocket_urls(),
         };
-        let table = self.routes.table.lock();
+        let table = self.table.lock();
         urls.extend(
             table
                 .peers
                 .values()
-                .flat_map(|peer| peer.info.urls(door).iter().cloned()),
+                .flat_map(|peer| peer.info.urls(listener).iter().cloned()),
         );
         let others = urls
             .into_iter()
@@ -295,70 +269,6 @@ impl Hub {
             .collect::<Vec<_>>();
         own.iter().cloned().chain(others).collect()
     }
-
-    fn own_client_urls(&self) -> Vec<String> {
-        let server = &self.options().server;
-        let advertised = self.advertised.load();
-        self.advertised(
-            advertised.address.as_deref(),
-            &server.host,
-            &self.client_port,
-        )
-    }
-
-    /// Where a listener of this server can be reached.
-    pub(crate) fn advertised(
-        &self,
-        advertise: Option<&str>,
-        host: &str,
-        port: &AtomicU64,
-    ) -> Vec<String> {
-        let port = port.load(Ordering::Relaxed) as u16;
-        if self.advertised.load().nothing {
-            return Vec::new();
-        }
-        addresses_of(advertise, host, port)
-    }
-}
-
-/// Where a listener can be reached: as it is advertised, or else at the addresses that it listens on.
-pub(crate) fn addresses_of(advertise: Option<&str>, host: &str, port: u16) -> Vec<String> {
-    if let Some(advertise) = advertise {
-        return vec![with_port(advertise, port)];
-    }
-    match host.parse::<IpAddr>() {
-        Ok(ip) if ip.is_unspecified() => own_addresses()
-            .iter()
-            .map(|ip| join(&ip.to_string(), port))
-            .collect(),
-        _ => vec![join(host, port)],
-    }
-}
-
-/// The addresses of this host at which others may reach it.
-fn own_addresses() -> Vec<IpAddr> {
-    let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
-        tracing::warn!(%error, "cannot list network interfaces; their addresses are not advertised to clients");
-        Vec::new()
-    });
-    let mut found: Vec<IpAddr> = interfaces
-        .iter()
-        .filter(|interface| interface.is_oper_up())
-        .map(|interface| interface.ip())
-        .filter(is_reachable)
-        .collect();
-    found.sort_unstable();
-    found.dedup();
-    found
-}
-
-/// Whether an address means this host to others, too.
-fn is_reachable(ip: &IpAddr) -> bool {
-    let is_link_local = match ip {
-        IpAddr::V4(ip) => ip.is_link_local(),
-        IpAddr::V6(ip) => ip.is_unicast_link_local(),
-    };
-    !(ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() || is_link_local)
 }
 
 pub(super) fn info_line(out: &mut Vec<u8>, json: &[u8]) {
@@ -381,24 +291,7 @@ mod tests {
         );
         assert_eq!(reachable("a.example", 6222, seen), "a.example:6222");
         for host in ["fd00::1", "[fd00::1]"] {
-            assert_eq!(join(host, 6222), "[fd00::1]:6222");
+            assert_eq!(host_and_port(host, 6222), "[fd00::1]:6222");
         }
-    }
-
-    #[test]
-    fn an_advertised_address_may_leave_out_the_port() {
-        assert_eq!(with_port("a.example", 6222), "a.example:6222");
-        assert_eq!(with_port("a.example:1", 6222), "a.example:1");
-        assert_eq!(with_port("fd00::1", 6222), "[fd00::1]:6222");
-        assert_eq!(with_port("[fd00::1]:1", 6222), "[fd00::1]:1");
-        assert_eq!(split("[fd00::1]:1", 6222), ("fd00::1".to_owned(), 1));
-    }
-
-    #[test]
-    fn addresses_only_this_host_understands_are_kept_back() {
-        let told = |ip: &str| is_reachable(&ip.parse().unwrap());
-        assert!(told("10.1.2.3") && told("fd00::1") && told("2001:db8::1"));
-        assert!(!told("127.0.0.1") && !told("::1") && !told("169.254.1.1") && !told("fe80::1"));
-        assert!(own_addresses().iter().all(is_reachable));
     }
 }

@@ -23,15 +23,11 @@ use super::{
     Routes,
     handshake::{self, Io},
 };
-use crate::hub::Hub;
+
+use crate::{close::disconnect, stream::AsyncStream};
 
 /// The verb of the introduction.
 pub(super) const VERB: &[u8] = b"PEER ";
-
-/// A stream between two servers, encrypted or not.
-pub trait AsyncStream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> AsyncStream for S {}
 
 /// How a peer introduced itself on a stream of its own.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,32 +55,32 @@ struct Introduction {
 
 /// A server that opened a stream of its own, as it introduced itself.
 #[derive(Default)]
-pub(super) struct Guest {
+pub(super) struct InboundPeer {
     certificates: Vec<Vec<u8>>,
     user: String,
     pass: String,
-    is_sent_away: AtomicBool,
+    is_disconnected: AtomicBool,
     reader: AtomicWaker,
 }
 
-impl Guest {
-    fn send_away(&self) {
-        self.is_sent_away.store(true, Ordering::Release);
+impl InboundPeer {
+    fn disconnect(&self) {
+        self.is_disconnected.store(true, Ordering::Release);
         self.reader.wake();
     }
 }
 
-impl Hub {
+impl Routes {
     /// Hands streams opened with [`Hub::dial_peer`] to `take_over`.
     pub fn on_peer_stream(&self, take_over: PeerStreams) {
-        *self.routes.peer_streams.lock() = Some(take_over);
+        *self.peer_streams.lock() = Some(take_over);
     }
 
     /// Takes no such streams any more, and ends those there are.
     pub fn end_peer_streams(&self) {
-        *self.routes.peer_streams.lock() = None;
-        for guest in self.routes.guests() {
-            guest.send_away();
+        *self.peer_streams.lock() = None;
+        for inbound in self.inbound_peers() {
+            inbound.disconnect();
         }
     }
 
@@ -97,10 +93,10 @@ impl Hub {
     ) -> io::Result<Box<dyn AsyncStream>> {
         let host = handshake::host_of(address);
         let opened = self.open(address, host).await?;
-        let cluster = self.routes.options().unwrap_or_default();
-        let (user, pass) = self.routes.credentials_for(address);
+        let cluster = self.options().unwrap_or_default();
+        let (user, pass) = self.credentials_for(address);
         let introduction = Introduction {
-            server_id: self.options().server.server_id.clone(),
+            server_id: self.shared.options().server.server_id.clone(),
             cluster: cluster.name.clone(),
             user,
             pass,
@@ -117,26 +113,26 @@ impl Hub {
 
     /// A peer sent a `PEER` line. `buffer` is everything read so far, `line_len` of it the line.
     pub(super) async fn take_over(&self, buffer: &[u8], line_len: usize, io: Io, peer: SocketAddr) {
-        let Some(cluster) = self.routes.options() else {
+        let Some(cluster) = self.options() else {
             return;
         };
         let json = buffer[VERB.len()..line_len].trim_ascii();
         let introduction: Introduction = serde_json::from_slice(json).unwrap_or_default();
-        let guest = Arc::new(Guest {
+        let inbound = Arc::new(InboundPeer {
             certificates: io.certificates(),
             user: introduction.user,
             pass: introduction.pass,
-            ..Guest::default()
+            ..InboundPeer::default()
         });
         // Registered before it is checked, so that a concurrent reload or shutdown cannot miss it.
-        self.routes.note_guest(&guest);
-        let is_member = introduction.cluster == cluster.name
-            || self.routes.is_connected(&introduction.server_id);
-        if !is_member || !self.routes.admits_guest(&guest).await {
+        self.register_peer(&inbound);
+        let is_member =
+            introduction.cluster == cluster.name || self.is_connected(&introduction.server_id);
+        if !is_member || !self.admits_peer(&inbound).await {
             tracing::warn!(%peer, "peer connection rejected: wrong cluster name or credentials");
             return;
         }
-        let Some(take_over) = self.routes.peer_streams.lock().clone() else {
+        let Some(take_over) = self.peer_streams.lock().clone() else {
             tracing::debug!(%peer, "peer connection rejected: JetStream is not accepting peers yet");
             return;
         };
@@ -148,8 +144,8 @@ impl Hub {
         let early = buffer[line_len..].to_vec();
         take_over(
             hello,
-            Box::new(GuestStream {
-                guest,
+            Box::new(PeerStream {
+                inbound,
                 early,
                 read: 0,
                 stream: io.into_stream(),
@@ -159,29 +155,29 @@ impl Hub {
 }
 
 impl Routes {
-    async fn admits_guest(&self, guest: &Guest) -> bool {
-        self.accepts_still(&guest.certificates)
+    async fn admits_peer(&self, inbound: &InboundPeer) -> bool {
+        self.accepts_still(&inbound.certificates)
             && self
-                .admits(&guest.certificates, &guest.user, &guest.pass)
+                .admits(&inbound.certificates, &inbound.user, &inbound.pass)
                 .await
     }
 
-    fn note_guest(&self, guest: &Arc<Guest>) {
-        let mut guests = self.guests.lock();
-        guests.retain(|guest| guest.strong_count() > 0);
-        guests.push(Arc::downgrade(guest));
+    fn register_peer(&self, inbound: &Arc<InboundPeer>) {
+        let mut inbound_peers = self.inbound_peers.lock();
+        inbound_peers.retain(|inbound| inbound.strong_count() > 0);
+        inbound_peers.push(Arc::downgrade(inbound));
     }
 
-    fn guests(&self) -> Vec<Arc<Guest>> {
-        let guests = self.guests.lock();
-        guests.iter().filter_map(Weak::upgrade).collect()
+    fn inbound_peers(&self) -> Vec<Arc<InboundPeer>> {
+        let inbound_peers = self.inbound_peers.lock();
+        inbound_peers.iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Ends the streams of servers that may not be members any more.
-    pub async fn recheck_guests(&self) {
-        for guest in self.guests() {
-            if !self.admits_guest(&guest).await {
-                guest.send_away();
+    pub async fn recheck_peers(&self) {
+        for inbound in self.inbound_peers() {
+            if !self.admits_peer(&inbound).await {
+                inbound.disconnect();
             }
         }
     }
@@ -189,22 +185,22 @@ impl Routes {
 
 /// A stream whose first bytes were read together with the introduction, and which ends when the other
 /// server is sent away.
-struct GuestStream {
-    guest: Arc<Guest>,
+struct PeerStream {
+    inbound: Arc<InboundPeer>,
     early: Vec<u8>,
     read: usize,
     stream: Box<dyn AsyncStream>,
 }
 
-impl AsyncRead for GuestStream {
+impl AsyncRead for PeerStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        this.guest.reader.register(cx.waker());
-        if this.guest.is_sent_away.load(Ordering::Acquire) {
+        this.inbound.reader.register(cx.waker());
+        if this.inbound.is_disconnected.load(Ordering::Acquire) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         let rest = &this.early[this.read..];
@@ -222,7 +218,7 @@ impl AsyncRead for GuestStream {
     }
 }
 
-impl AsyncWrite for GuestStream {
+impl AsyncWrite for PeerStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -19,14 +19,16 @@ use wire::{
 };
 
 use super::{
+    ClusterChange, Routes,
     info::{PeerInfo, info_line},
     pool::Share,
     table::{Peer, Registration, Route},
 };
+
 use crate::{
+    compressed::CurrentLevel,
     drive::{Next, Payer, Protocol},
-    hub::{Hub, Phase},
-    packed::CurrentLevel,
+    shared::Phase,
 };
 
 /// Interest that may arrive before the INFO with which the peer registers the route, in bytes.
@@ -43,7 +45,7 @@ pub(super) enum Role {
 }
 
 pub(super) struct RouteSession {
-    hub: Arc<Hub>,
+    routes: Arc<Routes>,
     connection: Arc<Connection>,
     role: Role,
     limits: route::Limits,
@@ -112,16 +114,12 @@ impl Protocol for RouteSession {
 
     /// Passwords, pinned certificates and permissions may be others now.
     async fn login_again(&mut self) -> Result<(), Next> {
-        if !self
-            .hub
-            .routes
-            .accepts_still(&self.connection.certificates())
-        {
+        if !self.routes.accepts_still(&self.connection.certificates()) {
             self.connection.close(CloseReason::TlsHandshakeError);
             return Err(Next::Close);
         }
         self.authorize().await?;
-        if let (Some((_, interest)), Some(cluster)) = (&mut self.link, self.hub.cluster()) {
+        if let (Some((_, interest)), Some(cluster)) = (&mut self.link, self.routes.options()) {
             batch::run(|| interest.set_permissions(cluster.permissions.clone()));
         }
         Ok(())
@@ -144,8 +142,8 @@ impl Protocol for RouteSession {
             return;
         };
         let reason = self.connection.close_reason();
-        self.hub.count_past(&self.connection, reason);
-        let routes = self.hub.routes.clone();
+        self.routes.shared.add_to_totals(&self.connection, reason);
+        let routes = self.routes.clone();
         if !share.is_first() {
             tracing::debug!(peer = %info.server_name, reason = reason.name(), "route connection closed");
             routes.detach(&info.server_id, &self.connection);
@@ -155,16 +153,16 @@ impl Protocol for RouteSession {
             let (who, reason) = (protocol_log::name(&self.connection), reason.name());
             tracing::info!(server = %info.server_name, "{who} - Router connection closed: {reason}");
             routes.notify(&peer.info, false);
-            self.hub.announce_to_routes();
-            self.hub.announce_to_clients();
-            self.hub.announce_to_links();
+            self.routes.announce();
+            self.routes.report(ClusterChange::ClientUrls);
+            self.routes.report(ClusterChange::LinkUrls);
         }
     }
 }
 
 impl RouteSession {
     pub fn new(
-        hub: Arc<Hub>,
+        routes: Arc<Routes>,
         connection: Arc<Connection>,
         role: Role,
         level: Option<Arc<CurrentLevel>>,
@@ -176,7 +174,7 @@ impl RouteSession {
             level.iter().for_each(|level| level.set_anonymous(true));
         }
         RouteSession {
-            hub,
+            routes,
             connection,
             limits,
             authorized,
@@ -198,7 +196,7 @@ impl RouteSession {
             return Ok(());
         };
         let certificates = self.connection.certificates();
-        if !self.hub.routes.admits(&certificates, user, pass).await {
+        if !self.routes.admits(&certificates, user, pass).await {
             return Err(self.fail(&Error::AuthorizationViolation));
         }
         (self.authorized, self.limits) = (true, route::Limits::default());
@@ -260,12 +258,12 @@ impl RouteSession {
         if !self.authorized {
             return Err(Error::AuthorizationViolation);
         }
-        if !self.hub.is_member(&info) {
+        if !self.routes.admit_to_cluster(&info) {
             tracing::warn!(peer = %self.connection.peer, cluster = %info.cluster, "route rejected: cluster name mismatch");
             self.connection.close(CloseReason::ClusterNameConflict);
             return Ok(());
         }
-        if info.server_id == self.hub.options().server.server_id {
+        if info.server_id == self.routes.shared.options().server.server_id {
             self.connection.close(CloseReason::DuplicateRoute);
             return Ok(());
         }
@@ -281,7 +279,7 @@ impl RouteSession {
     }
 
     fn register(&mut self, info: PeerInfo) {
-        let server = &self.hub.options().server;
+        let server = &self.routes.shared.options().server;
         if info.server_name == server.server_name {
             tracing::error!("Remote server has a duplicate name: {:?}", info.server_name);
             self.connection.close(CloseReason::DuplicateServerName);
@@ -327,7 +325,7 @@ impl RouteSession {
             first: route,
             others: Vec::new(),
         };
-        let registration = self.hub.routes.register(&own_id, peer);
+        let registration = self.routes.register(&own_id, peer);
         if registration == Registration::Duplicate {
             self.connection.close(CloseReason::DuplicateRoute);
             return;
@@ -336,20 +334,20 @@ impl RouteSession {
         if registration == Registration::New {
             let who = protocol_log::name(&self.connection);
             tracing::info!(server = %info.server_name, "{who} - Route connection created");
-            self.hub.routes.notify(&info, true);
+            self.routes.notify(&info, true);
         }
         // This also answers the other side, which registers the route when it hears it.
-        self.hub.announce_to_routes();
+        self.routes.announce();
         self.tell_interest();
-        self.hub.announce_to_clients();
-        self.hub.announce_to_links();
-        self.hub.discover_gateways_of_peers();
-        self.dial_strangers(&info);
+        self.routes.report(ClusterChange::ClientUrls);
+        self.routes.report(ClusterChange::LinkUrls);
+        self.routes.report(ClusterChange::Gateways);
+        self.dial_unknown(&info);
     }
 
     /// Registers a further connection to a server there is a route to.
     fn attach(&mut self, info: PeerInfo, dialler: &str, route: &Route) {
-        let routes = &self.hub.routes;
+        let routes = &self.routes;
         if !routes.attach(&info.server_id, dialler, route) {
             self.connection.close(CloseReason::DuplicateRoute);
             return;
@@ -357,7 +355,7 @@ impl RouteSession {
         self.begin(&info, route.share.clone(), route.link.clone());
         if matches!(self.role, Role::Accepted) {
             // The other side registers it when it hears this.
-            let json = self.hub.route_info();
+            let json = self.routes.info();
             self.connection
                 .send(json.len(), |out| info_line(out, &json));
         }
@@ -366,7 +364,7 @@ impl RouteSession {
 
     fn begin(&mut self, info: &PeerInfo, share: Arc<Share>, link: Arc<Link>) {
         let mut subscriptions = RemoteSubscriptions::new(link.clone());
-        if let Some(cluster) = self.hub.cluster() {
+        if let Some(cluster) = self.routes.options() {
             subscriptions.set_permissions(cluster.permissions.clone());
         }
         self.link = Some((link, subscriptions));
@@ -374,7 +372,7 @@ impl RouteSession {
         // A reload during the handshake did not see this connection.
         self.connection.wish(wish::REAUTHENTICATE);
         self.connection.facts.lock().name = info.server_name.as_str().into();
-        if self.hub.phase() == Phase::Stopped {
+        if self.routes.shared.phase() == Phase::Stopped {
             self.connection.close(CloseReason::ServerShutdown);
         }
         self.peer = Some((info.clone(), share));
@@ -383,7 +381,10 @@ impl RouteSession {
     /// Sends this server's whole interest, as far as the connection carries it.
     fn tell_interest(&self) {
         if let Some((link, _)) = &self.link {
-            self.hub.mesh().announce_all(link, &self.hub.accounts());
+            self.routes
+                .router
+                .mesh()
+                .announce_all(link, &self.routes.router.accounts());
         }
     }
 
@@ -403,7 +404,7 @@ impl RouteSession {
         let name = std::str::from_utf8(interest.account.as_deref().unwrap_or_default());
         let name = name.map_err(|_| Error::Malformed { verb: "RS+" })?;
         if let Some((_, subscriptions)) = &mut self.link {
-            subscriptions.add(&self.hub.account(name), interest);
+            subscriptions.add(&self.routes.router.account(name), interest);
         }
         Ok(())
     }
@@ -413,7 +414,7 @@ impl RouteSession {
             return;
         };
         let known = std::mem::replace(known, info.clone());
-        let routes = &self.hub.routes;
+        let routes = &self.routes;
         if !routes.update(&self.connection, &info) {
             return;
         }
@@ -424,7 +425,7 @@ impl RouteSession {
             routes.negotiate_compression_anew();
         }
         if known.links != info.links {
-            self.hub.discover_gateways_of_peers();
+            self.routes.report(ClusterChange::Gateways);
         }
         let urls = |info: &PeerInfo| {
             (
@@ -434,22 +435,22 @@ impl RouteSession {
             )
         };
         if urls(&known) != urls(&info) {
-            self.hub.announce_to_links();
+            self.routes.report(ClusterChange::LinkUrls);
         }
         let before = (known.connect_urls, known.ws_connect_urls);
         if before != (info.connect_urls.clone(), info.ws_connect_urls.clone()) {
-            self.hub.announce_to_clients();
+            self.routes.report(ClusterChange::ClientUrls);
         }
-        self.dial_strangers(&info);
+        self.dial_unknown(&info);
     }
 
     /// Dials the servers the other one knows and this one does not.
-    fn dial_strangers(&self, info: &PeerInfo) {
-        let own_id = &self.hub.options().server.server_id;
+    fn dial_unknown(&self, info: &PeerInfo) {
+        let own_id = &self.routes.shared.options().server.server_id;
         for stranger in &info.peers {
-            let known = stranger.id == *own_id || self.hub.routes.is_connected(&stranger.id);
+            let known = stranger.id == *own_id || self.routes.is_connected(&stranger.id);
             if !known && !stranger.address.is_empty() {
-                self.hub
+                self.routes
                     .dial_in_background(stranger.address.clone(), None, false);
             }
         }
@@ -459,7 +460,7 @@ impl RouteSession {
         self.in_messages += 1;
         self.in_bytes += message.message.len() as u64;
         if let Some((link, _)) = &self.link {
-            self.inbound.receive(&self.hub, link, message);
+            self.inbound.receive(&self.routes.router, link, message);
         }
     }
 }

@@ -11,8 +11,9 @@ use super::{
     info::PeerInfo,
     pool::{Pool, Share},
 };
-use crate::packed::CurrentLevel;
 use routing::connection::Connection;
+
+use crate::compressed::CurrentLevel;
 
 #[derive(Default)]
 pub(super) struct Table {
@@ -89,7 +90,7 @@ impl Routes {
             }
             registration = Registration::Replaced;
         }
-        self.mesh.add_listener(peer.first.link.clone());
+        self.router.mesh().add_listener(peer.first.link.clone());
         table.peers.insert(server_id, peer);
         drop(table);
         self.note_change();
@@ -99,7 +100,7 @@ impl Routes {
     /// Takes a route out again, and the server's other connections with it. `None` = it was replaced
     /// meanwhile.
     pub(super) fn unregister(&self, connection: &Arc<Connection>, server_id: &str) -> Option<Peer> {
-        self.mesh.forget(connection);
+        self.router.mesh().forget(connection);
         let mut table = self.table.lock();
         let current = table.peers.get(server_id)?;
         if !Arc::ptr_eq(&current.first.connection, connection) {
@@ -131,14 +132,14 @@ impl Routes {
             }
             !is_old
         });
-        self.mesh.add_listener(route.link.clone());
+        self.router.mesh().add_listener(route.link.clone());
         peer.others.push(route.clone());
         true
     }
 
     /// Takes out a further connection that has ended.
     pub(super) fn detach(&self, server_id: &str, connection: &Arc<Connection>) {
-        self.mesh.forget(connection);
+        self.router.mesh().forget(connection);
         if let Some(peer) = self.table.lock().peers.get_mut(server_id) {
             peer.others
                 .retain(|other| !Arc::ptr_eq(&other.connection, connection));
@@ -155,7 +156,7 @@ impl Routes {
     }
 
     fn end(&self, route: &Route, reason: CloseReason) {
-        self.mesh.forget(&route.connection);
+        self.router.mesh().forget(&route.connection);
         route.connection.close(reason);
     }
 
@@ -189,7 +190,7 @@ impl Routes {
         for peer in self.table.lock().peers.values() {
             for route in peer.routes() {
                 if let Some(level) = &route.level {
-                    let round_trip = crate::snapshot::rtt(&route.connection);
+                    let round_trip = routing::snapshot::rtt(&route.connection);
                     let theirs = &peer.info.compression;
                     level.set(cluster.compression.level(theirs, round_trip));
                 }

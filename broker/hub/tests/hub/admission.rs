@@ -42,7 +42,7 @@ fn echo(server: &Server) {
             }
         });
     };
-    server.hub.on_peer_stream(Arc::new(serve));
+    server.hub.routes.on_peer_stream(Arc::new(serve));
 }
 
 async fn ask(stream: &mut Box<dyn AsyncStream>) -> std::io::Result<u8> {
@@ -58,22 +58,27 @@ async fn a_password_may_be_configured_as_a_hash() {
         member("NB", HASH).await,
         member("NC", HASH).await,
     );
-    b.hub.set_routes(&[with_password(&a)]);
+    b.hub.routes.set_routes(&[with_password(&a)]);
     // It finds the other one by itself, and no URL has the password for that.
-    c.hub.set_routes(&[with_password(&a)]);
+    c.hub.routes.set_routes(&[with_password(&a)]);
     meshed(&[&a, &b, &c]).await;
     echo(&b);
     let address = b.routes.unwrap().to_string();
-    let stream = c.hub.dial_peer(&address, &serde_json::json!({})).await;
+    let stream = c
+        .hub
+        .routes
+        .dial_peer(&address, &serde_json::json!({}))
+        .await;
     assert_eq!(ask(&mut stream.unwrap()).await.unwrap(), 7);
     let stranger = member("ND", "guess").await;
     stranger.join(&[&a]);
     let stream = stranger
         .hub
+        .routes
         .dial_peer(&a.routes.unwrap().to_string(), &serde_json::json!({}))
         .await;
     assert!(ask(&mut stream.unwrap()).await.is_err());
-    assert!(stranger.hub.route_peers().is_empty());
+    assert!(stranger.hub.routes.peers().is_empty());
 }
 
 #[tokio::test]
@@ -83,16 +88,20 @@ async fn who_would_not_be_let_in_any_more_has_to_go() {
     meshed(&[&a, &b]).await;
     echo(&a);
     let address = a.routes.unwrap().to_string();
-    let stream = b.hub.dial_peer(&address, &serde_json::json!({})).await;
+    let stream = b
+        .hub
+        .routes
+        .dial_peer(&address, &serde_json::json!({}))
+        .await;
     let mut stream = stream.unwrap();
     assert_eq!(ask(&mut stream).await.unwrap(), 7);
-    a.hub.set_cluster(guarded("old"));
+    a.hub.routes.reconfigure(guarded("old"));
     assert_eq!(ask(&mut stream).await.unwrap(), 7);
-    a.hub.set_cluster(guarded("new"));
-    eventually("the route ends", || a.hub.route_peers().is_empty()).await;
+    a.hub.routes.reconfigure(guarded("new"));
+    eventually("the route ends", || a.hub.routes.peers().is_empty()).await;
     let mut end = Vec::new();
     stream.read_to_end(&mut end).await.ok();
     assert!(end.is_empty());
-    b.hub.set_cluster(guarded("new"));
+    b.hub.routes.reconfigure(guarded("new"));
     meshed(&[&a, &b]).await;
 }

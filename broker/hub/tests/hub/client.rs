@@ -202,7 +202,7 @@ async fn unsubscribe_now_and_after_a_number_of_messages() {
         .send("SUB foo 2\r\nUNSUB 2\r\nPUB foo 1\r\nf\r\nPING\r\n")
         .await;
     client.expect("PONG\r\n").await;
-    let snapshot = &server.hub.connections()[0];
+    let snapshot = &server.hub.router.connections()[0];
     assert_eq!(snapshot.subscriptions, 0);
     assert_eq!((snapshot.in_messages, snapshot.out_messages), (6, 3));
 }
@@ -407,7 +407,7 @@ async fn limits_of_subscriptions_tokens_and_connections() {
     assert_eq!(reason, Some("Maximum Connections Exceeded"));
     drop(client);
     eventually("the first client is gone", || {
-        server.hub.connections().is_empty()
+        server.hub.router.connections().is_empty()
     })
     .await;
     server.modern().await;
@@ -424,12 +424,12 @@ async fn monitoring_sees_live_and_closed_connections() {
         .await;
     client.expect("MSG foo 9 3\r\nabc\r\n").await;
     client.sync().await;
-    let live = server.hub.connections().remove(0);
+    let live = server.hub.router.connections().remove(0);
     assert_eq!((live.name.as_str(), live.lang.as_str()), ("me", "rust"));
     assert_eq!((live.in_messages, live.in_bytes), (1, 3));
     assert_eq!((live.out_messages, live.out_bytes), (1, 3));
     assert_eq!((live.account.as_str(), live.subscriptions), ("$G", 1));
-    let sub = server.hub.subscriptions_of(live.cid).remove(0);
+    let sub = server.hub.router.subscriptions_of(live.cid).remove(0);
     assert_eq!(
         (sub.subject.as_str(), sub.queue.as_deref()),
         ("foo", Some("q"))
@@ -439,10 +439,10 @@ async fn monitoring_sees_live_and_closed_connections() {
     client.expect("-ERR 'Unknown Protocol Operation'\r\n").await;
     client.expect_end().await;
     eventually("it is closed", || {
-        !server.hub.closed_connections().is_empty()
+        !server.hub.shared.closed_connections().is_empty()
     })
     .await;
-    let closed = server.hub.closed_connections().remove(0);
+    let closed = server.hub.shared.closed_connections().remove(0);
     assert_eq!((closed.cid, closed.in_messages), (live.cid, 1));
     assert_eq!(
         closed.reason.map(|reason| reason.name()),
@@ -468,14 +468,14 @@ async fn one_client_can_be_asked_to_leave() {
     let mut old = server.connect().await;
     old.send("CONNECT {\"verbose\":false}\r\n").await;
     old.sync().await;
-    let old = server.hub.connections()[0].cid;
+    let old = server.hub.router.connections()[0].cid;
     let mut client = server.modern().await;
-    let cid = server.hub.connections()[1].cid;
-    assert_eq!(server.hub.ask_to_leave(cid), Ok(()));
+    let cid = server.hub.router.connections()[1].cid;
+    assert_eq!(server.hub.clients.ask_to_leave(cid), Ok(()));
     assert_eq!(client.info().await["ldm"], true);
     client.sync().await;
-    assert_eq!(server.hub.ask_to_leave(old), Err(NotAsked::Deaf));
-    assert_eq!(server.hub.ask_to_leave(0), Err(NotAsked::Unknown));
+    assert_eq!(server.hub.clients.ask_to_leave(old), Err(NotAsked::Deaf));
+    assert_eq!(server.hub.clients.ask_to_leave(0), Err(NotAsked::Unknown));
 }
 
 #[tokio::test]
@@ -519,7 +519,7 @@ async fn lowered_limits_reach_live_connections() {
     first.expect("-ERR 'Maximum Payload Violation'\r\n").await;
     first.expect_end().await;
     eventually("there is room again", || {
-        server.hub.connections().is_empty()
+        server.hub.router.connections().is_empty()
     })
     .await;
     let mut third = server.modern().await;

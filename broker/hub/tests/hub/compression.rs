@@ -29,7 +29,7 @@ async fn member(id: &str, compression: Compression) -> Server {
 
 /// How the server compresses on the connection that carries `$G`.
 fn shown(server: &Server) -> &'static str {
-    let routes = server.hub.route_snapshots();
+    let routes = server.hub.routes.snapshots();
     let carrier = routes.iter().find(|route| route.subscriptions > 0);
     carrier.map_or("no route", |route| route.compression)
 }
@@ -39,9 +39,12 @@ async fn talk(from: &Server, to: &Server) {
     let seen: Arc<Mutex<Vec<Vec<u8>>>> = Arc::default();
     let log = seen.clone();
     let handler = move |delivery: &Delivery<'_>| log.lock().push(delivery.payload().to_vec());
-    let id = to.hub.subscribe("$G", "talk", None, Arc::new(handler));
+    let id = to
+        .hub
+        .router
+        .subscribe("$G", "talk", None, Arc::new(handler));
     interest(from, "talk", true).await;
-    let account = from.hub.account("$G");
+    let account = from.hub.router.account("$G");
     let expected: Vec<_> = [0, 1, 20_000, 80_000]
         .iter()
         .flat_map(|words| vec![b"some words. ".repeat(*words); 3])
@@ -52,11 +55,11 @@ async fn talk(from: &Server, to: &Server) {
             payload,
             ..Publish::default()
         };
-        from.hub.publish(&account, &message);
+        from.hub.router.publish(&account, &message);
     }
     eventually("everything arrived", || seen.lock().len() == expected.len()).await;
     assert!(*seen.lock() == expected, "something else arrived");
-    to.hub.unsubscribe(id);
+    to.hub.router.unsubscribe(id);
     interest(from, "talk", false).await;
 }
 
@@ -105,7 +108,7 @@ async fn the_round_trip_decides_how_much_is_compressed() {
     let (way, a) = Way::to_server("NA", auto).await;
     way.set_delay(Duration::from_millis(15));
     let b = member("NB", Compression::Accept).await;
-    b.hub.set_routes(&[way.url()]);
+    b.hub.routes.set_routes(&[way.url()]);
     meshed(&[&a, &b]).await;
     talk(&a, &b).await;
     let mut listener = b.modern().await;
@@ -132,13 +135,14 @@ async fn compression_can_be_changed_while_servers_run() {
     let peers = Arc::new(Mutex::new(Vec::new()));
     let log = peers.clone();
     a.hub
-        .on_route_change(Arc::new(move |event| log.lock().push(event.up)));
+        .routes
+        .on_change(Arc::new(move |event| log.lock().push(event.up)));
     for (mode, expected) in [
         (Compression::Always(Level::Fast), "s2_fast"),
         (Compression::Always(Level::Better), "s2_better"),
         (Compression::Off, "off"),
     ] {
-        a.hub.set_cluster(compressed(mode));
+        a.hub.routes.reconfigure(compressed(mode));
         both(expected).await;
         talk(&a, &b).await;
     }

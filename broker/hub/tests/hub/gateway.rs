@@ -13,10 +13,10 @@ async fn region(
 ) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let remote = |server: &&Server| GatewayRemote {
-        name: server.hub.gateway().unwrap().name.clone(),
+        name: server.hub.gateways.options().unwrap().name.clone(),
         urls: vec![RouteUrl {
             host: "127.0.0.1".to_owned(),
-            port: server.hub.gateway_port(),
+            port: server.hub.gateways.port(),
             user: None,
         }],
         tls: None,
@@ -36,16 +36,16 @@ async fn region(
         ..cluster()
     });
     let server = Server::with(options, Users::default()).await;
-    server.hub.account("$G");
+    server.hub.router.account("$G");
     let hub = server.hub.clone();
-    tokio::spawn(async move { hub.serve_gateways(listener).await });
+    tokio::spawn(async move { hub.gateways.serve(listener).await });
     server
 }
 
 async fn connected(servers: &[&Server], clusters: usize) {
     eventually("every server reaches every other cluster", || {
         servers.iter().all(|server| {
-            let others = server.hub.gateway_snapshots();
+            let others = server.hub.gateways.snapshots();
             others
                 .iter()
                 .filter(|other| other.outbound.is_some())
@@ -176,19 +176,20 @@ async fn a_refused_gateway_reports_why() {
         eventually(reason, || {
             server
                 .hub
-                .gateway_snapshots()
+                .gateways
+                .snapshots()
                 .iter()
                 .any(|other| other.error.contains(reason))
         })
         .await;
     }
-    assert!(a.hub.gateway_snapshots().is_empty());
+    assert!(a.hub.gateways.snapshots().is_empty());
 }
 
 #[tokio::test]
 async fn a_gateway_that_goes_silent_is_closed_as_stale() {
     let a = region("A", "a", &[], |_| {}).await;
-    let way = crate::way::Way::to_address(([127, 0, 0, 1], a.hub.gateway_port()).into()).await;
+    let way = crate::way::Way::to_address(([127, 0, 0, 1], a.hub.gateways.port()).into()).await;
     let b = region("B", "b", &[], |gateway| {
         gateway.remotes.push(GatewayRemote {
             name: "a".to_owned(),
@@ -199,7 +200,7 @@ async fn a_gateway_that_goes_silent_is_closed_as_stale() {
     .await;
     // With it, ordinary pings would take longer than the test's deadline.
     for server in [&a, &b] {
-        let mut limits = (**server.hub.limits()).clone();
+        let mut limits = (**server.hub.shared.limits()).clone();
         limits.ping_max = 4;
         server.hub.set_limits(limits);
     }

@@ -25,9 +25,12 @@ async fn a_handler_hears_clients_and_may_answer_at_once() {
             payload: b"yes",
             ..Publish::default()
         };
-        assert!(hub.publish(delivery.account, &answer));
+        assert!(hub.router.publish(delivery.account, &answer));
     };
-    let id = server.hub.subscribe("$G", "svc.*", None, Arc::new(handler));
+    let id = server
+        .hub
+        .router
+        .subscribe("$G", "svc.*", None, Arc::new(handler));
     let mut client = server.modern().await;
     client
         .send("SUB in 1\r\nHPUB svc.a in 12 14\r\nNATS/1.0\r\n\r\nhi\r\n")
@@ -36,8 +39,8 @@ async fn a_handler_hears_clients_and_may_answer_at_once() {
         .expect("HMSG in 1 12 15\r\nNATS/1.0\r\n\r\nyes\r\n")
         .await;
     assert_eq!(*seen.lock(), [(OriginKind::Client, "hi".to_owned(), 12)]);
-    assert!(server.hub.unsubscribe(id));
-    assert!(!server.hub.unsubscribe(id));
+    assert!(server.hub.router.unsubscribe(id));
+    assert!(!server.hub.router.unsubscribe(id));
     client.send("PUB svc.a in 0\r\n\r\n").await;
     client.expect("HMSG in 1 37 37\r\nNATS/1.0 503\r\n").await;
 }
@@ -45,21 +48,22 @@ async fn a_handler_hears_clients_and_may_answer_at_once() {
 #[tokio::test]
 async fn publishing_tells_whether_anybody_listens() {
     let server = Server::start().await;
-    let account = server.hub.account("$G");
+    let account = server.hub.router.account("$G");
     let message = Publish {
         subject: b"news.today",
         payload: b"x",
         ..Publish::default()
     };
-    assert!(!server.hub.publish(&account, &message));
-    assert!(!server.hub.has_interest(&account, "news.today"));
+    assert!(!server.hub.router.publish(&account, &message));
+    assert!(!server.hub.router.has_interest(&account, "news.today"));
     let mut client = server.modern().await;
     client.send("SUB news.> 1\r\n").await;
     client.sync().await;
-    assert!(server.hub.has_interest(&account, "news.today"));
+    assert!(server.hub.router.has_interest(&account, "news.today"));
     let all = server
         .hub
-        .batch(|| (0..3).all(|_| server.hub.publish(&account, &message)));
+        .router
+        .batch(|| (0..3).all(|_| server.hub.router.publish(&account, &message)));
     assert!(all);
     client.expect("MSG news.today 1 1\r\nx\r\n".repeat(3)).await;
 }
@@ -67,8 +71,8 @@ async fn publishing_tells_whether_anybody_listens() {
 #[tokio::test]
 async fn subscribers_are_told_from_those_who_only_watch() {
     let server = Server::start().await;
-    let account = server.hub.account("$G");
-    let has = |queue| server.hub.has_subscriber(&account, "push.a", queue);
+    let account = server.hub.router.account("$G");
+    let has = |queue| server.hub.router.has_subscriber(&account, "push.a", queue);
     let mut client = server.modern().await;
     client.send("SUB push.* 1\r\nSUB push.* g 2\r\n").await;
     client.sync().await;
@@ -89,14 +93,14 @@ async fn watchers_hear_of_interest_that_concerns_them() {
     let watcher = Arc::new(move || {
         counter.fetch_add(1, Ordering::Relaxed);
     });
-    let id = server.hub.watch_interest("$G", "push.a", watcher);
+    let id = server.hub.router.watch_interest("$G", "push.a", watcher);
     let mut client = server.modern().await;
     client
         .send("SUB push.b 1\r\nSUB push.a 2\r\nSUB push.* 3\r\nUNSUB 2\r\nUNSUB 1\r\n")
         .await;
     client.sync().await;
     assert_eq!(calls.load(Ordering::Relaxed), 3);
-    assert!(server.hub.unwatch_interest(id));
+    assert!(server.hub.router.unwatch_interest(id));
     client.send("UNSUB 3\r\n").await;
     client.sync().await;
     assert_eq!(calls.load(Ordering::Relaxed), 3);
@@ -106,21 +110,24 @@ async fn watchers_hear_of_interest_that_concerns_them() {
 async fn a_panic_ends_one_connection_and_is_counted() {
     let server = Server::start().await;
     let handler = |delivery: &Delivery<'_>| assert!(delivery.payload() != b"boom", "as asked");
-    server.hub.subscribe("$G", "svc", None, Arc::new(handler));
+    server
+        .hub
+        .router
+        .subscribe("$G", "svc", None, Arc::new(handler));
     let mut other = server.modern().await;
     other.send("SUB ev 1\r\n").await;
     other.sync().await;
     let mut victim = server.modern().await;
-    let cid = server.hub.connections()[1].cid;
+    let cid = server.hub.router.connections()[1].cid;
     // What was published before is delivered.
     victim
         .send("SUB x 1\r\nPUB ev 1\r\na\r\nPUB svc 4\r\nboom\r\nPUB ev 1\r\nb\r\n")
         .await;
     victim.expect_end().await;
     other.expect("MSG ev 1 1\r\na\r\n").await;
-    eventually("the end", || server.hub.connections().len() == 1).await;
+    eventually("the end", || server.hub.router.connections().len() == 1).await;
     assert_eq!(server.hub.totals().panics, 1);
-    let closed = server.hub.closed_connections();
+    let closed = server.hub.shared.closed_connections();
     assert_eq!(
         (closed[0].cid, closed[0].reason),
         (cid, Some(wire::CloseReason::InternalError))

@@ -37,7 +37,10 @@ impl Seen {
             *seen.0.lock().entry((message, number)).or_default() += 1;
         };
         let handler = Arc::new(handler);
-        server.hub.subscribe(ACCOUNT, subject, queue, handler)
+        server
+            .hub
+            .router
+            .subscribe(ACCOUNT, subject, queue, handler)
     }
 
     /// How many messages from this one on have arrived.
@@ -56,21 +59,21 @@ impl Seen {
 }
 
 fn publish(server: &Server, subject: &str, message: u64) {
-    let account = server.hub.account(ACCOUNT);
+    let account = server.hub.router.account(ACCOUNT);
     let text = message.to_string();
     let message = Publish {
         subject: subject.as_bytes(),
         payload: text.as_bytes(),
         ..Publish::default()
     };
-    server.hub.publish(&account, &message);
+    server.hub.router.publish(&account, &message);
 }
 
 /// Every server has all connections, and knows what the others want: all of them listen to `all`, and
 /// all but the first are members of the group.
 async fn healed(servers: &[(Way, Server)]) {
     let knows_all = |number: usize| {
-        let routes = servers[number].1.hub.route_snapshots();
+        let routes = servers[number].1.hub.routes.snapshots();
         let wanted: usize = routes.iter().map(|route| route.subscriptions).sum();
         let members = (1..SERVERS).filter(|other| *other != number).count();
         routes.len() == (SERVERS - 1) * CONNECTIONS && wanted == SERVERS - 1 + members
@@ -81,7 +84,7 @@ async fn healed(servers: &[(Way, Server)]) {
 /// Every connection is another one: a server that has not noticed yet that one broke would lose messages.
 async fn renewed(servers: &[(Way, Server)]) {
     let connections = |(_, server): &(Way, Server)| -> HashSet<u64> {
-        let routes = server.hub.route_snapshots();
+        let routes = server.hub.routes.snapshots();
         routes.iter().map(|route| route.rid).collect()
     };
     let old: Vec<_> = servers.iter().map(connections).collect();
@@ -106,7 +109,7 @@ async fn messages_and_queue_groups_are_right_while_routes_break_and_heal() {
     let urls: Vec<_> = servers.iter().map(|(way, _)| way.url()).collect();
     let (all, team): (Arc<Seen>, Arc<Seen>) = Default::default();
     for (number, (_, server)) in servers.iter().enumerate() {
-        server.hub.set_routes(&urls);
+        server.hub.routes.set_routes(&urls);
         all.listen(server, number, "all", None);
         if number > 0 {
             team.listen(server, number, "work", Some("team"));
@@ -165,10 +168,10 @@ async fn messages_and_queue_groups_are_right_while_routes_break_and_heal() {
 #[tokio::test]
 async fn pooled_routes_that_go_silent_are_replaced() {
     let (a, b) = (Way::to_member("A").await, Way::to_member("B").await);
-    a.1.hub.set_routes(&[b.0.url()]);
+    a.1.hub.routes.set_routes(&[b.0.url()]);
     let heard = b.1.hear("after", None);
     let connections = |server: &Server| -> HashSet<u64> {
-        let routes = server.hub.route_snapshots();
+        let routes = server.hub.routes.snapshots();
         routes.iter().map(|route| route.rid).collect()
     };
     let is_whole = || [&a.1, &b.1].map(|it| connections(it).len()) == [CONNECTIONS; 2];

@@ -127,7 +127,7 @@ async fn a_good_client_goes_on_among_thousands_of_hostile_ones() {
     }
     // Endless lines are cut off, the others are only patient.
     eventually("the end of endless lines", || {
-        server.hub.closed_connections().len() >= OF_EACH_KIND
+        server.hub.shared.closed_connections().len() >= OF_EACH_KIND
     })
     .await;
     assert_eq!(server.hub.totals().connections, 7 * OF_EACH_KIND + 2);
@@ -138,7 +138,7 @@ async fn a_good_client_goes_on_among_thousands_of_hostile_ones() {
             Some("Maximum Control Line Exceeded" | "Protocol Violation" | "Client Closed")
         )
     };
-    let closed = server.hub.closed_connections();
+    let closed = server.hub.shared.closed_connections();
     assert!(closed.len() == OF_EACH_KIND && closed.iter().all(of_lines));
 
     drop((
@@ -195,7 +195,7 @@ async fn half_handshakes_neither_keep_others_out_nor_stay() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let websockets = listener.local_addr().unwrap();
     let hub = server.hub.clone();
-    tokio::spawn(async move { hub.serve_websockets(listener).await });
+    tokio::spawn(async move { hub.websockets.serve(listener).await });
     let mut good = GoodPair::new(&server).await;
 
     // The begin of a record with a ClientHello.

@@ -69,7 +69,7 @@ async fn messages_cross_in_both_directions_at_every_compression() {
         assert_eq!(up.until("up").await, ["up"]);
         assert_eq!(down.until("down").await, ["down"]);
         assert_eq!(
-            edge.hub.leaf_snapshots()[0].compression == "off",
+            edge.hub.leaves.snapshots()[0].compression == "off",
             mode == Compression::Off
         );
 
@@ -131,13 +131,14 @@ async fn a_clustered_leafnode_gets_a_mapped_message_once() {
     for server in [&first, &second] {
         server
             .hub
+            .router
             .set_mappings("$G", &[mapping("outside", "inside")])
             .unwrap();
         server.solicit(&[&terms]);
     }
     first.learns("inside").await;
     eventually("both links", || {
-        let links = hub.hub.leaf_snapshots();
+        let links = hub.hub.leaves.snapshots();
         let has_all = |id| {
             ["outside", "end"].map(|wanted| {
                 hub.hub
@@ -181,6 +182,7 @@ async fn a_server_of_a_clustered_leafnode_answers_while_its_own_link_is_down() {
     linked.learns("inside").await;
     linked
         .hub
+        .router
         .set_mappings("$G", &[mapping("outside", "inside")])
         .unwrap();
     linked.solicit(&[&terms]);
@@ -215,14 +217,14 @@ async fn an_imported_stream_reaches_a_leafnode_once_under_its_new_name() {
         allow_trace: false,
         activation: None,
     };
-    hub.hub.set_sharing(
+    hub.hub.router.set_sharing(
         "A",
         Sharing {
             exports: vec![export],
             imports: Vec::new(),
         },
     );
-    hub.hub.set_sharing(
+    hub.hub.router.set_sharing(
         "$G",
         Sharing {
             exports: Vec::new(),
@@ -248,7 +250,7 @@ async fn a_loop_is_named_and_broken() {
     two.solicit(&[&terms.0]);
     three.solicit(&[&terms.0, &terms.1]);
     eventually("the loop is found", || {
-        let remotes = [two.hub.leaf_remotes(), three.hub.leaf_remotes()].concat();
+        let remotes = [two.hub.leaves.remotes(), three.hub.leaves.remotes()].concat();
         remotes.iter().any(|remote| {
             remote
                 .error
@@ -377,7 +379,7 @@ async fn a_refused_leafnode_is_told_why() {
     wrong.urls[0].port = hub.clients.port();
     edge.solicit(&[&wrong]);
     eventually("the reason", || {
-        edge.hub.leaf_remotes()[0].error == "attempted to connect to wrong port"
+        edge.hub.leaves.remotes()[0].error == "attempted to connect to wrong port"
     })
     .await;
 }
@@ -412,12 +414,22 @@ async fn a_leafnode_moves_to_a_discovered_server() {
     let terms = first.accept_leaves(|_| {}).await;
     let port = second.accept_leaves(|_| {}).await.urls[0].port;
     eventually("the route has told the listener", || {
-        first.hub.leaf_urls().contains(&format!("127.0.0.1:{port}"))
+        first
+            .hub
+            .leaves
+            .urls()
+            .contains(&format!("127.0.0.1:{port}"))
     })
     .await;
     let edge = Server::named("EDGE").await;
     edge.solicit(&[&terms]);
-    let hub_name = || edge.hub.leaf_snapshots().pop().map(|link| link.remote.name);
+    let hub_name = || {
+        edge.hub
+            .leaves
+            .snapshots()
+            .pop()
+            .map(|link| link.remote.name)
+    };
     eventually("the first link", || hub_name().as_deref() == Some("h1")).await;
     drop(first);
     eventually("the second link", || hub_name().as_deref() == Some("h2")).await;

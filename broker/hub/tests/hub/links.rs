@@ -57,6 +57,7 @@ impl Server {
                 .push(String::from_utf8_lossy(delivery.subject).into_owned());
         };
         self.hub
+            .router
             .subscribe(account, subject, queue, Arc::new(handler));
         heard
     }
@@ -70,11 +71,15 @@ impl Server {
             subject: subject.as_bytes(),
             ..Publish::default()
         };
-        self.hub.publish(&self.hub.account(account), &publish);
+        self.hub
+            .router
+            .publish(&self.hub.router.account(account), &publish);
     }
 
     pub fn has_interest(&self, subject: &str) -> bool {
-        self.hub.has_interest(&self.hub.account("$G"), subject)
+        self.hub
+            .router
+            .has_interest(&self.hub.router.account("$G"), subject)
     }
 
     pub async fn learns(&self, subject: &str) {
@@ -89,16 +94,16 @@ impl Server {
             port: listener.local_addr().unwrap().port(),
             ..LeafUrl::default()
         };
-        let mut options = (*self.hub.leafnodes()).clone();
+        let mut options = (*self.hub.leaves.options()).clone();
         options.listener = Some(LeafListener {
             host: url.host.clone(),
             auth_timeout: crate::support::DEADLINE,
             ..LeafListener::default()
         });
         change(&mut options);
-        self.hub.set_leafnodes(options);
+        self.hub.leaves.set_options(options);
         let hub = self.hub.clone();
-        tokio::spawn(async move { hub.serve_leafnodes(listener).await });
+        tokio::spawn(async move { hub.leaves.serve(listener).await });
         RemoteTerms {
             first_info_timeout: crate::support::DEADLINE,
             ..RemoteTerms::new("$G", vec![url])
@@ -113,10 +118,10 @@ impl Server {
             signer: None,
             migrate_after: None,
         };
-        self.hub.set_leafnodes(LeafOptions {
+        self.hub.leaves.set_options(LeafOptions {
             remotes: remotes.iter().map(remote).collect(),
             reconnect: std::time::Duration::from_millis(20),
-            ..(*self.hub.leafnodes()).clone()
+            ..(*self.hub.leaves.options()).clone()
         });
     }
 }

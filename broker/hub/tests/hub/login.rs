@@ -83,10 +83,10 @@ async fn who_does_not_log_in_is_sent_away() {
     client.expect("-ERR 'Authorization Violation'\r\n").await;
     client.expect_end().await;
     eventually("both are closed", || {
-        server.hub.closed_connections().len() == 2
+        server.hub.shared.closed_connections().len() == 2
     })
     .await;
-    let closed = server.hub.closed_connections();
+    let closed = server.hub.shared.closed_connections();
     assert_eq!(
         closed[0].reason.map(|reason| reason.name()),
         Some("Authentication Failure")
@@ -341,9 +341,9 @@ async fn subjects_denied_later_are_kept_from_live_subscriptions() {
     client.expect("MSG foo.open 1 1\r\no\r\n").await;
     *rights.0.lock() = Ok(Login::unrestricted("A", "u"));
     server.hub.reauthenticate_all();
-    let cid = server.hub.connections()[0].cid;
+    let cid = server.hub.router.connections()[0].cid;
     eventually("the rights have come back", || {
-        let connection = server.hub.connection(cid);
+        let connection = server.hub.router.connection(cid);
         let login = connection.and_then(|connection| connection.login);
         login.is_some_and(|login| login.permissions.rules().is_none())
     })
@@ -364,7 +364,7 @@ async fn who_belongs_elsewhere_now_is_disconnected_without_a_word() {
     server.hub.reauthenticate_all();
     client.expect_end().await;
     eventually("the end is remembered", || {
-        let closed = server.hub.closed_connections();
+        let closed = server.hub.shared.closed_connections();
         let reason = closed.first().and_then(|closed| closed.reason);
         reason == Some(wire::CloseReason::ClientClosed)
     })
@@ -441,10 +441,10 @@ async fn a_login_that_takes_for_ever_ends_with_its_connection() {
     let mut client = server.connect().await;
     client.send(MODERN).await;
     eventually("the question", || asked.load(Ordering::Relaxed) == 1).await;
-    let cid = server.hub.connections()[0].cid;
+    let cid = server.hub.router.connections()[0].cid;
     assert!(server.hub.kick(cid, wire::CloseReason::Kicked));
     client.expect_end().await;
-    eventually("the end", || server.hub.connections().is_empty()).await;
+    eventually("the end", || server.hub.router.connections().is_empty()).await;
 }
 
 /// Lets in those for whom a proxy vouches.

@@ -34,7 +34,7 @@ async fn connected(servers: &[&Server], connections: usize) {
     let all = || {
         let mut counts = servers
             .iter()
-            .map(|server| server.hub.route_snapshots().len());
+            .map(|server| server.hub.routes.snapshots().len());
         counts.all(|count| count == connections)
     };
     eventually(&format!("there are {connections} connections"), all).await;
@@ -53,10 +53,14 @@ async fn count_through(from: &Server, to: &Server, accounts: &[String]) -> Vec<R
             let account = delivery.account.name().to_owned();
             log.lock().entry(account).or_default().push(number);
         };
-        ids.push(to.hub.subscribe(account, "count", None, Arc::new(handler)));
-        let account = from.hub.account(account);
+        ids.push(
+            to.hub
+                .router
+                .subscribe(account, "count", None, Arc::new(handler)),
+        );
+        let account = from.hub.router.account(account);
         eventually("interest has spread", || {
-            from.hub.has_interest(&account, "count")
+            from.hub.router.has_interest(&account, "count")
         })
         .await;
     }
@@ -68,7 +72,9 @@ async fn count_through(from: &Server, to: &Server, accounts: &[String]) -> Vec<R
                 payload: text.as_bytes(),
                 ..Publish::default()
             };
-            from.hub.publish(&from.hub.account(account), &message);
+            from.hub
+                .router
+                .publish(&from.hub.router.account(account), &message);
         }
     }
     let expected: Vec<u32> = (0..MESSAGES).collect();
@@ -80,15 +86,15 @@ async fn count_through(from: &Server, to: &Server, accounts: &[String]) -> Vec<R
     for (account, numbers) in seen.lock().iter() {
         assert_eq!(*numbers, expected, "in order in {account}");
     }
-    let routes = to.hub.route_snapshots();
+    let routes = to.hub.routes.snapshots();
     for id in ids {
-        to.hub.unsubscribe(id);
+        to.hub.router.unsubscribe(id);
     }
     // Or the next count would take this interest for its own.
     for account in accounts {
-        let account = from.hub.account(account);
+        let account = from.hub.router.account(account);
         eventually("interest has ended", || {
-            !from.hub.has_interest(&account, "count")
+            !from.hub.router.has_interest(&account, "count")
         })
         .await;
     }
@@ -139,18 +145,19 @@ async fn the_pool_can_be_changed_while_servers_run() {
     let events = Arc::new(Mutex::new(Vec::new()));
     let log = events.clone();
     a.hub
-        .on_route_change(Arc::new(move |event| log.lock().push(event.up)));
+        .routes
+        .on_change(Arc::new(move |event| log.lock().push(event.up)));
     // Whoever dialled or not.
-    a.hub.set_cluster(pool(5, &["A3"]));
+    a.hub.routes.reconfigure(pool(5, &["A3"]));
     connected(&[&a, &b], 7).await;
     count_through(&a, &b, &accounts()).await;
-    b.hub.set_cluster(pool(1, &["A3"]));
-    a.hub.set_cluster(pool(1, &[]));
+    b.hub.routes.reconfigure(pool(1, &["A3"]));
+    a.hub.routes.reconfigure(pool(1, &[]));
     connected(&[&a, &b], 3).await;
     count_through(&b, &a, &accounts()).await;
     assert_eq!(*events.lock(), [true], "no server was taken for gone");
     // One connection for everything is another first connection.
-    b.hub.set_cluster(pool(0, &[]));
+    b.hub.routes.reconfigure(pool(0, &[]));
     connected(&[&a, &b], 1).await;
     count_through(&a, &b, &accounts()).await;
 }

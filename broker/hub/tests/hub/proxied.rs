@@ -22,8 +22,8 @@ async fn behind_proxies() -> Server {
 
 /// The address under which the only client is known, once it is.
 async fn address(server: &Server) -> String {
-    eventually("the client", || !server.hub.connections().is_empty()).await;
-    server.hub.connections()[0].peer.to_string()
+    eventually("the client", || !server.hub.router.connections().is_empty()).await;
+    server.hub.router.connections()[0].peer.to_string()
 }
 
 #[tokio::test]
@@ -49,7 +49,7 @@ async fn a_header_may_come_in_parts_or_not_at_all() {
     client.sync().await;
     assert_eq!(address(&server).await, "192.0.2.7:1234");
     drop(client);
-    eventually("the end", || server.hub.connections().is_empty()).await;
+    eventually("the end", || server.hub.router.connections().is_empty()).await;
     // `P` could be the beginning of a header.
     let mut client = server.connect().await;
     client.send("PING\r\n").await;
@@ -77,7 +77,7 @@ async fn a_broken_header_ends_the_connection() {
         stream.read_to_end(&mut rest).await.ok();
         assert!(!rest.windows(4).any(|word| word == b"PONG"));
     }
-    assert!(server.hub.connections().is_empty());
+    assert!(server.hub.router.connections().is_empty());
 }
 
 #[tokio::test]
@@ -88,7 +88,7 @@ async fn a_handshake_comes_behind_the_header() {
         hub::HandshakeFirst::Auto(Duration::from_secs(10)),
     ] {
         let (server, connector) = tls::secured(handshake_first, false).await;
-        let mut limits = server.hub.options().limits.clone();
+        let mut limits = server.hub.shared.options().limits.clone();
         limits.proxy_protocol = true;
         server.hub.set_limits(limits);
         let mut stream = TcpStream::connect(server.clients).await.unwrap();

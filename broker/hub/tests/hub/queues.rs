@@ -24,7 +24,7 @@ async fn one_member_gets_each_message() {
         .await;
     publisher.sync().await;
     let counts: Vec<u64> = {
-        let mut connections = server.hub.connections();
+        let mut connections = server.hub.router.connections();
         connections.truncate(3);
         connections
             .iter()

@@ -23,14 +23,14 @@ use crate::support::{DEADLINE, Server, Users, cluster, eventually, options};
 pub async fn meshed(servers: &[&Server]) {
     for server in servers {
         let others = servers.len() - 1;
-        let up = || server.hub.route_peers().len() == others;
+        let up = || server.hub.routes.peers().len() == others;
         eventually("every server has a route to every other", up).await;
     }
 }
 
 pub async fn interest(server: &Server, subject: &str, expected: bool) {
-    let account = server.hub.account("$G");
-    let known = || server.hub.has_interest(&account, subject) == expected;
+    let account = server.hub.router.account("$G");
+    let known = || server.hub.router.has_interest(&account, subject) == expected;
     eventually("interest has spread", known).await;
 }
 
@@ -135,7 +135,7 @@ async fn one_member_of_a_queue_group_in_the_whole_cluster() {
     on_b.sync().await;
     on_c.sync().await;
     let weight_known = || {
-        let members = a.hub.route_snapshots();
+        let members = a.hub.routes.snapshots();
         members
             .iter()
             .map(|route| route.subscriptions)
@@ -149,7 +149,7 @@ async fn one_member_of_a_queue_group_in_the_whole_cluster() {
     let mut publisher = a.modern().await;
     publisher.send("PUB work 1\r\nj\r\n".repeat(MESSAGES)).await;
     publisher.sync().await;
-    let delivered = |server: &Server| server.hub.connections()[0].out_messages as usize;
+    let delivered = |server: &Server| server.hub.router.connections()[0].out_messages as usize;
     let all = || delivered(&b) + delivered(&c) == 2 * MESSAGES;
     eventually("every message arrived", all).await;
     let team_b = delivered(&b) - MESSAGES;
@@ -164,7 +164,7 @@ async fn one_member_of_a_queue_group_in_the_whole_cluster() {
     on_a.sync().await;
     publisher.send("PUB work 1\r\nk\r\n".repeat(MESSAGES)).await;
     publisher.sync().await;
-    let team_a = || a.hub.connections()[1].out_messages as usize;
+    let team_a = || a.hub.router.connections()[1].out_messages as usize;
     let all = || team_a() + delivered(&b) + delivered(&c) == 4 * MESSAGES;
     eventually("every message arrived", all).await;
     assert!(
@@ -205,7 +205,7 @@ async fn servers_that_dial_each_other_and_themselves_keep_one_route() {
     interest(&a, "foo", true).await;
     // Whatever route was a duplicate is gone once both ends agree.
     let settled = || {
-        let (of_a, of_b) = (a.hub.route_snapshots(), b.hub.route_snapshots());
+        let (of_a, of_b) = (a.hub.routes.snapshots(), b.hub.routes.snapshots());
         let by_a = of_a.iter().all(|route| route.did_solicit);
         of_a.len() == 4 && of_b.len() == 4 && of_b.iter().all(|route| route.did_solicit != by_a)
     };
@@ -254,7 +254,7 @@ async fn a_name_may_lead_to_several_servers_and_to_this_one_first() {
     let (servers, name) = behind_one_name(&["NA", "NB", "NC"], &addresses).await;
     *addresses.lock() = servers.iter().filter_map(|server| server.routes).collect();
     // Nobody tells the others anything.
-    servers[0].hub.set_routes(&[name]);
+    servers[0].hub.routes.set_routes(&[name]);
     meshed(&servers.iter().collect::<Vec<_>>()).await;
 }
 
@@ -264,7 +264,7 @@ async fn a_name_is_looked_up_again_until_somebody_answers() {
     let (servers, name) = behind_one_name(&["NA", "NB"], &addresses).await;
     let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap();
     *addresses.lock() = vec![nobody.local_addr().unwrap()];
-    servers[0].hub.set_routes(&[name]);
+    servers[0].hub.routes.set_routes(&[name]);
     // It has been dialled when the connection is there.
     drop(nobody.accept().await.unwrap());
     drop(nobody);
@@ -277,15 +277,15 @@ async fn a_route_comes_back_and_watchers_are_told() {
     let a = Server::member("NA", &[]).await;
     let events = Arc::new(Mutex::new(Vec::new()));
     let log = events.clone();
-    a.hub.on_route_change(Arc::new(move |event: &RouteEvent| {
+    a.hub.routes.on_change(Arc::new(move |event: &RouteEvent| {
         log.lock()
             .push((event.server_name.clone(), event.up, event.extra.clone()));
     }));
     let b = Server::member("NB", &[]).await;
-    b.hub.set_route_info_extra(serde_json::json!({"node": 7}));
+    b.hub.routes.set_info_extra(serde_json::json!({"node": 7}));
     a.join(&[&b]);
     meshed(&[&a, &b]).await;
-    b.hub.set_route_info_extra(serde_json::json!({"node": 8}));
+    b.hub.routes.set_info_extra(serde_json::json!({"node": 8}));
     eventually("the new fact has arrived", || events.lock().len() == 2).await;
     drop(b);
     eventually("the route is down", || events.lock().len() == 3).await;
@@ -309,9 +309,9 @@ async fn who_watches_later_hears_of_the_routes_there_are_until_it_stops() {
     let heard = [0; 2].map(|_| Arc::new(Mutex::new(Vec::new())));
     let watches = heard.clone().map(|log| {
         let watcher = move |event: &RouteEvent| log.lock().push(event.up);
-        a.hub.on_route_change(Arc::new(watcher))
+        a.hub.routes.on_change(Arc::new(watcher))
     });
-    a.hub.unwatch_routes(watches[0]);
+    a.hub.routes.unwatch(watches[0]);
     drop(b);
     eventually("the route is down", || *heard[1].lock() == [true, false]).await;
     assert_eq!(*heard[0].lock(), [true]);
@@ -336,14 +336,14 @@ async fn strangers_are_refused() {
     let mut trusted = a.route_url();
     trusted.user = Some(("route".to_owned(), "secret".to_owned()));
     let d = Server::member("ND", &[]).await;
-    d.hub.set_routes(&[trusted]);
+    d.hub.routes.set_routes(&[trusted]);
     eventually("the one with the password is in", || {
-        a.hub.route_peers().len() == 1
+        a.hub.routes.peers().len() == 1
     })
     .await;
-    assert_eq!(a.hub.route_peers()[0].server_id, "ND");
-    assert!(b.hub.route_peers().is_empty());
-    assert!(c.hub.route_peers().is_empty());
+    assert_eq!(a.hub.routes.peers()[0].server_id, "ND");
+    assert!(b.hub.routes.peers().is_empty());
+    assert!(c.hub.routes.peers().is_empty());
 }
 
 #[tokio::test]
@@ -382,19 +382,22 @@ async fn permissions_keep_subjects_from_crossing() {
         .send("PUB out.secret 1\r\ns\r\nPUB out.x 1\r\nx\r\n")
         .await;
     on_b.expect("MSG out.x 2 1\r\nx\r\n").await;
-    let routes = b.hub.route_snapshots();
+    let routes = b.hub.routes.snapshots();
     let import = routes[0].import.clone().unwrap();
     assert_eq!(
         (import.allow, import.deny),
         (vec!["in.>".to_owned()], vec![])
     );
     // With other permissions, the same subscriptions.
-    a.hub.set_cluster(guarded(rules(&["other"], &["out.x"])));
+    a.hub
+        .routes
+        .reconfigure(guarded(rules(&["other"], &["out.x"])));
     interest(&b, "other", true).await;
     interest(&b, "in.a", false).await;
     let may = || {
         a.hub
-            .has_literal_interest(&a.hub.account("$G"), "out.secret")
+            .router
+            .has_literal_interest(&a.hub.router.account("$G"), "out.secret")
     };
     eventually("the secret is told", may).await;
     writer
@@ -425,7 +428,7 @@ async fn a_cluster_without_a_name_takes_that_of_others() {
     let c = Server::member("NC", &[&a]).await;
     meshed(&[&a, &b, &c]).await;
     for server in [&a, &b] {
-        let name = || server.hub.cluster().unwrap().name.clone();
+        let name = || server.hub.routes.options().unwrap().name.clone();
         eventually("the name has spread", || name() == "test").await;
     }
     let stream = tokio::net::TcpStream::connect(b.clients).await.unwrap();
@@ -442,17 +445,18 @@ async fn a_cluster_is_renamed_server_by_server() {
         name: "renamed".to_owned(),
         ..cluster()
     };
-    a.hub.set_cluster(renamed());
+    a.hub.routes.reconfigure(renamed());
     // What is said next comes over the same connection.
-    a.hub.set_route_info_extra("renamed".into());
+    a.hub.routes.set_info_extra("renamed".into());
     let heard = || {
         b.hub
-            .route_peers()
+            .routes
+            .peers()
             .iter()
             .any(|peer| peer.extra == "renamed")
     };
     eventually("the route stands", heard).await;
-    b.hub.set_cluster(renamed());
+    b.hub.routes.reconfigure(renamed());
     let mut options = options("NC");
     options.cluster = Some(renamed());
     let c = Server::with(options, Users::default()).await;
@@ -478,7 +482,7 @@ async fn a_second_server_of_one_name_is_refused() {
     careless.info().await;
     careless.send(introduction("ND", "na")).await;
     careless.expect_end().await;
-    assert!(b.hub.route_peers().is_empty());
+    assert!(b.hub.routes.peers().is_empty());
 }
 
 /// What a server of the same cluster begins with.
@@ -506,7 +510,9 @@ async fn a_server_that_does_not_read_is_given_up_and_slows_nobody() {
     let handler = move |_: &Delivery<'_>| {
         count.fetch_add(1, Ordering::Relaxed);
     };
-    b.hub.subscribe("$G", "flood", None, Arc::new(handler));
+    b.hub
+        .router
+        .subscribe("$G", "flood", None, Arc::new(handler));
     interest(&a, "flood", true).await;
     let stream = tokio::net::TcpStream::connect(a.routes.unwrap())
         .await
@@ -517,7 +523,8 @@ async fn a_server_that_does_not_read_is_given_up_and_slows_nobody() {
     stuck.send("RS+ $G flood\r\n").await;
     let known = || {
         a.hub
-            .route_snapshots()
+            .routes
+            .snapshots()
             .iter()
             .any(|route| route.remote_id == "NS" && route.subscriptions == 1)
     };
@@ -532,7 +539,7 @@ async fn a_server_that_does_not_read_is_given_up_and_slows_nobody() {
         arrived.load(Ordering::Relaxed) == MESSAGES
     })
     .await;
-    eventually("it is given up", || a.hub.route_peers().len() == 1).await;
+    eventually("it is given up", || a.hub.routes.peers().len() == 1).await;
     assert_eq!(a.hub.totals().slow_consumers.routes, 1);
 }
 
@@ -570,7 +577,7 @@ async fn clients_learn_where_the_other_servers_are() {
 async fn a_peer_may_open_a_stream_of_its_own() {
     let a = Server::member("NA", &[]).await;
     let b = Server::member("NB", &[]).await;
-    a.hub.on_peer_stream(Arc::new(
+    a.hub.routes.on_peer_stream(Arc::new(
         |hello: PeerHello, mut stream: Box<dyn AsyncStream>| {
             tokio::spawn(async move {
                 let mut question = [0; 4];
@@ -586,6 +593,7 @@ async fn a_peer_may_open_a_stream_of_its_own() {
     let address = a.routes.unwrap().to_string();
     let mut stream = b
         .hub
+        .routes
         .dial_peer(&address, &serde_json::json!({"lane": 3}))
         .await
         .unwrap();
@@ -602,7 +610,7 @@ async fn a_peer_may_open_a_stream_of_its_own() {
 async fn streams_of_peers_end_when_they_are_not_served_any_more() {
     let a = Server::member("NA", &[]).await;
     let b = Server::member("NB", &[]).await;
-    a.hub.on_peer_stream(Arc::new(
+    a.hub.routes.on_peer_stream(Arc::new(
         |_: PeerHello, mut stream: Box<dyn AsyncStream>| {
             tokio::spawn(async move {
                 stream.write_all(b"!").await.unwrap();
@@ -613,10 +621,13 @@ async fn streams_of_peers_end_when_they_are_not_served_any_more() {
     ));
     let address = a.routes.unwrap().to_string();
     let hello = serde_json::Value::Null;
-    let mut stream = b.hub.dial_peer(&address, &hello).await.unwrap();
+    let mut stream = b.hub.routes.dial_peer(&address, &hello).await.unwrap();
     assert_eq!(stream.read_u8().await.unwrap(), b'!');
-    a.hub.end_peer_streams();
-    for mut stream in [stream, b.hub.dial_peer(&address, &hello).await.unwrap()] {
+    a.hub.routes.end_peer_streams();
+    for mut stream in [
+        stream,
+        b.hub.routes.dial_peer(&address, &hello).await.unwrap(),
+    ] {
         let ended = tokio::time::timeout(DEADLINE, stream.read_u8()).await;
         assert!(ended.unwrap().is_err());
     }
@@ -648,14 +659,14 @@ async fn routes_can_be_changed_while_the_servers_run() {
     let a = Server::member("NA", &[]).await;
     let b = Server::member("NB", &[]).await;
     let c = Server::member("NC", &[&a]).await;
-    eventually("the first route is up", || c.hub.route_peers().len() == 1).await;
+    eventually("the first route is up", || c.hub.routes.peers().len() == 1).await;
     c.join(&[&b]);
     eventually("only the second route is up", || {
-        let peers = c.hub.route_peers();
+        let peers = c.hub.routes.peers();
         peers.len() == 1 && peers[0].server_id == "NB"
     })
     .await;
-    eventually("the other side knows", || a.hub.route_peers().is_empty()).await;
+    eventually("the other side knows", || a.hub.routes.peers().is_empty()).await;
     c.join(&[&a, &b]);
-    eventually("all routes are up", || c.hub.route_peers().len() == 2).await;
+    eventually("all routes are up", || c.hub.routes.peers().len() == 2).await;
 }

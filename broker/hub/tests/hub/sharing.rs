@@ -54,8 +54,8 @@ fn share(server: &Server, export: Export, import: Import) {
         ..Sharing::default()
     };
     // The import comes first, as it may with account tokens: it waits for its export.
-    server.hub.set_sharing("A", imports);
-    server.hub.set_sharing("B", exports);
+    server.hub.router.set_sharing("A", imports);
+    server.hub.router.set_sharing("B", exports);
 }
 
 async fn start() -> Server {
@@ -143,7 +143,7 @@ async fn subscriptions_follow_when_imports_change() {
     );
     b.send("PUB ev.x 1\r\n1\r\n").await;
     a.expect("MSG ev.x 1 1\r\n1\r\n").await;
-    server.hub.set_sharing("B", Sharing::default());
+    server.hub.router.set_sharing("B", Sharing::default());
     b.send("PUB ev.x 1\r\n2\r\n").await;
     b.sync().await;
     a.sync().await;
@@ -173,7 +173,7 @@ async fn a_request_crosses_into_the_account_that_serves_it() {
     a.expect("MSG in 1 3\r\nyes\r\n").await;
     a.sync().await;
     // What is not exported any more is not there.
-    server.hub.set_sharing("B", Sharing::default());
+    server.hub.router.set_sharing("B", Sharing::default());
     a.send("PUB local.x in 0\r\n\r\n").await;
     a.expect("HMSG in 1 39 39\r\n").await;
 }
@@ -190,8 +190,8 @@ async fn who_imports_everything_does_not_send_answers_back() {
         exports: exports.to_vec(),
         imports: imports.to_vec(),
     };
-    server.hub.set_sharing("A", sharing(&[], &imports));
-    server.hub.set_sharing("B", sharing(&exports, &[]));
+    server.hub.router.set_sharing("A", sharing(&[], &imports));
+    server.hub.router.set_sharing("B", sharing(&exports, &[]));
     let (mut a, mut b) = (login(&server, "a").await, login(&server, "b").await);
     b.send("SUB req 1\r\nSUB in.> 2\r\nSUB other.> 3\r\n").await;
     b.sync().await;
@@ -224,7 +224,7 @@ async fn an_answer_goes_where_its_subject_is_mapped() {
             cluster: None,
         }],
     };
-    server.hub.set_mappings("A", &[mapping]).unwrap();
+    server.hub.router.set_mappings("A", &[mapping]).unwrap();
     let (mut a, mut b) = (login(&server, "a").await, login(&server, "b").await);
     b.send("SUB req 1\r\n").await;
     b.sync().await;
@@ -289,7 +289,7 @@ async fn member(id: &str, seeds: &[&Server]) -> Server {
     options.cluster = Some(cluster());
     let server = Server::with(options, users()).await;
     server.join(seeds);
-    let connected = || server.hub.route_peers().len() == seeds.len();
+    let connected = || server.hub.routes.peers().len() == seeds.len();
     eventually("routes are up", connected).await;
     server
 }
@@ -312,21 +312,27 @@ async fn requests_answers_and_streams_cross_accounts_and_servers() {
             exports: kinds.map(|kind| export(kind, subject(kind))).to_vec(),
             ..Sharing::default()
         };
-        server.hub.set_sharing("A", imports);
-        server.hub.set_sharing("B", exports);
+        server.hub.router.set_sharing("A", imports);
+        server.hub.router.set_sharing("B", exports);
     }
     let (mut a, mut b) = (login(&one, "a").await, login(&two, "b").await);
     b.send("SUB req 1\r\n").await;
     b.sync().await;
-    let of_b = one.hub.account("B");
-    eventually("interest is known", || one.hub.has_interest(&of_b, "req")).await;
+    let of_b = one.hub.router.account("B");
+    eventually("interest is known", || {
+        one.hub.router.has_interest(&of_b, "req")
+    })
+    .await;
     a.send("SUB in 1\r\nSUB ev.x 2\r\nPUB req in 2\r\nhi\r\n")
         .await;
     let reply = request(&mut b, "req", "hi").await;
     b.send(format!("PUB {reply} 3\r\nyes\r\n")).await;
     a.expect("MSG in 1 3\r\nyes\r\n").await;
-    let of_b = two.hub.account("B");
-    eventually("interest is known", || two.hub.has_interest(&of_b, "ev.x")).await;
+    let of_b = two.hub.router.account("B");
+    eventually("interest is known", || {
+        two.hub.router.has_interest(&of_b, "ev.x")
+    })
+    .await;
     b.send("PUB ev.x 1\r\nx\r\n").await;
     a.expect("MSG ev.x 2 1\r\nx\r\n").await;
 }
@@ -348,8 +354,11 @@ async fn a_service_at_another_server_is_measured_there() {
     let (mut a, mut b) = (login(&one, "a").await, login(&two, "b").await);
     b.send("SUB req 1\r\nSUB took 2\r\n").await;
     b.sync().await;
-    let of_b = one.hub.account("B");
-    eventually("interest is known", || one.hub.has_interest(&of_b, "took")).await;
+    let of_b = one.hub.router.account("B");
+    eventually("interest is known", || {
+        one.hub.router.has_interest(&of_b, "took")
+    })
+    .await;
     a.send("SUB in 1\r\nPUB req in 2\r\nhi\r\n").await;
     let reply = request(&mut b, "req", "hi").await;
     b.send(format!("PUB {reply} 3\r\nyes\r\n")).await;
@@ -381,18 +390,19 @@ async fn what_is_published_goes_where_its_subject_is_mapped() {
         mapping("two", "three"),
         mapping("x.*.*", "y.$2.$1"),
     ];
-    server.hub.set_mappings("A", &mappings).unwrap();
+    server.hub.router.set_mappings("A", &mappings).unwrap();
     a.send("PUB one 0\r\n\r\nPUB two 0\r\n\r\nPUB x.1.2 0\r\n\r\nPUB z 0\r\n\r\n")
         .await;
     for subject in ["two", "three", "y.2.1", "z"] {
         a.expect(format!("MSG {subject} 1 0\r\n\r\n")).await;
     }
-    server.hub.set_mappings("A", &[]).unwrap();
+    server.hub.router.set_mappings("A", &[]).unwrap();
     a.send("PUB one 0\r\n\r\n").await;
     a.expect("MSG one 1 0\r\n\r\n").await;
     assert!(
         server
             .hub
+            .router
             .set_mappings("A", &[mapping("a", "b.{{nope(1)}}")])
             .is_err()
     );

@@ -53,7 +53,7 @@ async fn a_reader_misses_messages_where_nobody_waits_for_it() {
         }
     }
     assert!((1..400).contains(&heard), "{heard}");
-    let pending = || server.hub.connections()[0].pending_bytes;
+    let pending = || server.hub.router.connections()[0].pending_bytes;
     eventually("it has read everything", || pending() == 0).await;
     publisher.send("PUB flood 1\r\nx\r\n").await;
     slow.expect("MSG flood 1 1\r\nx\r\n").await;
@@ -113,10 +113,11 @@ async fn a_silent_client_is_pinged_and_then_given_up() {
     alive.send("CONNECT {\"verbose\":false}\r\n").await;
     alive.expect("PING\r\n").await;
     alive.send("PONG\r\n").await;
-    let cid = server.hub.connections()[0].cid;
+    let cid = server.hub.router.connections()[0].cid;
     let rtt = || {
         server
             .hub
+            .router
             .connection(cid)
             .and_then(|connection| connection.rtt)
     };

@@ -73,13 +73,13 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let clients = listener.local_addr().unwrap();
         let serving = hub.clone();
-        tokio::spawn(async move { serving.serve_clients(listener).await });
+        tokio::spawn(async move { serving.clients.serve(listener).await });
         let mut routes = None;
         if clustered {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             routes = Some(listener.local_addr().unwrap());
             let serving = hub.clone();
-            tokio::spawn(async move { serving.serve_routes(listener).await });
+            tokio::spawn(async move { serving.routes.serve(listener).await });
         }
         Server {
             hub,
@@ -98,7 +98,7 @@ impl Server {
 
     pub fn join(&self, seeds: &[&Server]) {
         let urls: Vec<RouteUrl> = seeds.iter().map(|seed| seed.route_url()).collect();
-        self.hub.set_routes(&urls);
+        self.hub.routes.set_routes(&urls);
     }
 
     pub fn route_url(&self) -> RouteUrl {
@@ -112,7 +112,7 @@ impl Server {
 
     /// Why the first connection ended. Its client may see the end before it is recorded.
     pub async fn first_close_reason(&self) -> Option<&'static str> {
-        let closed = || self.hub.closed_connections();
+        let closed = || self.hub.shared.closed_connections();
         eventually("a connection is closed", || !closed().is_empty()).await;
         closed()[0].reason.map(|reason| reason.name())
     }

@@ -64,7 +64,7 @@ async fn handshakes_of_websockets_are_limited_too() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let hub = server.hub.clone();
-    tokio::spawn(async move { hub.serve_websockets(listener).await });
+    tokio::spawn(async move { hub.websockets.serve(listener).await });
     // Nothing is sent: a server that begins a handshake would wait for it.
     let mut client = Client::new(TcpStream::connect(address).await.unwrap());
     client.expect_end().await;
@@ -115,7 +115,7 @@ async fn info_comes_first_and_then_everything_is_encrypted() {
     assert_eq!(plain.info().await["tls_required"], true);
     let mut client = encrypt(&connector, plain.into_stream()).await;
     talk(&mut client).await;
-    let snapshot = server.hub.connections().remove(0);
+    let snapshot = server.hub.router.connections().remove(0);
     assert_eq!(snapshot.tls_version, Some("1.3"));
     assert!(snapshot.tls_cipher.unwrap().starts_with("TLS_") && !snapshot.tls_first);
     // A delivery from somebody else's task.
@@ -163,7 +163,7 @@ async fn the_handshake_may_come_first() {
         let mut client = encrypt(&connector, stream).await;
         client.info().await;
         talk(&mut client).await;
-        assert!(server.hub.connections()[0].tls_first);
+        assert!(server.hub.router.connections()[0].tls_first);
     }
     let (server, connector) = secured(HandshakeFirst::Auto(Duration::from_millis(20)), false).await;
     let hesitant = server.connect().await;
@@ -193,9 +193,9 @@ async fn routes_can_be_encrypted() {
     crate::routes::meshed(&[&a, &b]).await;
     let mut listener = b.modern().await;
     listener.send("SUB foo 1\r\n").await;
-    let account = a.hub.account("$G");
+    let account = a.hub.router.account("$G");
     eventually("interest has spread", || {
-        a.hub.has_interest(&account, "foo")
+        a.hub.router.has_interest(&account, "foo")
     })
     .await;
     let mut publisher = a.modern().await;
@@ -210,10 +210,10 @@ async fn an_encrypted_connection_ends_with_a_goodbye() {
     let stream = TcpStream::connect(server.clients).await.unwrap();
     let mut stream = connector.connect(name, stream).await.unwrap();
     eventually("the client is known", || {
-        !server.hub.connections().is_empty()
+        !server.hub.router.connections().is_empty()
     })
     .await;
-    let cid = server.hub.connections()[0].cid;
+    let cid = server.hub.router.connections()[0].cid;
     assert!(server.hub.kick(cid, CloseReason::Kicked));
     // It would be an error if something could have been cut off.
     stream.read_to_end(&mut Vec::new()).await.unwrap();

@@ -23,6 +23,7 @@ impl Reports {
         let (sender, reports) = mpsc::unbounded_channel();
         server
             .hub
+            .router
             .on_trace(std::sync::Arc::new(move |told: hub::Told| {
                 let subject = String::from_utf8(told.subject).unwrap();
                 let to = format!("{} {subject}", told.account.name());
@@ -155,7 +156,7 @@ async fn an_account_may_follow_what_is_traced_elsewhere() {
         destination: "t".to_owned(),
         sampling_percent: 100,
     };
-    server.hub.set_message_trace("$G", Some(setting));
+    server.hub.router.set_message_trace("$G", Some(setting));
     client.send(&sampled).await;
     let (to, events) = reports.next().await;
     assert_eq!(to, "$G t");
@@ -203,8 +204,8 @@ async fn a_message_is_followed_into_accounts_that_allow_it() {
         imports: vec![import("open"), import("closed")],
         ..Sharing::default()
     };
-    server.hub.set_sharing("B", exports);
-    server.hub.set_sharing("A", imports);
+    server.hub.router.set_sharing("B", exports);
+    server.hub.router.set_sharing("A", imports);
     let to_closed = Mapping {
         source: "mapped".to_owned(),
         destinations: vec![Destination {
@@ -213,7 +214,7 @@ async fn a_message_is_followed_into_accounts_that_allow_it() {
             cluster: None,
         }],
     };
-    server.hub.set_mappings("A", &[to_closed]).unwrap();
+    server.hub.router.set_mappings("A", &[to_closed]).unwrap();
     let mut reports = Reports::of(&server);
     let (mut a, mut b) = (login(&server, "a").await, login(&server, "b").await);
     b.send("SUB > 1\r\n").await;
@@ -248,16 +249,16 @@ async fn every_server_on_the_way_tells_its_part() {
     let first = Server::member("NA", &[]).await;
     let second = Server::member("NB", &[&first]).await;
     for server in [&first, &second] {
-        let up = || server.hub.route_peers().len() == 1;
+        let up = || server.hub.routes.peers().len() == 1;
         eventually("a route", up).await;
     }
     let (mut here, mut there) = (Reports::of(&first), Reports::of(&second));
     let mut reader = second.modern().await;
     reader.send("SUB x 1\r\n").await;
     reader.sync().await;
-    let account = first.hub.account("$G");
+    let account = first.hub.router.account("$G");
     eventually("the other server's interest", || {
-        first.hub.has_interest(&account, "x")
+        first.hub.router.has_interest(&account, "x")
     })
     .await;
     let mut client = first.modern().await;

@@ -34,7 +34,7 @@ async fn start(websocket: WebSocketOptions, users: Users) -> (Server, SocketAddr
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let hub = server.hub.clone();
-    tokio::spawn(async move { hub.serve_websockets(listener).await });
+    tokio::spawn(async move { hub.websockets.serve(listener).await });
     (server, address)
 }
 
@@ -198,13 +198,13 @@ async fn a_client_talks_in_frames() {
         .await;
     peer.send(PING, b"there?").await;
     assert_eq!(peer.frame().await, (PONG, b"there?".to_vec()));
-    let shown = server.hub.connections();
+    let shown = server.hub.router.connections();
     assert_eq!(shown.iter().filter(|one| one.is_websocket).count(), 1);
     peer.send(CLOSE, b"\x03\xe8bye").await;
     assert_eq!(peer.frame().await, (CLOSE, b"\x03\xe8".to_vec()));
     peer.expect_end().await;
     eventually("the connection is gone", || {
-        server.hub.connections().len() == 1
+        server.hub.router.connections().len() == 1
     })
     .await;
 }
@@ -322,7 +322,7 @@ async fn cookies_say_what_connect_does_not() {
     peer.send(BINARY, MODERN.as_bytes()).await;
     peer.send(BINARY, b"PING\r\n").await;
     peer.expect("PONG\r\n").await;
-    assert_eq!(server.hub.connections()[0].user, "web");
+    assert_eq!(server.hub.router.connections()[0].user, "web");
     let mut peer = Peer::accepted(address, "").await;
     peer.info().await;
     peer.send(BINARY, MODERN.as_bytes()).await;
@@ -341,7 +341,7 @@ async fn half_a_request_does_not_stay() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let hub = server.hub.clone();
-    tokio::spawn(async move { hub.serve_websockets(listener).await });
+    tokio::spawn(async move { hub.websockets.serve(listener).await });
     let mut client = Client::new(TcpStream::connect(address).await.unwrap());
     client.send("GET / HTTP/1.1\r\n").await;
     client.expect_end().await;

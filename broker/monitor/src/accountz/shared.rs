@@ -99,7 +99,7 @@ impl From<&Export> for ExportInfo {
 }
 
 pub(super) fn mappings(hub: &Hub, account: &str) -> BTreeMap<String, Vec<MappedTo>> {
-    let Some(account) = hub.existing_account(account) else {
+    let Some(account) = hub.router.existing_account(account) else {
         return BTreeMap::new();
     };
     let shown = account.mappings().into_iter().map(|mapping| {
@@ -116,7 +116,7 @@ pub(super) fn mappings(hub: &Hub, account: &str) -> BTreeMap<String, Vec<MappedT
 pub(super) fn imports(hub: &Hub, account: &str, imports: &[Import]) -> Vec<ImportInfo> {
     let shown = imports.iter().map(|import| {
         let local = import.local.as_ref().unwrap_or(&import.subject);
-        let export = hub.export_behind(account, import);
+        let export = hub.router.export_behind(account, import);
         let latency = export.as_ref().and_then(|export| export.latency.as_ref());
         ImportInfo {
             subject: import.subject.clone(),

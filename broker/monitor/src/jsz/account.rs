@@ -79,7 +79,7 @@ pub(super) fn detail(
         }
         false => Vec::new(),
     };
-    let known = sources.hub.existing_account(name);
+    let known = sources.hub.router.existing_account(name);
     let tag = known.map_or(String::new(), |account| account.tag());
     let (total, errors) = engine.accounts().account_api_counts(name);
     AccountDetail {

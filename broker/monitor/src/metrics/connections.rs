@@ -24,7 +24,7 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
     let accounts = sources.hub.account_snapshots();
     links::fill(&sources.hub, &accounts, sheet);
     let has_leafnodes = links::has_leafnodes(&sources.hub);
-    let has_mqtt = sources.hub.mqtt().is_some();
+    let has_mqtt = sources.hub.mqtt.options().is_some();
     for account in capped(accounts, MAX_ACCOUNTS) {
         fill_account(&account, sheet);
         if has_mqtt {
@@ -39,7 +39,7 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
             );
         }
     }
-    for (name, remote) in remotes(&sources.hub.route_snapshots()) {
+    for (name, remote) in remotes(&sources.hub.routes.snapshots()) {
         let name = [name];
         sheet.put(&ROUTE_UP, &name, 1.0);
         sheet.count(&ROUTE_PENDING, &name, remote.pending_bytes);

@@ -10,7 +10,7 @@ use super::sheet::Sheet;
 use super::{MAX_REMOTES, OTHER};
 
 pub(super) fn has_leafnodes(hub: &Hub) -> bool {
-    let options = hub.leafnodes();
+    let options = hub.leaves.options();
     options.listener.is_some() || !options.remotes.is_empty()
 }
 
@@ -18,10 +18,10 @@ pub(super) fn fill(hub: &Hub, accounts: &[AccountSnapshot], sheet: &mut Sheet) {
     if has_leafnodes(hub) {
         fill_leafnodes(hub, accounts, sheet);
     }
-    for ((account, address), is_up) in remotes(&hub.leaf_remotes(), MAX_REMOTES) {
+    for ((account, address), is_up) in remotes(&hub.leaves.remotes(), MAX_REMOTES) {
         sheet.count(&LEAF_REMOTE_UP, &[account, address], u64::from(is_up));
     }
-    for (name, cluster) in clusters(&hub.gateway_snapshots(), MAX_REMOTES) {
+    for (name, cluster) in clusters(&hub.gateways.snapshots(), MAX_REMOTES) {
         let name = [name];
         sheet.count(&GATEWAY_UP, &name, u64::from(!cluster.is_down));
         sheet.count(&GATEWAY_INBOUND, &name, cluster.inbound);
@@ -32,7 +32,7 @@ pub(super) fn fill(hub: &Hub, accounts: &[AccountSnapshot], sheet: &mut Sheet) {
         sheet.count(&GATEWAY_SENT_MESSAGES, &name, cluster.out_messages);
         sheet.count(&GATEWAY_SENT_BYTES, &name, cluster.out_bytes);
     }
-    if hub.gateway().is_some() {
+    if hub.gateways.options().is_some() {
         // Not by cluster: a sum over inbound links would drop whenever one of them closes.
         let (messages, bytes) = sum(accounts, |account| account.gateway_in);
         sheet.count(&GATEWAY_RECEIVED_MESSAGES, &[], messages);
@@ -41,7 +41,7 @@ pub(super) fn fill(hub: &Hub, accounts: &[AccountSnapshot], sheet: &mut Sheet) {
 }
 
 fn fill_leafnodes(hub: &Hub, accounts: &[AccountSnapshot], sheet: &mut Sheet) {
-    let links = hub.leaf_snapshots();
+    let links = hub.leaves.snapshots();
     let connections = || links.iter().map(|link| &link.connection);
     sheet.count(&LEAFNODES, &[], links.len() as u64);
     let pending = connections().map(|connection| connection.pending_bytes as u64);

@@ -8,10 +8,10 @@ use crate::options::HealthzOptions;
 use crate::{Sources, healthz, process};
 
 pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
-    let server = &sources.hub.options().server;
+    let server = &sources.hub.shared.options().server;
     let facts = sources.facts();
     sheet.put(&BUILD_INFO, &[&facts.product_version, &server.version], 1.0);
-    let uptime = sources.hub.started().elapsed().unwrap_or_default();
+    let uptime = sources.hub.shared.started().elapsed().unwrap_or_default();
     sheet.put(&UPTIME, &[], uptime.as_secs_f64());
     sheet.put(&CPU, &[], process::cpu_seconds());
     sheet.count(&MEMORY, &[], process::memory_bytes());

@@ -90,13 +90,13 @@ pub struct GatewayRemoteVarz {
 }
 
 pub(super) fn leaf(sources: &Sources) -> LeafVarz {
-    let (options, facts) = (sources.hub.leafnodes(), sources.facts());
+    let (options, facts) = (sources.hub.leaves.options(), sources.facts());
     let listener = options.listener.as_ref().map(|listener| {
         let tls = listener.tls.as_ref();
         let tls_timeout = tls.map_or(DEFAULT_TLS_TIMEOUT, |tls| tls.timeout);
         ListenerVarz {
             host: listener.host.clone(),
-            port: sources.hub.leaf_port(),
+            port: sources.hub.leaves.port(),
             auth_timeout: listener.auth_timeout.as_secs_f64(),
             tls_timeout: tls_timeout.as_secs_f64(),
             tls_required: tls.is_some(),
@@ -129,10 +129,10 @@ fn leaf_remote(remote: &LeafRemote) -> LeafRemoteVarz {
 }
 
 pub(super) fn gateway(sources: &Sources) -> GatewayVarz {
-    let Some(options) = sources.hub.gateway() else {
+    let Some(options) = sources.hub.gateways.options() else {
         return GatewayVarz::default();
     };
-    let (facts, known) = (sources.facts(), sources.hub.gateway_snapshots());
+    let (facts, known) = (sources.facts(), sources.hub.gateways.snapshots());
     let tls = options.tls.as_ref();
     let tls_timeout = tls.map_or(DEFAULT_TLS_TIMEOUT, |tls| tls.timeout);
     let remote = |remote| gateway_remote(remote, &known);
@@ -140,7 +140,7 @@ pub(super) fn gateway(sources: &Sources) -> GatewayVarz {
         name: options.name.clone(),
         listener: Some(ListenerVarz {
             host: options.host.clone(),
-            port: sources.hub.gateway_port(),
+            port: sources.hub.gateways.port(),
             auth_timeout: options.auth_timeout.as_secs_f64(),
             tls_timeout: tls_timeout.as_secs_f64(),
             tls_required: tls.is_some(),

@@ -66,16 +66,16 @@ async fn an_account_shows_the_answers_that_it_owes() {
         allow_trace: false,
         activation: None,
     };
-    let asking = server.hub.account("B");
+    let asking = server.hub.router.account("B");
     let (exports, imports) = (vec![export], vec![import]);
-    server.hub.set_sharing(
+    server.hub.router.set_sharing(
         "A",
         Sharing {
             exports,
             ..Sharing::default()
         },
     );
-    server.hub.set_sharing(
+    server.hub.router.set_sharing(
         "B",
         Sharing {
             imports,
@@ -90,7 +90,7 @@ async fn an_account_shows_the_answers_that_it_owes() {
         reply: b"inbox",
         ..Publish::default()
     };
-    assert!(server.hub.publish(&asking, &request));
+    assert!(server.hub.router.publish(&asking, &request));
     let line = service.line().await;
     let subject = line.split(' ').nth(3).unwrap();
     let detail = server.page("/accountz?acc=A").await;

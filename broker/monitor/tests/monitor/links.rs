@@ -62,7 +62,7 @@ async fn leaf_hub() -> (Server, u16) {
     });
     let server = Server::start_with(options).await;
     let hub = server.hub.clone();
-    tokio::spawn(async move { hub.serve_leafnodes(listener).await });
+    tokio::spawn(async move { hub.leaves.serve(listener).await });
     (server, port)
 }
 
@@ -76,7 +76,7 @@ async fn spoke(name: &str, port: u16) -> Server {
     };
     let mut terms = RemoteTerms::new("A", vec![url]);
     terms.deny_exports = vec!["private.>".to_owned()];
-    server.hub.set_leafnodes(LeafOptions {
+    server.hub.leaves.set_options(LeafOptions {
         remotes: vec![LeafRemote {
             terms,
             tls: None,
@@ -219,7 +219,7 @@ async fn cluster(name: &str, west: Option<u16>) -> (Server, u16) {
     });
     let server = Server::start_with(options).await;
     let hub = server.hub.clone();
-    tokio::spawn(async move { hub.serve_gateways(listener).await });
+    tokio::spawn(async move { hub.gateways.serve(listener).await });
     (server, port)
 }
 

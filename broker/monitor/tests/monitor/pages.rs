@@ -153,7 +153,7 @@ async fn closed_connections_say_when_and_why() {
     assert_eq!(client.line().await, "");
     // It is closed first and recorded then.
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
-    while server.hub.closed_connections().is_empty() {
+    while server.hub.shared.closed_connections().is_empty() {
         assert!(
             std::time::Instant::now() < deadline,
             "the connection is not recorded as closed"

@@ -52,8 +52,8 @@ impl Server {
 
     async fn with(options: hub::Options, jetstream: Option<(Arc<SimFs>, Wal)>) -> Server {
         let hub = Hub::new(options, Arc::new(Everybody));
-        hub.account("$SYS");
-        hub.account("A");
+        hub.router.account("$SYS");
+        hub.router.account("A");
         let mut facts = ServerFacts {
             auth_required: true,
             config_digest: "sha256:0".to_owned(),
@@ -75,7 +75,7 @@ impl Server {
             http: http.local_addr().unwrap(),
             wal: log,
         };
-        tokio::spawn(async move { hub.serve_clients(clients).await });
+        tokio::spawn(async move { hub.clients.serve(clients).await });
         tokio::spawn(
             async move { monitor::serve(http, sources, "/base/", future::pending()).await },
         );
@@ -304,16 +304,19 @@ impl Bus for HubBus {
                 trace: None,
             });
         };
-        let id = self.0.subscribe(account, subject, None, Arc::new(deliver));
+        let id = self
+            .0
+            .router
+            .subscribe(account, subject, None, Arc::new(deliver));
         engine::bus::SubscriptionId(id.0)
     }
 
     fn unsubscribe(&self, id: engine::bus::SubscriptionId) {
-        self.0.unsubscribe(hub::SubscriptionId(id.0));
+        self.0.router.unsubscribe(hub::SubscriptionId(id.0));
     }
 
     fn publish(&self, account: &str, messages: &[Outgoing]) {
-        let account = self.0.account(account);
+        let account = self.0.router.account(account);
         for message in messages {
             let publish = Publish {
                 subject: &message.subject,
@@ -322,11 +325,13 @@ impl Bus for HubBus {
                 headers: &message.headers,
                 payload: &message.payload,
             };
-            self.0.publish(&account, &publish);
+            self.0.router.publish(&account, &publish);
         }
     }
 
     fn has_interest(&self, account: &str, subject: &str) -> bool {
-        self.0.has_interest(&self.0.account(account), subject)
+        self.0
+            .router
+            .has_interest(&self.0.router.account(account), subject)
     }
 }

@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 use crate::accounts;
 use crate::jetstream::JetStream;
-use crate::test_support::Everybody;
+use hub::AllowAll;
 
 /// Longest time that an answer may take.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -22,7 +22,7 @@ impl Client {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let hub = hub.clone();
-        tokio::spawn(async move { hub.serve_clients(listener).await });
+        tokio::spawn(async move { hub.clients.serve(listener).await });
         let mut stream = TcpStream::connect(address).await.unwrap();
         let hello = b"CONNECT {\"verbose\":false,\"headers\":true,\"no_responders\":true}\r\nSUB inbox 1\r\n";
         stream.write_all(hello).await.unwrap();
@@ -61,7 +61,7 @@ async fn all_of_jetstream_is_reached_through_its_domain() {
         },
         ..Options::default()
     };
-    let hub = Hub::new(hub::Options::default(), Arc::new(Everybody));
+    let hub = Hub::new(hub::Options::default(), Arc::new(AllowAll));
     accounts::create(&options, &hub).unwrap();
     let store_dir = options.jetstream.data_dir(&std::env::temp_dir());
     let jetstream = JetStream::start(&options, &hub, store_dir, &Default::default())

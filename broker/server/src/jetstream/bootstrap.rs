@@ -14,7 +14,7 @@ const WITHOUT_JETSTREAM_KEY: &str = "weir_without_jetstream";
 
 /// Tells the other servers that this one will not run JetStream, or withdraws that. JetStream must be off.
 pub fn declare_without_jetstream(hub: &Arc<Hub>, is_without: bool) {
-    hub.set_route_info_extra(match is_without {
+    hub.routes.set_info_extra(match is_without {
         true => json!({ WITHOUT_JETSTREAM_KEY: true }),
         false => Value::Null,
     });
@@ -23,14 +23,14 @@ pub fn declare_without_jetstream(hub: &Arc<Hub>, is_without: bool) {
 /// How many of the listed servers may run JetStream, this one included. `None` if none can be left out.
 pub fn expected_servers(hub: &Hub) -> Option<usize> {
     let (mut without, mut others) = (BTreeSet::new(), BTreeSet::new());
-    for peer in hub.route_peers() {
+    for peer in hub.routes.peers() {
         match peer.extra[WITHOUT_JETSTREAM_KEY] == true {
             true => without.insert(peer.server_id),
             false => others.insert(peer.server_id),
         };
     }
-    let own_id = &hub.options().server.server_id;
-    count(&hub.configured_routes(), own_id, &without, &others)
+    let own_id = &hub.shared.options().server.server_id;
+    count(&hub.routes.configured_routes(), own_id, &without, &others)
 }
 
 fn count(

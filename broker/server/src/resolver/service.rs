@@ -112,7 +112,7 @@ impl ClaimsService {
         place.source.attach(sources, system_account);
         let mut services = std::mem::take(&mut *resolver.services.lock());
         for earlier in services.drain(..) {
-            hub.unsubscribe(earlier);
+            hub.router.unsubscribe(earlier);
         }
         let service = Arc::new(ClaimsService {
             resolver,
@@ -131,11 +131,17 @@ impl ClaimsService {
                     tracing::debug!("claims request dropped: queue is full");
                 }
             };
-            services.push(hub.subscribe(system_account, subject, queue, Arc::new(handler)));
+            services.push(
+                hub.router
+                    .subscribe(system_account, subject, queue, Arc::new(handler)),
+            );
         }
         tokio::spawn(answer_all(service.clone(), requests));
         if !matches!(service.place.source, Source::Nowhere) {
-            let inbox = format!("$SYS._INBOX.CLAIMS.{}", hub.options().server.server_id);
+            let inbox = format!(
+                "$SYS._INBOX.CLAIMS.{}",
+                hub.shared.options().server.server_id
+            );
             services.push(service.hear_others(hub, &format!("{inbox}.*"), waiting));
             tokio::spawn(service.clone().compare(inbox));
             tokio::spawn(service.clone().expire());
@@ -179,7 +185,8 @@ impl ClaimsService {
             // What is dropped here is learnt with the next comparison.
             waiting.try_send(Request::new(Asked::Tokens, delivery)).ok();
         };
-        hub.subscribe(&self.system_account, inbox, None, Arc::new(hear))
+        hub.router
+            .subscribe(&self.system_account, inbox, None, Arc::new(hear))
     }
 
     /// Learns from the other servers what this one missed: now and then, and whenever one begins to listen. That is a moment
@@ -188,7 +195,10 @@ impl ClaimsService {
         let listens = Arc::new(Notify::new());
         let begins = listens.clone();
         let begins: InterestWatcher = Arc::new(move || begins.notify_one());
-        let watch = |hub: Arc<Hub>| hub.watch_interest(&self.system_account, STATE, begins);
+        let watch = |hub: Arc<Hub>| {
+            hub.router
+                .watch_interest(&self.system_account, STATE, begins)
+        };
         let watch = self.hub.upgrade().map(watch);
         let mut occasion = ARRIVED;
         while self.is_current() {
@@ -204,7 +214,7 @@ impl ClaimsService {
             };
         }
         if let (Some(hub), Some(watch)) = (self.hub.upgrade(), watch) {
-            hub.unwatch_interest(watch);
+            hub.router.unwatch_interest(watch);
         }
     }
 
@@ -417,14 +427,14 @@ impl ClaimsService {
 
     fn publish(&self, subject: &[u8], reply: &[u8], payload: &[u8]) {
         if let Some(hub) = self.hub.upgrade() {
-            let account = hub.account(&self.system_account);
+            let account = hub.router.account(&self.system_account);
             let message = Publish {
                 subject,
                 reply,
                 payload,
                 ..Publish::default()
             };
-            hub.publish(&account, &message);
+            hub.router.publish(&account, &message);
         }
     }
 }

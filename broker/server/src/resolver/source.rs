@@ -121,14 +121,14 @@ impl Source {
         let Some((hub, system_account)) = self.servers().and_then(Servers::link) else {
             return;
         };
-        let account = hub.account(system_account);
+        let account = hub.router.account(system_account);
         for pack in packs {
             let publish = Publish {
                 subject: super::service::TOKENS.as_bytes(),
                 payload: pack.as_bytes(),
                 ..Publish::default()
             };
-            hub.publish(&account, &publish);
+            hub.router.publish(&account, &publish);
         }
     }
 
@@ -188,14 +188,17 @@ impl Servers {
                 .try_send(Bytes::copy_from_slice(answer.payload()))
                 .ok();
         };
-        let hearing = hub.subscribe(system_account, &inbox, None, Arc::new(hear));
+        let hearing = hub
+            .router
+            .subscribe(system_account, &inbox, None, Arc::new(hear));
         let subject = format!("$SYS.REQ.ACCOUNT.{account}.CLAIMS.LOOKUP");
         let publish = Publish {
             subject: subject.as_bytes(),
             reply: inbox.as_bytes(),
             ..Publish::default()
         };
-        hub.publish(&hub.account(system_account), &publish);
+        hub.router
+            .publish(&hub.router.account(system_account), &publish);
         let asked = others + usize::from(self.is_one);
         let first = async {
             // Those who do not have it say so.
@@ -209,7 +212,7 @@ impl Servers {
         };
         let patience = *self.timeout.lock();
         let first = tokio::time::timeout(patience, first).await;
-        hub.unsubscribe(hearing);
+        hub.router.unsubscribe(hearing);
         match first {
             Ok(Some(token)) => Ok(token),
             Ok(None) => bail!("account jwt not found"),

@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 use super::*;
 use crate::claims::Claims;
 use crate::switch::Switch;
-use crate::test_support::Everybody;
 use crate::web::tests::{answer, serve};
+use hub::AllowAll;
 
 fn operator() -> KeyPair {
     KeyPair::from_entropy(Kind::Operator, [1; 32])
@@ -241,14 +241,14 @@ async fn member(id: &str, resolver: &Arc<Resolver>) -> (Arc<Hub>, RouteUrl) {
         cluster: Some(hub::ClusterOptions::default()),
         ..hub::Options::default()
     };
-    let hub = Hub::new(options, Arc::new(Everybody));
+    let hub = Hub::new(options, Arc::new(AllowAll));
     let facts = ServerFacts::default();
     let sources = Sources::new(hub.clone(), Running::default(), facts, || Ok(()));
     service::ClaimsService::start(resolver.clone(), &hub, &sources, &account(99));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let serving = hub.clone();
-    tokio::spawn(async move { serving.serve_routes(listener).await });
+    tokio::spawn(async move { serving.routes.serve(listener).await });
     let url = RouteUrl {
         host: address.ip().to_string(),
         port: address.port(),
@@ -269,7 +269,7 @@ async fn who_joins_a_cluster_learns_its_accounts_at_once() {
     }));
     let (_first, url) = member("N1", &first).await;
     let (hub, _) = member("N2", &joining).await;
-    hub.set_routes(&[url]);
+    hub.routes.set_routes(&[url]);
     let learnt = tokio::time::timeout(SYNC_INTERVAL / 3, learnt.recv()).await;
     assert_eq!(learnt, Ok(Some(account(2))));
 }
@@ -297,7 +297,7 @@ async fn accounts_have_the_jetstream_of_their_tokens_whenever_it_is_on() {
         claims.body.limits.jetstream = JetStreamLimits::unlimited();
     });
     resolver.keep(&with_jetstream, Order::Any).unwrap();
-    let hub = Hub::new(hub::Options::default(), Arc::new(Everybody));
+    let hub = Hub::new(hub::Options::default(), Arc::new(AllowAll));
     let switch = Switch::new(&hub, Running::default());
     let claims = Claims::follow(&options, &hub, switch.running(), &resolver);
     options.jetstream.enabled = true;

@@ -5,7 +5,7 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::test_support::Everybody;
+use hub::AllowAll;
 
 /// Longest time that an answer may take.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -29,21 +29,25 @@ async fn request(hub: &Hub, subject: &str, body: &str) -> Option<String> {
     let hear = move |delivery: &Delivery<'_>| {
         sender.send(delivery.payload().to_vec()).ok();
     };
-    let inbox = hub.subscribe(GLOBAL_ACCOUNT, "inbox", None, Arc::new(hear));
+    let inbox = hub
+        .router
+        .subscribe(GLOBAL_ACCOUNT, "inbox", None, Arc::new(hear));
     let publish = Publish {
         subject: subject.as_bytes(),
         reply: b"inbox",
         payload: body.as_bytes(),
         ..Publish::default()
     };
-    let is_heard = hub.publish(&hub.account(GLOBAL_ACCOUNT), &publish);
+    let is_heard = hub
+        .router
+        .publish(&hub.router.account(GLOBAL_ACCOUNT), &publish);
     let answer = match is_heard {
         true => tokio::time::timeout(PATIENCE, answers.recv())
             .await
             .unwrap(),
         false => None,
     };
-    hub.unsubscribe(inbox);
+    hub.router.unsubscribe(inbox);
     answer.map(|answer| String::from_utf8(answer).unwrap())
 }
 
@@ -53,9 +57,10 @@ async fn turn_on(switch: &Switch, options: &Options) {
     tokio::time::timeout(PATIENCE, engine.ready())
         .await
         .unwrap();
-    let account = switch.hub.account(GLOBAL_ACCOUNT);
+    let account = switch.hub.router.account(GLOBAL_ACCOUNT);
     let serves = || {
-        let is_heard = engine.replicas().is_empty() || switch.hub.has_interest(&account, "s");
+        let is_heard =
+            engine.replicas().is_empty() || switch.hub.router.has_interest(&account, "s");
         engine.meta().is_leader() && is_heard
     };
     let serving = async {
@@ -67,7 +72,7 @@ async fn turn_on(switch: &Switch, options: &Options) {
 }
 
 async fn is_there_each_time(options: &Options) {
-    let hub = Hub::new(hub::Options::default(), Arc::new(Everybody));
+    let hub = Hub::new(hub::Options::default(), Arc::new(AllowAll));
     let switch = Switch::new(&hub, Running::default());
     turn_on(&switch, options).await;
     let stream = r#"{"name":"S","subjects":["s"]}"#;
@@ -82,12 +87,12 @@ async fn is_there_each_time(options: &Options) {
 
         switch.turn_off().await;
         assert!(switch.state.lock().await.remains.are_gone(), "turn {turn}");
-        assert!(!hub.jetstream().is_on);
+        assert!(!hub.shared.jetstream().is_on);
         assert_eq!(request(&hub, "$JS.API.INFO", "").await, None);
         assert_eq!(request(&hub, "s", "lost").await, None);
 
         turn_on(&switch, options).await;
-        assert!(hub.jetstream().is_on);
+        assert!(hub.shared.jetstream().is_on);
         let info = request(&hub, "$JS.API.STREAM.INFO.S", "").await.unwrap();
         assert!(info.contains(&format!("\"messages\":{turn},")), "{info}");
         assert!(info.contains("\"consumer_count\":1"), "{info}");
@@ -115,7 +120,7 @@ async fn it_can_be_turned_on_once_what_was_in_the_way_is_gone() {
     let options = options(&dir);
     let in_the_way = dir.path().join("store");
     std::fs::write(&in_the_way, "no directory").unwrap();
-    let hub = Hub::new(hub::Options::default(), Arc::new(Everybody));
+    let hub = Hub::new(hub::Options::default(), Arc::new(AllowAll));
     let switch = Switch::new(&hub, Running::default());
     assert!(switch.turn_on(&options).await.is_err());
     assert!(switch.has_failed() && switch.running().get().is_none());

@@ -54,7 +54,8 @@ pub async fn count(shared: Arc<Shared>) {
     let gone = sender.clone();
     shared
         .hub
-        .on_route_change(Arc::new(move |event: &RouteEvent| {
+        .routes
+        .on_change(Arc::new(move |event: &RouteEvent| {
             if !event.up {
                 let server_id = event.server_id.clone();
                 gone.try_send(News::Gone { server_id }).ok();
@@ -76,8 +77,8 @@ fn follow_limited(
     sender: &mpsc::Sender<News>,
     followed: &mut BTreeMap<String, Listening>,
 ) {
-    let mut accounts = shared.hub.accounts();
-    let has_peers = shared.hub.cluster().is_some() || shared.may_have_links();
+    let mut accounts = shared.hub.router.accounts();
+    let has_peers = shared.hub.routes.options().is_some() || shared.may_have_links();
     accounts.retain(|account| {
         let limits = account.limits();
         has_peers && (limits.max_connections >= 0 || limits.max_leafnodes >= 0)
@@ -94,7 +95,7 @@ fn follow_limited(
 fn follow(shared: &Shared, sender: &mpsc::Sender<News>, account: &str) -> Listening {
     let subject = events::connections_subject(account);
     let (heard, asked, name) = (sender.clone(), sender.clone(), account.to_owned());
-    let here = shared.hub.options().server.server_id.clone();
+    let here = shared.hub.shared.options().server.server_id.clone();
     let hear = move |delivery: &Delivery<'_>| {
         let told = serde_json::from_slice::<Told>(delivery.payload()).ok();
         if let Some(told) = told.filter(|told| told.server.id != here) {

@@ -37,10 +37,10 @@ pub async fn tell_statistics(shared: Arc<Shared>) {
 /// Sends the server's numbers once, if somebody listens.
 pub fn heartbeat(shared: &Shared) {
     let subject = subject(shared, "STATSZ");
-    if shared.hub.has_interest(&shared.system, &subject) {
+    if shared.hub.router.has_interest(&shared.system, &subject) {
         let _in_order = shared.sequence_order.lock();
         let mut server = statsz::server_info(&shared.sources);
-        if shared.hub.has_foreign_gateway() {
+        if shared.hub.gateways.has_foreign_gateway() {
             // A new nats-server cluster counts every server that announces JetStream towards its meta group's quorum.
             (server.jetstream, server.flags) = (false, 0);
         }
@@ -52,10 +52,10 @@ pub fn heartbeat(shared: &Shared) {
 /// In a super-cluster, sends `LEAFNODE.CONNECT` once for each account that has one of these leafnode links with this
 /// server as the hub. Older nats-servers switch the account's gateways to interest-only mode on it.
 fn tell_leafnodes(shared: &Shared, ids: &BTreeSet<u64>) {
-    if ids.is_empty() || shared.hub.gateway().is_none() {
+    if ids.is_empty() || shared.hub.gateways.options().is_none() {
         return;
     }
-    let links = shared.hub.leaf_snapshots().into_iter();
+    let links = shared.hub.leaves.snapshots().into_iter();
     let links = links.filter(|link| !link.is_spoke && ids.contains(&link.connection.cid));
     let accounts: BTreeSet<String> = links.map(|link| link.connection.account).collect();
     for account in accounts {
@@ -68,7 +68,7 @@ fn tell_leafnodes(shared: &Shared, ids: &BTreeSet<u64>) {
 /// Tells who comes and goes.
 pub async fn tell_changes(shared: Arc<Shared>) {
     let (sender, mut waiting) = mpsc::channel(MAX_CHANGES);
-    shared.hub.on_client_change(Arc::new(move |change| {
+    shared.hub.shared.on_client_change(Arc::new(move |change| {
         // Clients do not wait for those who watch them.
         if sender.try_send(change).is_err() {
             tracing::debug!("client connect or disconnect event dropped: queue is full");
@@ -148,7 +148,7 @@ pub fn tell_of_certificates(shared: &Arc<Shared>, known: &Registry) {
 /// Tells what becomes of messages that are followed.
 pub async fn tell_traces(shared: Arc<Shared>) {
     let (sender, mut reports) = mpsc::channel(MAX_TRACES);
-    shared.hub.on_trace(Arc::new(move |told| {
+    shared.hub.router.on_trace(Arc::new(move |told| {
         // Publishers do not wait for those who watch them.
         if sender.try_send(told).is_err() {
             tracing::debug!("message trace event dropped: queue is full");
@@ -169,7 +169,7 @@ pub async fn tell_traces(shared: Arc<Shared>) {
             payload: &payload,
             ..Publish::default()
         };
-        shared.hub.publish(&account, &publish);
+        shared.hub.router.publish(&account, &publish);
     }
 }
 
@@ -189,10 +189,10 @@ pub async fn tell_connections(shared: Arc<Shared>) {
 }
 
 fn tell_connected(shared: &Shared, connection: &ConnectionSnapshot) {
-    let mut client = shared.hub.describe(connection);
+    let mut client = shared.hub.router.describe(connection);
     client.name_tag.clone_from(&connection.account_tag);
     let subject = format!("$SYS.ACCOUNT.{}.CONNECT", connection.account);
-    if shared.hub.has_interest(&shared.system, &subject) {
+    if shared.hub.router.has_interest(&shared.system, &subject) {
         let server = statsz::server_info(&shared.sources);
         let message = envelope::client_connected(&server, &client);
         shared.publish(&shared.system, subject.as_bytes(), &message);
@@ -200,7 +200,7 @@ fn tell_connected(shared: &Shared, connection: &ConnectionSnapshot) {
 }
 
 fn tell_disconnected(shared: &Shared, connection: &ConnectionSnapshot) {
-    let mut client = shared.hub.describe(connection);
+    let mut client = shared.hub.router.describe(connection);
     if client.acc.is_empty() {
         // Who is refused belongs nowhere.
         client.acc = GLOBAL_ACCOUNT.to_owned();
@@ -219,7 +219,7 @@ fn tell_disconnected(shared: &Shared, connection: &ConnectionSnapshot) {
     );
     let of_server = refused.then(|| subject(shared, "CLIENT.AUTH.ERR"));
     for subject in of_server.into_iter().chain([of_account]) {
-        if shared.hub.has_interest(&shared.system, &subject) {
+        if shared.hub.router.has_interest(&shared.system, &subject) {
             let server = statsz::server_info(&shared.sources);
             let message = envelope::client_disconnected(&server, &client, connection, "");
             shared.publish(&shared.system, subject.as_bytes(), &message);
@@ -235,10 +235,10 @@ fn tell_refused(shared: &Shared, client: &ClientInfo, connection: &ConnectionSna
         "" => GLOBAL_ACCOUNT,
         service => service,
     };
-    let Some(account) = shared.hub.existing_account(name) else {
+    let Some(account) = shared.hub.router.existing_account(name) else {
         return;
     };
-    if !shared.hub.has_interest(&account, SUBJECT) {
+    if !shared.hub.router.has_interest(&account, SUBJECT) {
         return;
     }
     let client = ClientInfo {
@@ -267,7 +267,7 @@ fn tell_numbers(shared: &Shared, account: &str, stat: impl FnOnce() -> Option<Ac
         format!("$SYS.SERVER.ACCOUNT.{account}.CONNS"),
         connections_subject(account),
     ];
-    subjects.retain(|subject| shared.hub.has_interest(&shared.system, subject));
+    subjects.retain(|subject| shared.hub.router.has_interest(&shared.system, subject));
     if subjects.is_empty() {
         return;
     }
@@ -296,6 +296,6 @@ pub fn tell(shared: &Shared, event: &str) {
 pub fn subject(shared: &Shared, event: &str) -> String {
     format!(
         "$SYS.SERVER.{}.{event}",
-        shared.hub.options().server.server_id
+        shared.hub.shared.options().server.server_id
     )
 }

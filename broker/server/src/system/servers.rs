@@ -36,8 +36,8 @@ impl Listening {
     ) -> Listening {
         let (hub, system) = (shared.hub.clone(), shared.system.name());
         Listening {
-            subscription: hub.subscribe(system, subject, None, handler),
-            watch: hub.watch_interest(system, watched, watcher),
+            subscription: hub.router.subscribe(system, subject, None, handler),
+            watch: hub.router.watch_interest(system, watched, watcher),
             hub,
         }
     }
@@ -45,8 +45,8 @@ impl Listening {
 
 impl Drop for Listening {
     fn drop(&mut self) {
-        self.hub.unsubscribe(self.subscription);
-        self.hub.unwatch_interest(self.watch);
+        self.hub.router.unsubscribe(self.subscription);
+        self.hub.router.unwatch_interest(self.watch);
     }
 }
 
@@ -99,7 +99,7 @@ fn listen(
     sender: mpsc::Sender<Event>,
     greeting: Arc<Notify>,
 ) -> Listening {
-    let here = shared.hub.options().server.server_id.clone();
+    let here = shared.hub.shared.options().server.server_id.clone();
     let hear = move |delivery: &Delivery<'_>| {
         let id = delivery.subject.split(|byte| *byte == b'.').nth(2);
         if let Some(id) = id.filter(|id| *id != here.as_bytes()) {

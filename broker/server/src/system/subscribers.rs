@@ -63,14 +63,17 @@ async fn ask_all(shared: &Shared, question: &Question, servers: usize) -> usize 
         sender.try_send(count.unwrap_or(0)).ok();
     };
     let system = shared.system.name();
-    let id = shared.hub.subscribe(system, &inbox, None, Arc::new(hear));
+    let id = shared
+        .hub
+        .router
+        .subscribe(system, &inbox, None, Arc::new(hear));
     let publish = Publish {
         subject: b"$SYS.REQ.ACCOUNT.NSUBS",
         reply: inbox.as_bytes(),
         payload: &envelope::json(question),
         ..Publish::default()
     };
-    shared.hub.publish(&shared.system, &publish);
+    shared.hub.router.publish(&shared.system, &publish);
     let mut total = 0;
     let gather = async {
         for _ in 0..servers {
@@ -78,14 +81,14 @@ async fn ask_all(shared: &Shared, question: &Question, servers: usize) -> usize 
         }
     };
     tokio::time::timeout(PATIENCE, gather).await.ok();
-    shared.hub.unsubscribe(id);
+    shared.hub.router.unsubscribe(id);
     total
 }
 
 /// Subscriptions of clients that a message on a subject reaches, or those that lie within a subject
 /// with wildcards.
 fn count(shared: &Shared, question: &Question) -> usize {
-    let Some(account) = shared.hub.existing_account(&question.acc) else {
+    let Some(account) = shared.hub.router.existing_account(&question.acc) else {
         return 0;
     };
     let asked = question.subject.as_bytes();
@@ -96,7 +99,7 @@ fn count(shared: &Shared, question: &Question) -> usize {
     let queue = BASE64.decode(&question.queue).unwrap_or_default();
     let is_member =
         |of: Option<&str>| queue.is_empty() || of.map(str::as_bytes) == Some(&queue[..]);
-    let subscriptions = shared.hub.subscriptions(&account).into_iter();
+    let subscriptions = shared.hub.router.subscriptions(&account).into_iter();
     subscriptions
         .filter(|sub| sub.cid != 0 && is_meant(&sub.subject))
         .filter(|sub| is_member(sub.queue.as_deref()))

@@ -40,8 +40,8 @@ impl Fixture {
             ..hub::ServerFacts::default()
         };
         let options = hub::Options { server, ..options };
-        let hub = Hub::new(options, Arc::new(Everybody));
-        hub.account("A");
+        let hub = Hub::new(options, Arc::new(hub::AllowAll));
+        hub.router.account("A");
         let facts = ServerFacts {
             tags: vec!["az:1".to_owned()],
             ..ServerFacts::default()
@@ -57,7 +57,8 @@ impl Fixture {
         let hear = move |delivery: &Delivery<'_>| {
             sender.send(delivery.payload().to_vec()).ok();
         };
-        hub.subscribe(SYSTEM, "answers", None, Arc::new(hear));
+        hub.router
+            .subscribe(SYSTEM, "answers", None, Arc::new(hear));
         Fixture {
             hub,
             services,
@@ -78,40 +79,14 @@ impl Fixture {
             payload: body.as_bytes(),
             ..Publish::default()
         };
-        self.hub.publish(&self.hub.account(SYSTEM), &publish)
+        self.hub
+            .router
+            .publish(&self.hub.router.account(SYSTEM), &publish)
     }
 
     async fn ask(&mut self, subject: &str, body: &str) -> Value {
         assert!(self.send(subject, body), "nobody listens on {subject}");
         self.answer().await
-    }
-}
-
-/// Lets everybody into account `A`.
-struct Everybody;
-
-impl Authenticator for Everybody {
-    fn auth_required(&self) -> bool {
-        false
-    }
-
-    fn nonce_required(&self) -> bool {
-        false
-    }
-
-    fn authenticate(
-        &self,
-        request: ConnectRequest,
-    ) -> futures::future::BoxFuture<'_, Result<Login, AuthFailure>> {
-        let mut login = Login::unrestricted("A", &request.options.user);
-        login.permissions = Permissions::new(PermissionRules {
-            publish: SubjectRules {
-                allow: Some(vec!["$SYS.REQ.>".to_owned()]),
-                deny: vec![],
-            },
-            ..PermissionRules::default()
-        });
-        Box::pin(std::future::ready(Ok(login)))
     }
 }
 
@@ -221,12 +196,16 @@ async fn statistics_without_an_answer_are_for_everybody() {
     let everybody = "$SYS.SERVER.*.STATSZ";
     fixture
         .hub
+        .router
         .subscribe(SYSTEM, everybody, None, Arc::new(hear));
     let publish = Publish {
         subject: b"$SYS.REQ.SERVER.PING.STATSZ",
         ..Publish::default()
     };
-    fixture.hub.publish(&fixture.hub.account(SYSTEM), &publish);
+    fixture
+        .hub
+        .router
+        .publish(&fixture.hub.router.account(SYSTEM), &publish);
     let told = tokio::time::timeout(PATIENCE, events.recv()).await;
     assert!(told.unwrap().flatten() > Some(0));
 }
@@ -310,7 +289,7 @@ async fn users_learn_who_they_are_and_nothing_about_other_accounts() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let hub = fixture.hub.clone();
-    tokio::spawn(async move { hub.serve_clients(listener).await });
+    tokio::spawn(async move { hub.clients.serve(listener).await });
     let mut stream = BufReader::new(TcpStream::connect(address).await.unwrap());
     let hello = b"CONNECT {\"user\":\"a\",\"verbose\":false}\r\nSUB inbox 1\r\n";
     stream.get_mut().write_all(hello).await.unwrap();
@@ -356,6 +335,7 @@ async fn the_end_is_announced_and_services_end() {
     };
     fixture
         .hub
+        .router
         .subscribe(SYSTEM, "$SYS.SERVER.*.*", None, Arc::new(hear));
     fixture.services.announce_lame_duck();
     fixture.services.announce_shutdown();
@@ -370,8 +350,11 @@ async fn the_end_is_announced_and_services_end() {
     fixture.ask("$SYS.REQ.SERVER.PING.IDZ", "").await;
     let hub = fixture.hub.clone();
     drop(fixture);
-    let account = hub.account(SYSTEM);
-    assert!(!hub.has_interest(&account, "$SYS.REQ.SERVER.PING.IDZ"));
+    let account = hub.router.account(SYSTEM);
+    assert!(
+        !hub.router
+            .has_interest(&account, "$SYS.REQ.SERVER.PING.IDZ")
+    );
 }
 
 #[tokio::test]
@@ -385,11 +368,12 @@ async fn comings_and_goings_are_told() {
     };
     fixture
         .hub
+        .router
         .subscribe(SYSTEM, "$SYS.ACCOUNT.>", None, Arc::new(hear));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let hub = fixture.hub.clone();
-    tokio::spawn(async move { hub.serve_clients(listener).await });
+    tokio::spawn(async move { hub.clients.serve(listener).await });
     let mut next = async || {
         tokio::time::timeout(PATIENCE, events.recv())
             .await
@@ -436,7 +420,7 @@ async fn the_limit_of_an_account_counts_clients_of_other_servers() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let hub = fixture.hub.clone();
-    tokio::spawn(async move { hub.serve_clients(listener).await });
+    tokio::spawn(async move { hub.clients.serve(listener).await });
     let mut stream = BufReader::new(TcpStream::connect(address).await.unwrap());
     let hello = b"CONNECT {\"verbose\":false}\r\n";
     stream.get_mut().write_all(hello).await.unwrap();

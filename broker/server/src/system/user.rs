@@ -50,7 +50,7 @@ pub(super) fn info(shared: &Shared, request: &Request) -> Option<UserInfo> {
     if request.origin.kind != OriginKind::Client {
         return None;
     }
-    let connection = shared.hub.connection(request.origin.connection)?;
+    let connection = shared.hub.router.connection(request.origin.connection)?;
     let login = connection.login.as_deref();
     Some(UserInfo {
         user: connection.user,

@@ -14,7 +14,7 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use wire::route::{block, compression::Level, s2};
 
-use crate::route::AsyncStream;
+use crate::stream::AsyncStream;
 
 /// Room made for one read, in bytes.
 const READ_BYTES: usize = 64 * 1024;
@@ -61,7 +61,7 @@ enum Framing {
 }
 
 /// Compresses what is written and unpacks what is read. Holds one block of each direction at most.
-pub(crate) struct Packed {
+pub(crate) struct Compressed {
     stream: Box<dyn AsyncStream>,
     level: Arc<CurrentLevel>,
     framing: Framing,
@@ -77,10 +77,10 @@ pub(crate) struct Packed {
     written: usize,
 }
 
-impl Packed {
+impl Compressed {
     /// `early` is what was read of the stream before.
-    pub fn new(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Packed {
-        Packed {
+    pub fn new(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Compressed {
+        Compressed {
             stream,
             level,
             framing: Framing::Blocks,
@@ -94,11 +94,11 @@ impl Packed {
     }
 
     /// The same in the S2 stream format.
-    pub fn s2(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Packed {
-        Packed {
+    pub fn s2(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Compressed {
+        Compressed {
             framing: Framing::S2,
             leaving: s2::IDENTIFIER.to_vec(),
-            ..Packed::new(stream, early, level)
+            ..Compressed::new(stream, early, level)
         }
     }
 
@@ -123,7 +123,7 @@ impl Packed {
     }
 }
 
-impl AsyncRead for Packed {
+impl AsyncRead for Compressed {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -171,7 +171,7 @@ impl AsyncRead for Packed {
     }
 }
 
-impl AsyncWrite for Packed {
+impl AsyncWrite for Compressed {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -213,7 +213,7 @@ mod tests {
     async fn everything_arrives_whatever_the_level_and_however_little_fits() {
         let (near, far) = tokio::io::duplex(1000);
         let level = CurrentLevel::new(Level::Fast);
-        let mut writer = Packed::new(Box::new(near), b"", level.clone());
+        let mut writer = Compressed::new(Box::new(near), b"", level.clone());
         let text = b"MSG orders.placed 1 5\r\nhello\r\n".repeat(30_000);
         let expected = text.repeat(4);
         let writing = tokio::spawn(async move {
@@ -224,7 +224,7 @@ mod tests {
             }
             writer.shutdown().await.unwrap();
         });
-        let mut reader = Packed::new(Box::new(far), b"", CurrentLevel::new(Level::Fast));
+        let mut reader = Compressed::new(Box::new(far), b"", CurrentLevel::new(Level::Fast));
         let mut read = Vec::new();
         reader.read_to_end(&mut read).await.unwrap();
         writing.await.unwrap();
@@ -242,7 +242,7 @@ mod tests {
         block::pack(&[7; 1000], Level::Fast, &mut block);
         let (mut near, far) = tokio::io::duplex(1000);
         near.write_all(&block[..block.len() - 1]).await.unwrap();
-        let mut reader = Packed::new(Box::new(far), b"", CurrentLevel::new(Level::Fast));
+        let mut reader = Compressed::new(Box::new(far), b"", CurrentLevel::new(Level::Fast));
         assert!(futures::FutureExt::now_or_never(reader.read_u8()).is_none());
         assert!(reader.take_progress() && !reader.take_progress());
     }
@@ -251,7 +251,7 @@ mod tests {
     async fn what_is_no_block_ends_the_stream() {
         let (mut near, far) = tokio::io::duplex(1000);
         near.write_all(b"PING\r\nPING\r\nPING\r\n").await.unwrap();
-        let mut reader = Packed::new(Box::new(far), b"", CurrentLevel::new(Level::Fast));
+        let mut reader = Compressed::new(Box::new(far), b"", CurrentLevel::new(Level::Fast));
         let error = reader.read_u8().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidData);
     }

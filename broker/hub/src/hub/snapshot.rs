@@ -10,15 +10,15 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-pub use routing::snapshot::{ConnectionSnapshot, Remains, SubscriptionSnapshot};
-pub(crate) use routing::snapshot::{rtt, snapshot};
 use routing::{
     account::Account, connection::Connection, policy::LinkKind, snapshot::sub_snapshot,
     subscription::Target, traffic::Traffic,
 };
 use wire::SubjectPermission;
 
-use crate::{closed::ByKind, hub::Hub};
+use super::Hub;
+use crate::shared::ByKind;
+use routing::snapshot::SubscriptionSnapshot;
 
 /// One account's counters on this server, in which clients and other servers are counted together.
 #[derive(Clone, Debug, Default)]
@@ -49,38 +49,6 @@ pub struct AccountSnapshot {
     pub throttled: std::time::Duration,
 }
 
-/// One connection to another server.
-#[derive(Clone, Debug)]
-pub struct RouteSnapshot {
-    pub rid: u64,
-    pub remote_id: String,
-    pub remote_name: String,
-    /// This server dialled.
-    pub did_solicit: bool,
-    /// The peer was named in the configuration.
-    pub is_configured: bool,
-    pub peer: SocketAddr,
-    pub start: SystemTime,
-    pub last_activity: SystemTime,
-    pub rtt: Option<Duration>,
-    pub uptime: Duration,
-    pub idle: Duration,
-    pub pending_bytes: usize,
-    pub in_messages: u64,
-    pub out_messages: u64,
-    pub in_bytes: u64,
-    pub out_bytes: u64,
-    pub subscriptions: usize,
-    pub tls: bool,
-    /// What the other server's permissions allow; `None` = everything.
-    pub import: Option<SubjectPermission>,
-    pub export: Option<SubjectPermission>,
-    /// The account that has it for itself.
-    pub account: Option<String>,
-    /// How this side compresses now, in nats-server's words.
-    pub compression: &'static str,
-}
-
 /// Counters of the whole server since it started.
 #[derive(Clone, Debug, Default)]
 pub struct Totals {
@@ -106,7 +74,7 @@ impl Hub {
     /// said so. `sid` is what it is in nats-server: the account, the subject and the queue.
     pub fn route_subscriptions(&self) -> HashMap<u64, Vec<SubscriptionSnapshot>> {
         let mut by_route: HashMap<u64, Vec<SubscriptionSnapshot>> = HashMap::new();
-        for account in self.accounts() {
+        for account in self.router.accounts() {
             let tag = account.tag();
             account.with_list(|index| {
                 index.for_each(|_, _, sub| {
@@ -130,7 +98,7 @@ impl Hub {
 
     /// The counters of every account, by name.
     pub fn account_snapshots(&self) -> Vec<AccountSnapshot> {
-        let clients: Vec<_> = self.clients.lock().values().cloned().collect();
+        let clients: Vec<_> = self.router.clients.lock().values().cloned().collect();
         let mut members: HashMap<*const Account, Vec<Arc<Connection>>> = HashMap::new();
         for client in clients {
             let account = client.facts.lock().account.as_ref().map(Arc::as_ptr);
@@ -138,7 +106,7 @@ impl Hub {
                 members.entry(account).or_default().push(client);
             }
         }
-        let accounts = self.accounts();
+        let accounts = self.router.accounts();
         let snapshots = accounts.iter().map(|account| {
             let members = members.get(&Arc::as_ptr(account));
             account_snapshot(account, members.map_or(&[], Vec::as_slice))
@@ -148,12 +116,12 @@ impl Hub {
 
     /// The counters of one account; `None` if it does not exist.
     pub fn account_snapshot(&self, name: &str) -> Option<AccountSnapshot> {
-        let account = self.existing_account(name)?;
-        Some(account_snapshot(&account, &self.members(&account)))
+        let account = self.router.existing_account(name)?;
+        Some(account_snapshot(&account, &self.router.members(&account)))
     }
 
     pub fn totals(&self) -> Totals {
-        let past = &self.past;
+        let past = &self.shared.closed_totals;
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let mut totals = Totals {
             total_connections: load(&past.connections),
@@ -164,10 +132,10 @@ impl Hub {
             slow_consumers: past.slow_consumers.load(),
             stale_connections: past.stale_connections.load(),
             stalls: load(&past.stalls),
-            panics: self.mishaps.count(),
+            panics: self.shared.panics.count(),
             ..Totals::default()
         };
-        let clients: Vec<_> = self.clients.lock().values().cloned().collect();
+        let clients: Vec<_> = self.router.clients.lock().values().cloned().collect();
         totals.connections = clients.len();
         totals.total_connections += clients.len() as u64;
         let routes = self.routes.connections();
@@ -185,7 +153,7 @@ impl Hub {
             totals.in_bytes += load(&connection.in_bytes);
             totals.stalls += load(&connection.stalls);
         }
-        let accounts = self.accounts();
+        let accounts = self.router.accounts();
         totals.subscriptions = accounts.iter().map(|account| account.subscriptions()).sum();
         totals
     }

@@ -8,9 +8,8 @@ use serde::de::IgnoredAny;
 use wire::{ConnectOptions, Error};
 
 use super::Session;
-use crate::admission::{
-    self, Refusal, grant_responses, max_payload, max_subscriptions, set_expiry,
-};
+
+use crate::login::{self, Refusal, grant_responses, max_payload, max_subscriptions, set_expiry};
 
 /// The newest version of the client protocol.
 const PROTOCOL_MAX: i64 = 1;
@@ -19,8 +18,8 @@ impl Session {
     /// Logs the client in; an error ends the connection.
     pub(super) async fn try_login(&mut self, options: Box<ConnectOptions>) -> Result<(), Error> {
         self.connection.note_first_answer();
-        admission::introduce(&self.connection, &options);
-        let login = admission::ask(&self.hub, &self.connection, &options, None).await?;
+        login::introduce(&self.connection, &options);
+        let login = login::ask(&self.clients.shared, &self.connection, &options, None).await?;
         if !(0..=PROTOCOL_MAX).contains(&options.protocol) {
             return Err(Error::InvalidClientProtocol);
         }
@@ -28,26 +27,26 @@ impl Session {
         if !options.account.is_empty() || options.new_account {
             return Err(Error::AuthorizationViolation);
         }
-        let headers = options.headers && !self.hub.limits().no_header_support;
+        let headers = options.headers && !self.clients.shared.limits().no_header_support;
         if options.no_responders && !headers {
             return Err(Error::NoRespondersRequiresHeaders);
         }
         if let Err(error) = self.enter(&login) {
-            admission::note_refused(&self.hub, &self.connection, login);
+            login::note_refused(&self.clients.shared, &self.connection, login);
             return Err(error);
         }
         self.apply_options(&options, headers);
         // A second CONNECT may be another user, in another account.
         *self.connection.replies.lock() = None;
         self.apply_login(&login);
-        admission::remember(&self.connection, self.account().cloned(), options, login);
+        login::remember(&self.connection, self.account().cloned(), options, login);
         Ok(())
     }
 
     /// The limits for `CONNECT`, the only operation that begins with that letter.
     #[cold]
     pub(super) fn connect_limits(&self) -> wire::client::Limits {
-        let max = self.hub.limits().max_connect_line;
+        let max = self.clients.shared.limits().max_connect_line;
         wire::client::Limits {
             max_control_line: max.unwrap_or(self.limits.max_control_line),
             ..self.limits
@@ -56,7 +55,7 @@ impl Session {
 
     /// The limits of the server or of the account may have changed.
     pub(super) fn refresh_limits(&mut self) {
-        let server = self.hub.limits();
+        let server = self.clients.shared.limits();
         self.limits.max_control_line = server.max_control_line;
         self.connection
             .set_trait(traits::MISSES, server.no_fast_producer_stall);
@@ -64,7 +63,7 @@ impl Session {
         let login = self.connection.facts.lock().login.clone();
         match login {
             Some(login) => self.limit(&login),
-            None => self.limits.max_payload = Some(self.hub.limits().max_payload),
+            None => self.limits.max_payload = Some(self.clients.shared.limits().max_payload),
         }
     }
 
@@ -94,7 +93,7 @@ impl Session {
 
     /// Moves the connection into the login's account.
     fn enter(&mut self, login: &Login) -> Result<(), Error> {
-        let account = self.hub.account(&login.account);
+        let account = self.clients.router.account(&login.account);
         if self
             .account()
             .is_some_and(|current| Arc::ptr_eq(current, &account))
@@ -104,7 +103,7 @@ impl Session {
         self.leave_account();
         account.join()?;
         self.sender = Some(Sender::new(
-            &self.hub,
+            &self.clients.router,
             account,
             self.connection.clone(),
             login,
@@ -135,7 +134,7 @@ impl Session {
 
     /// The strictest of what the user, its account and the server allow.
     fn limit(&mut self, login: &Login) {
-        let server = self.hub.limits();
+        let server = self.clients.shared.limits();
         let account = self.account().map(Arc::as_ref);
         self.limits.max_payload = Some(max_payload(login, account, &server));
         self.max_subscriptions = max_subscriptions(login, &server);
@@ -148,7 +147,7 @@ impl Session {
         let Some(account) = self.account().cloned() else {
             return Ok(());
         };
-        let login = admission::check_again(&self.hub, &self.connection, &account).await?;
+        let login = login::check_again(&self.clients.shared, &self.connection, &account).await?;
         self.apply_login(&login);
         self.revoke_subscriptions(&account, &login.permissions);
         // Which of them should stay, only the client knows.

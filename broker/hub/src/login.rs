@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use identity::Login;
+use identity::{Login, authenticator::ConnectionKind};
+use rand::Rng;
 use routing::{
     account::Account,
     claimed::Claimed,
@@ -12,9 +13,10 @@ use wire::{ConnectOptions, Error};
 
 use crate::{
     auth::{AuthFailure, ConnectRequest},
-    hub::Hub,
-    info::kind_of,
+    client::Clients,
     options::Limits,
+    shared::Shared,
+    websocket_listener::WebSockets,
 };
 
 /// Notes what the client says about itself, true or not.
@@ -30,7 +32,7 @@ pub(crate) fn introduce(connection: &Connection, options: &ConnectOptions) {
 
 /// Asks the authenticator. `login` is who the connection is already.
 pub(crate) async fn ask(
-    hub: &Hub,
+    shared: &Shared,
     connection: &Connection,
     options: &ConnectOptions,
     login: Option<Login>,
@@ -52,13 +54,13 @@ pub(crate) async fn ask(
             login,
         }
     };
-    hub.authenticator().authenticate(request).await
+    shared.authenticator().authenticate(request).await
 }
 
 /// A known user is not let in: the disconnect event tells where it would have been.
-pub(crate) fn note_refused(hub: &Hub, connection: &Connection, login: Login) {
+pub(crate) fn note_refused(shared: &Shared, connection: &Connection, login: Login) {
     let mut facts = connection.facts.lock();
-    facts.account = Some(hub.account(&login.account));
+    facts.account = Some(shared.router.account(&login.account));
     facts.login = Some(Box::new(login));
 }
 
@@ -79,7 +81,7 @@ pub(crate) fn remember(
 
 /// Checks the credentials of a client of `account` again, and remembers its new login.
 pub(crate) async fn check_again(
-    hub: &Hub,
+    shared: &Shared,
     connection: &Connection,
     account: &Arc<Account>,
 ) -> Result<Login, Refusal> {
@@ -88,7 +90,7 @@ pub(crate) async fn check_again(
         let login = facts.login.as_deref().cloned();
         (facts.options.clone().unwrap_or_default(), login)
     };
-    let login = match ask(hub, connection, &options, login).await {
+    let login = match ask(shared, connection, &options, login).await {
         Ok(login) => login,
         Err(AuthFailure::UnknownUser) => return Err(Refusal::Silent),
         Err(AuthFailure::UserRevoked) => return Err(Refusal::Told(Error::UserRevoked)),
@@ -159,4 +161,72 @@ fn has_credentials(options: &ConnectOptions) -> bool {
     ]
     .iter()
     .any(|credential| !credential.is_empty())
+}
+
+/// Through which listener a client came. It is told where others of this kind are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ListenerKind {
+    Clients,
+    WebSockets,
+}
+
+impl ListenerKind {
+    /// The door that a connection came through.
+    pub fn of(connection: &Connection) -> ListenerKind {
+        match connection.has_trait(traits::WEBSOCKET) {
+            true => ListenerKind::WebSockets,
+            false => ListenerKind::Clients,
+        }
+    }
+
+    pub fn kind(self) -> ConnectionKind {
+        match self {
+            ListenerKind::Clients => ConnectionKind::Standard,
+            ListenerKind::WebSockets => ConnectionKind::WebSocket,
+        }
+    }
+}
+
+/// What a client connection is to permissions and authentication.
+pub(crate) fn kind_of(connection: &Connection) -> ConnectionKind {
+    match (connection.is_mqtt(), ListenerKind::of(connection)) {
+        (true, ListenerKind::Clients) => ConnectionKind::Mqtt,
+        (true, ListenerKind::WebSockets) => ConnectionKind::MqttWs,
+        (false, listener) => listener.kind(),
+    }
+}
+
+/// Random bytes in a nonce; 15 characters in base64.
+const NONCE_BYTES: usize = 11;
+
+const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+/// A fresh nonce, base64url without padding.
+pub(crate) fn nonce() -> String {
+    let bytes: [u8; NONCE_BYTES] = rand::rng().random();
+    let mut bits = 0u32;
+    let mut count = 0;
+    let mut text = String::with_capacity(NONCE_BYTES * 4 / 3 + 1);
+    for byte in bytes {
+        bits = bits << 8 | u32::from(byte);
+        count += 8;
+        while count >= 6 {
+            count -= 6;
+            text.push(char::from(BASE64_URL[(bits >> count & 63) as usize]));
+        }
+    }
+    text.push(char::from(BASE64_URL[(bits << (6 - count) & 63) as usize]));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_nonce_has_fifteen_characters_and_does_not_repeat() {
+        let (one, two) = (nonce(), nonce());
+        assert_eq!(one.len(), 15);
+        assert_ne!(one, two);
+    }
 }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::{hub::Hub, snapshot::ConnectionSnapshot};
+use super::Shared;
+use routing::snapshot::ConnectionSnapshot;
 
 /// What happened to a client connection.
 #[derive(Clone, Debug)]
@@ -27,14 +28,14 @@ impl ClientEvent {
 /// Told about every [`ClientEvent`]. Must be quick, and must not wait for the hub.
 pub type ClientWatcher = Arc<dyn Fn(ClientEvent) + Send + Sync>;
 
-impl Hub {
+impl Shared {
     /// Calls `watcher` whenever a client logs in or is gone. There is one watcher; a second call
     /// replaces the first.
     pub fn on_client_change(&self, watcher: ClientWatcher) {
         self.client_watcher.store(Some(Arc::new(watcher)));
     }
 
-    pub(crate) fn tell(&self, event: impl FnOnce() -> ClientEvent) {
+    pub(crate) fn notify_watcher(&self, event: impl FnOnce() -> ClientEvent) {
         if let Some(watcher) = &*self.client_watcher.load() {
             watcher(event());
         }

@@ -6,16 +6,16 @@ use std::{fmt::Display, net::SocketAddr};
 use routing::{claimed::Claimed, connection::Connection, protocol_log};
 use wire::Error;
 
-use crate::hub::Hub;
+use super::Shared;
 
 /// Lines a second. Clients that try again and again must not fill the disk.
 const LINES_PER_SECOND: u64 = 100;
 
-impl Hub {
+impl Shared {
     /// Logs what a client was refused.
     #[cold]
-    pub(crate) fn log_mistake(&self, connection: &Connection, error: &Error) {
-        if self.mistakes.allows(LINES_PER_SECOND) {
+    pub(crate) fn log_violation(&self, connection: &Connection, error: &Error) {
+        if self.error_rate.allows(LINES_PER_SECOND) {
             let who = protocol_log::name(connection);
             let what = text(error, &connection.facts.lock().claimed);
             tracing::error!("{who} - {what}");
@@ -24,21 +24,21 @@ impl Hub {
 
     /// Logs why an MQTT connection is refused or ended.
     pub(crate) fn log_client_error(&self, connection: &Connection, why: impl Display) {
-        if self.mistakes.allows(LINES_PER_SECOND) {
+        if self.error_rate.allows(LINES_PER_SECOND) {
             tracing::error!("{} - {why}", protocol_log::name(connection));
         }
     }
 
     /// Logs why a leafnode or gateway connection was refused or ended.
     pub(crate) fn log_link_error(&self, line: impl Display) {
-        if self.mistakes.allows(LINES_PER_SECOND) {
+        if self.error_rate.allows(LINES_PER_SECOND) {
             tracing::error!("{line}");
         }
     }
 
     /// Logs why a client did not get as far as to say who it is.
-    pub(crate) fn log_stranger(&self, peer: SocketAddr, cid: u64, why: impl Display) {
-        if self.mistakes.allows(LINES_PER_SECOND) {
+    pub(crate) fn log_handshake_error(&self, peer: SocketAddr, cid: u64, why: impl Display) {
+        if self.error_rate.allows(LINES_PER_SECOND) {
             tracing::error!("{peer} - cid:{cid} - {why}");
         }
     }

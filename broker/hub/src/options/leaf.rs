@@ -4,7 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use tokio_rustls::rustls::ClientConfig;
 
-use crate::options::{Admission, Compression, LinkTimeouts, TlsOptions};
+use super::{Admission, Compression, LinkTimeouts, TlsOptions};
 
 #[derive(Clone)]
 pub struct LeafOptions {

@@ -5,13 +5,14 @@ use std::sync::{Arc, atomic::Ordering};
 use routing::account::Account;
 use wire::CloseReason;
 
-use crate::{hub::Hub, reload::send_away};
+use super::Hub;
+use crate::close::disconnect;
 
 impl Hub {
     /// Another server of the cluster has so many clients of an account. If they are too many together,
     /// the youngest ones here are ended.
     pub fn note_clients_elsewhere(&self, account: &str, server_id: &str, count: usize) {
-        let Some(account) = self.existing_account(account) else {
+        let Some(account) = self.router.existing_account(account) else {
             return;
         };
         account.elsewhere.set(server_id, count);
@@ -22,14 +23,14 @@ impl Hub {
 
     /// Another server has so many leafnode links of an account. They count when a further one connects here.
     pub fn note_leafnodes_elsewhere(&self, account: &str, server_id: &str, count: usize) {
-        if let Some(account) = self.existing_account(account) {
+        if let Some(account) = self.router.existing_account(account) {
             account.leaves_elsewhere.set(server_id, count);
         }
     }
 
     /// Another server is gone, and its clients with it.
     pub fn forget_clients_of(&self, server_id: &str) {
-        for account in self.accounts() {
+        for account in self.router.accounts() {
             account.elsewhere.set(server_id, 0);
             account.leaves_elsewhere.set(server_id, 0);
         }
@@ -40,11 +41,11 @@ impl Hub {
         if account.connections.load(Ordering::Relaxed) <= max {
             return;
         }
-        let mut members = self.members(account);
+        let mut members = self.router.members(account);
         members.sort_unstable_by_key(|client| client.id);
         for client in members.iter().skip(max) {
             let reason = CloseReason::MaxAccountConnectionsExceeded;
-            send_away(client, &wire::Error::MaxAccountConnections, reason);
+            disconnect(client, &wire::Error::MaxAccountConnections, reason);
         }
     }
 }

@@ -13,18 +13,21 @@ use websocket::{
     upgrade::{self, Granted, Parsed},
 };
 
-use super::{Agreement, Masking, WebSocket};
 use crate::{
+    accept::{Io, learn_port},
+    client::{Clients, Greeting},
     drive::Driver,
     encrypted::Encrypted,
-    hub::{Hub, Phase},
+    leaf::Leaves,
     linger,
     link::Handshake,
-    listener::{Greeting, Io, learn_port},
-    mqtt,
-    options::TlsOptions,
-    route::AsyncStream,
+    mqtt::{self, Mqtt},
+    options::{Cookies, WebSocketOptions},
+    shared::{Phase, Shared},
+    stream::AsyncStream,
+    websocket::{Agreement, Masking, Upgraded, WebSocket},
 };
+use routing::{Router, rate::Rate};
 
 /// Payload of a frame for a browser at most: they do better with short ones.
 const BROWSER_FRAME_BYTES: usize = 4096;
@@ -35,38 +38,6 @@ const MQTT_PATH: &str = "/mqtt";
 const MQTT_SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 /// Bytes of a request that are read at once.
 const REQUEST_BYTES: usize = 2048;
-
-/// The WebSocket listener.
-#[derive(Clone, Default)]
-pub struct WebSocketOptions {
-    pub host: String,
-    /// `serve_websockets` replaces it with the listener's own when it is 0.
-    pub port: u16,
-    /// `host:port` told to WebSocket clients in place of the listen addresses.
-    pub advertise: Option<String>,
-    pub tls: Option<TlsOptions>,
-    pub origins: Origins,
-    /// Time from the accepted connection to the end of the request.
-    pub handshake_timeout: Duration,
-    /// permessage-deflate is granted to those who can.
-    pub compression: bool,
-    /// Header lines added to every answer.
-    pub headers: Vec<(String, String)>,
-    pub cookies: Cookies,
-    /// Time for CONNECT in place of that of the other clients.
-    pub auth_timeout: Option<Duration>,
-    /// Pings in place of those of the other clients.
-    pub ping_interval: Option<Duration>,
-}
-
-/// Names of cookies that stand for what CONNECT does not say.
-#[derive(Clone, Debug, Default)]
-pub struct Cookies {
-    pub jwt: Option<String>,
-    pub user: Option<String>,
-    pub pass: Option<String>,
-    pub token: Option<String>,
-}
 
 fn cookie_login(names: &Cookies, upgrade: &Upgrade) -> CookieLogin {
     let value = |name: &Option<String>| {
@@ -81,12 +52,14 @@ fn cookie_login(names: &Cookies, upgrade: &Upgrade) -> CookieLogin {
     }
 }
 
-/// What is known of a WebSocket client before its first operation.
-pub(crate) struct Greeted {
-    pub websocket: Box<WebSocket>,
-    pub tls: Option<Box<PeerTls>>,
-    pub cookies: Box<CookieLogin>,
-    service: Service,
+/// The WebSocket listener, which hands each connection to the protocol that its path names.
+pub struct WebSockets {
+    pub(crate) router: Arc<Router>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) clients: Arc<Clients>,
+    pub(crate) leaves: Arc<Leaves>,
+    pub(crate) mqtt: Arc<Mqtt>,
+    pub(crate) handshakes: Rate,
 }
 
 /// What a request asks for, by its path.
@@ -116,26 +89,27 @@ enum HandshakeError {
     Io(#[from] std::io::Error),
 }
 
-impl Hub {
+impl WebSockets {
     /// Accepts WebSocket clients until lame duck mode or shutdown closes the listener.
-    pub async fn serve_websockets(self: &Arc<Self>, listener: TcpListener) {
-        learn_port(&self.websocket_port, &listener);
-        let hub = self.clone();
-        self.accept_until(Phase::LameDuck, listener, move |stream, peer| {
-            tokio::spawn(hub.clone().welcome_websocket(stream, peer));
-        })
-        .await;
+    pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
+        learn_port(&self.shared.websocket_port, &listener);
+        let websockets = self.clone();
+        self.shared
+            .accept_until(Phase::LameDuck, listener, move |stream, peer| {
+                tokio::spawn(websockets.clone().accept(stream, peer));
+            })
+            .await;
     }
 
-    async fn welcome_websocket(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
-        let Some(options) = self.websocket() else {
+    async fn accept(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
+        let Some(options) = self.shared.websocket() else {
             return;
         };
         let limit = options
             .tls
             .as_ref()
             .and_then(|tls| tls.connection_rate_limit);
-        if limit.is_some_and(|limit| !self.websocket_handshakes.allows(limit)) {
+        if limit.is_some_and(|limit| !self.handshakes.allows(limit)) {
             return;
         }
         // Small messages must not wait for each other; a socket that refuses the option works too.
@@ -148,45 +122,38 @@ impl Hub {
                 return;
             }
         };
-        let greeted = match outcome {
+        let (service, greeted) = match outcome {
             Ok(greeted) => greeted,
             Err(error) => {
                 tracing::error!(%peer, %error, "websocket handshake error");
                 return;
             }
         };
-        if greeted.service == Service::Mqtt {
-            let cid = self.next_id();
-            mqtt::serve(self, Io::WebSocket(greeted), cid, peer);
+        if service == Service::Mqtt {
+            let cid = self.router.next_id();
+            mqtt::serve(self.mqtt.clone(), Io::WebSocket(greeted), cid, peer);
             return;
         }
-        if greeted.service == Service::Leafnode {
-            return Box::pin(self.accept_leaf(Handshake::over_websocket(greeted, peer))).await;
+        if service == Service::Leafnode {
+            return Box::pin(
+                self.leaves
+                    .clone()
+                    .accept(Handshake::over_websocket(greeted, peer)),
+            )
+            .await;
         }
-        let greeting = Greeting::for_websocket(&self, peer);
-        let driver = self.start_client(Io::WebSocket(greeted), greeting, true);
+        let greeting = Greeting::for_websocket(&self.clients, peer);
+        let driver = self.clients.start(Io::WebSocket(greeted), greeting, true);
         Box::pin(Driver::run(driver)).await;
-    }
-
-    /// Where WebSocket clients find this server.
-    pub(crate) fn own_websocket_urls(&self) -> Vec<String> {
-        let Some(options) = self.websocket() else {
-            return Vec::new();
-        };
-        self.advertised(
-            options.advertise.as_deref(),
-            &options.host,
-            &self.websocket_port,
-        )
     }
 }
 
 /// TLS if it is configured, the request, and the answer. Returns what the client is from now on.
 async fn shake_hands(
-    hub: &Hub,
+    websockets: &WebSockets,
     options: &WebSocketOptions,
     stream: TcpStream,
-) -> Result<Greeted, HandshakeError> {
+) -> Result<(Service, Upgraded), HandshakeError> {
     let (mut stream, tls): (Box<dyn AsyncStream>, _) = match &options.tls {
         None => (Box::new(stream), None),
         Some(tls) => {
@@ -195,7 +162,7 @@ async fn shake_hands(
             (Box::new(stream), Some(facts))
         }
     };
-    let (upgrade, rest) = match read_request(hub, &mut stream, options).await {
+    let (upgrade, rest) = match read_request(websockets, &mut stream, options).await {
         Ok(request) => request,
         Err(error) => {
             if let HandshakeError::Refused(refusal) = &error {
@@ -225,23 +192,29 @@ async fn shake_hands(
     } else {
         Masking::Theirs
     };
-    let mut agreement = Agreement::new(granted.compression, masking, hub.limits().max_payload);
+    let mut agreement = Agreement::new(
+        granted.compression,
+        masking,
+        websockets.shared.limits().max_payload,
+    );
     // MQTT-6.0.0-1.
     agreement.refuses_text = service == Service::Mqtt;
     if is_browser {
         agreement.max_frame = BROWSER_FRAME_BYTES;
     }
-    Ok(Greeted {
-        websocket: Box::new(WebSocket::new(stream, agreement, rest)),
-        tls,
+    Ok((
         service,
-        cookies: Box::new(cookie_login(&options.cookies, &upgrade)),
-    })
+        Upgraded {
+            websocket: Box::new(WebSocket::new(stream, agreement, rest)),
+            tls,
+            cookies: Box::new(cookie_login(&options.cookies, &upgrade)),
+        },
+    ))
 }
 
 /// Reads the request, and what came behind it.
 async fn read_request(
-    hub: &Hub,
+    websockets: &WebSockets,
     stream: &mut Box<dyn AsyncStream>,
     options: &WebSocketOptions,
 ) -> Result<(Upgrade, Vec<u8>), HandshakeError> {
@@ -255,10 +228,12 @@ async fn read_request(
             continue;
         };
         match Service::of(&upgrade) {
-            Service::Leafnode if hub.leafnodes().listener.is_none() => {
+            Service::Leafnode if websockets.leaves.options().listener.is_none() => {
                 return Err(Refusal::NotServed("leafnode").into());
             }
-            Service::Mqtt if hub.mqtt().is_none() => return Err(Refusal::NotServed("mqtt").into()),
+            Service::Mqtt if websockets.mqtt.options().is_none() => {
+                return Err(Refusal::NotServed("mqtt").into());
+            }
             _ => {}
         }
         upgrade.check_origin(&options.origins, options.tls.is_some())?;

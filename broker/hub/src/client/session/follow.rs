@@ -73,7 +73,7 @@ impl Session {
         };
         let message = sender.message(publish);
         let arrival = Arrival {
-            router: &self.hub,
+            router: &self.clients.router,
             connection: &self.connection,
             message: &message,
             size,

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{
-    leaf::ClientTls,
-    options::{Admission, LinkTimeouts, RouteTls, RouteUrl},
-};
+use super::{Admission, ClientTls, LinkTimeouts, RouteTls, RouteUrl};
 
 #[derive(Clone)]
 pub struct GatewayOptions {

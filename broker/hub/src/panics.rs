@@ -10,9 +10,9 @@ use futures::FutureExt;
 
 /// Panics that were survived since the start.
 #[derive(Debug, Default)]
-pub(crate) struct Mishaps(AtomicU64);
+pub(crate) struct PanicCounter(AtomicU64);
 
-impl Mishaps {
+impl PanicCounter {
     pub fn count(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }

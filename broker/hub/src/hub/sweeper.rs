@@ -18,9 +18,11 @@ use routing::{
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use wire::{CloseReason, Error, encode};
 
+use super::Hub;
 use crate::{
-    hub::{Hub, Phase},
+    close,
     options::{ClusterOptions, Compression, Limits, LinkTimeouts, WriteTimeout},
+    shared::Phase,
 };
 
 /// How often connections are looked at; deadlines are as exact as this.
@@ -54,21 +56,22 @@ async fn run(hub: Weak<Hub>) {
     loop {
         ticks.tick().await;
         let Some(hub) = hub.upgrade() else { return };
-        if hub.phase() == Phase::Stopped {
+        if hub.shared.phase() == Phase::Stopped {
             return;
         }
-        hub.mishaps.contain(|| sweep(&hub));
-        hub.mishaps.contain(|| hub.expire_responses());
+        hub.shared.panics.contain(|| sweep(&hub));
+        hub.shared.panics.contain(|| hub.router.expire_responses());
         tick = tick.wrapping_add(1);
         if tick.is_multiple_of(ACTIVATION_TICKS) {
-            hub.check_activations();
+            hub.router.check_activations();
         }
         if tick.is_multiple_of(REPORT_TICKS) {
-            let refused = hub.handshakes.take_refused() + hub.websocket_handshakes.take_refused();
+            let refused =
+                hub.clients.handshakes.take_refused() + hub.websockets.handshakes.take_refused();
             if refused > 0 {
                 tracing::warn!("Rejected {refused} connections due to TLS rate limiting");
             }
-            let unlogged = hub.mistakes.take_refused();
+            let unlogged = hub.shared.error_rate.take_refused();
             if unlogged > 0 {
                 tracing::warn!("{unlogged} more client errors were not logged (rate limited)");
             }
@@ -78,7 +81,7 @@ async fn run(hub: Weak<Hub>) {
 
 /// What is demanded of the other ends of one kind of connections.
 #[derive(Clone)]
-struct Demands {
+struct Policy {
     write_deadline: Duration,
     write_timeout: WriteTimeout,
     ping_interval: Duration,
@@ -89,9 +92,9 @@ struct Demands {
     is_probed: bool,
 }
 
-impl Demands {
-    fn of_clients(limits: &Limits) -> Demands {
-        Demands {
+impl Policy {
+    fn of_clients(limits: &Limits) -> Policy {
+        Policy {
             write_deadline: limits.write_deadline,
             write_timeout: limits.write_timeout,
             ping_interval: limits.ping_interval,
@@ -101,8 +104,8 @@ impl Demands {
         }
     }
 
-    fn of_links(limits: &Limits, own: &LinkTimeouts, interval_max: Duration) -> Demands {
-        Demands {
+    fn of_links(limits: &Limits, own: &LinkTimeouts, interval_max: Duration) -> Policy {
+        Policy {
             write_deadline: own.write_deadline.unwrap_or(limits.write_deadline),
             write_timeout: own.write_timeout,
             ping_interval: own
@@ -114,8 +117,8 @@ impl Demands {
         }
     }
 
-    fn of_routes(limits: &Limits, cluster: &ClusterOptions) -> Demands {
-        Demands {
+    fn of_routes(limits: &Limits, cluster: &ClusterOptions) -> Policy {
+        Policy {
             write_deadline: cluster.write_deadline.unwrap_or(limits.write_deadline),
             write_timeout: cluster.write_timeout,
             ping_interval: cluster.ping_interval.unwrap_or(ROUTE_PING_INTERVAL),
@@ -137,16 +140,17 @@ impl Demands {
 }
 
 fn sweep(hub: &Hub) {
-    let limits = hub.limits();
-    let of_clients = Demands::of_clients(&limits);
+    let limits = hub.shared.limits();
+    let of_clients = Policy::of_clients(&limits);
     let websocket_interval = hub
+        .shared
         .websocket()
         .and_then(|websocket| websocket.ping_interval);
-    let of_websockets = Demands {
+    let of_websockets = Policy {
         ping_interval: websocket_interval.unwrap_or(limits.ping_interval),
         ..of_clients.clone()
     };
-    let clients: Vec<_> = hub.clients.lock().values().cloned().collect();
+    let clients: Vec<_> = hub.router.clients.lock().values().cloned().collect();
     batch::run(|| {
         for client in &clients {
             match client.has_trait(traits::WEBSOCKET) {
@@ -155,17 +159,19 @@ fn sweep(hub: &Hub) {
             }
         }
         if let Some(cluster) = hub.routes.options() {
-            let of_routes = Demands::of_routes(&limits, &cluster);
+            let of_routes = Policy::of_routes(&limits, &cluster);
             for route in &hub.routes.connections() {
                 check(route, &of_routes);
             }
         }
-        let of_leaves = Demands::of_links(&limits, &hub.leafnodes().timeouts, LEAF_PING_INTERVAL);
+        let of_leaves =
+            Policy::of_links(&limits, &hub.leaves.options().timeouts, LEAF_PING_INTERVAL);
         let timeouts = hub
-            .gateway()
+            .gateways
+            .options()
             .map(|gateway| gateway.timeouts)
             .unwrap_or_default();
-        let of_gateways = Demands::of_links(&limits, &timeouts, GATEWAY_PING_INTERVAL);
+        let of_gateways = Policy::of_links(&limits, &timeouts, GATEWAY_PING_INTERVAL);
         for link in &hub.link_connections() {
             check(
                 link,
@@ -181,12 +187,12 @@ fn sweep(hub: &Hub) {
     hub.leaves.adjust_compression();
 }
 
-fn check(connection: &Arc<Connection>, demands: &Demands) {
+fn check(connection: &Arc<Connection>, policy: &Policy) {
     if connection.is_closed() {
         return;
     }
-    let stuck_since = connection.out.lock().stuck_since(demands.write_timeout);
-    if stuck_since.is_some_and(|since| since.elapsed() > demands.write_deadline) {
+    let stuck_since = connection.out.lock().stuck_since(policy.write_timeout);
+    if stuck_since.is_some_and(|since| since.elapsed() > policy.write_deadline) {
         connection.close(CloseReason::SlowConsumerWriteDeadline);
         return;
     }
@@ -201,15 +207,15 @@ fn check(connection: &Arc<Connection>, demands: &Demands) {
             Some(true) => Error::AccountExpired,
             Some(false) => Error::UserExpired,
         };
-        end(connection, reason);
+        close::fail(connection, reason);
         return;
     }
-    match (&connection.liveness, demands.probing()) {
+    match (&connection.liveness, policy.probing()) {
         (Some(liveness), Some(timeouts)) if connection.has_trait(traits::INTRODUCED) => {
             probe(connection, liveness, timeouts);
         }
         _ if connection.is_mqtt() => check_keep_alive(connection, age_ms),
-        _ => ping_when_due(connection, age_ms, demands),
+        _ => ping_when_due(connection, age_ms, policy),
     }
 }
 
@@ -229,7 +235,7 @@ fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, mut timeouts:
         is_blocked: connection.is_blocked(),
     };
     if liveness.lock().is_dead(sample, timeouts) {
-        return end(connection, Error::StaleConnection);
+        return close::fail(connection, Error::StaleConnection);
     }
     let due = match connection.has_trait(traits::PINGED) {
         true => Duration::from_micros(load(&connection.last_ping_us)) + timeouts.ping_interval,
@@ -257,8 +263,8 @@ fn check_keep_alive(connection: &Connection, age_ms: u64) {
     }
 }
 
-fn ping_when_due(connection: &Arc<Connection>, age_ms: u64, demands: &Demands) {
-    let interval = demands.ping_interval;
+fn ping_when_due(connection: &Arc<Connection>, age_ms: u64, policy: &Policy) {
+    let interval = policy.ping_interval;
     let first = match connection.kind {
         OriginKind::Client => FIRST_PING_CLIENT_MS,
         _ => FIRST_PING_LINK_MS,
@@ -278,7 +284,7 @@ fn ping_when_due(connection: &Arc<Connection>, age_ms: u64, demands: &Demands) {
     }
     let silent_ms = age_ms.saturating_sub(connection.last_in_ms.load(Ordering::Relaxed));
     let busy = silent_ms * 1000 < interval_us && connection.pings_out.load(Ordering::Relaxed) == 0;
-    let measured = !demands.always_pinged
+    let measured = !policy.always_pinged
         && connection.rtt_us.load(Ordering::Relaxed) > 0
         && since_ping < RTT_STALE_US;
     if busy && measured {
@@ -291,8 +297,8 @@ fn ping_when_due(connection: &Arc<Connection>, age_ms: u64, demands: &Demands) {
             connection.pings_out.store(0, Ordering::Relaxed);
         }
     }
-    if connection.pings_out.load(Ordering::Relaxed) >= demands.ping_max {
-        end(connection, Error::StaleConnection);
+    if connection.pings_out.load(Ordering::Relaxed) >= policy.ping_max {
+        close::fail(connection, Error::StaleConnection);
         return;
     }
     ping(connection);
@@ -315,30 +321,20 @@ fn store_now(to: &AtomicU64, connection: &Connection) {
     to.store(connection.age_us(), Ordering::Relaxed);
 }
 
-/// Tells the peer why, then ends the connection.
-pub(crate) fn end(connection: &Arc<Connection>, error: Error) {
-    // An MQTT session words the close reason itself.
-    if let Some(text) = error.text().filter(|_| !connection.is_mqtt()) {
-        connection.send(text.len(), |out| encode::err(out, &text));
-    }
-    connection.flush();
-    connection.close(error.close_reason());
-}
-
 /// Lame duck mode: tells clients to leave, waits, then ends the ones that stayed, a few at a time,
 /// so that the other servers are not stormed.
 pub(crate) async fn drain_clients(hub: &Arc<Hub>) {
     let started = Instant::now();
-    hub.announce_to_clients();
-    hub.announce_to_routes();
-    let limits = hub.limits().clone();
+    hub.clients.announce();
+    hub.routes.announce();
+    let limits = hub.shared.limits().clone();
     sleep(limits.lame_duck_grace).await;
-    let clients: Vec<_> = hub.clients.lock().values().cloned().collect();
+    let clients: Vec<_> = hub.router.clients.lock().values().cloned().collect();
     let left = limits.lame_duck_duration.saturating_sub(started.elapsed());
     let begun = Instant::now();
     for (client, next) in clients.iter().zip(pauses(clients.len(), left)) {
         client.close(CloseReason::ServerShutdown);
-        if hub.clients.lock().is_empty() {
+        if hub.router.clients.lock().is_empty() {
             break;
         }
         // Where many are due within the shortest sleep there is, they go together.

@@ -11,11 +11,8 @@ use std::{
 use routing::{connection::Connection, delivery::OriginKind, protocol_log};
 use wire::CloseReason;
 
-use crate::{
-    hub::Hub,
-    snapshot::{ConnectionSnapshot, Remains, snapshot},
-    watch::ClientEvent,
-};
+use super::{ClientEvent, Shared};
+use routing::snapshot::{ConnectionSnapshot, Remains, snapshot};
 
 /// A count for each kind of connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,26 +31,26 @@ impl ByKind {
 
 /// What connections counted that are gone.
 #[derive(Default)]
-pub(crate) struct PastTotals {
+pub(crate) struct ClosedTotals {
     pub connections: AtomicU64,
     pub in_messages: AtomicU64,
     pub in_bytes: AtomicU64,
     pub out_messages: AtomicU64,
     pub out_bytes: AtomicU64,
     pub stalls: AtomicU64,
-    pub slow_consumers: PastByKind,
-    pub stale_connections: PastByKind,
+    pub slow_consumers: KindCounters,
+    pub stale_connections: KindCounters,
 }
 
 #[derive(Default)]
-pub(crate) struct PastByKind {
+pub(crate) struct KindCounters {
     clients: AtomicU64,
     routes: AtomicU64,
     leafs: AtomicU64,
     gateways: AtomicU64,
 }
 
-impl PastByKind {
+impl KindCounters {
     fn count(&self, kind: OriginKind) {
         let counter = match kind {
             OriginKind::Route => &self.routes,
@@ -74,15 +71,15 @@ impl PastByKind {
     }
 }
 
-impl Hub {
+impl Shared {
     /// The last closed connections, oldest first.
     pub fn closed_connections(&self) -> Vec<ConnectionSnapshot> {
         self.closed.lock().iter().cloned().collect()
     }
 
     /// A client connection ended: it moves from the live ones to the closed ones.
-    pub(crate) fn forget_client(&self, connection: &Arc<Connection>, remains: Remains) {
-        if self.clients.lock().remove(&connection.id).is_none() {
+    pub(crate) fn record_closed_client(&self, connection: &Arc<Connection>, remains: Remains) {
+        if self.router.clients.lock().remove(&connection.id).is_none() {
             return;
         }
         let reason = connection.close_reason();
@@ -93,30 +90,32 @@ impl Hub {
             reason.name()
         );
         if connection.facts.lock().introduced {
-            self.tell(|| ClientEvent::Disconnected(snapshot.clone()));
+            self.notify_watcher(|| ClientEvent::Disconnected(snapshot.clone()));
         }
-        self.count_past(connection, reason);
-        self.remember(snapshot);
+        self.add_to_totals(connection, reason);
+        self.record_closed(snapshot);
     }
 
     /// A leafnode connection ended: it is remembered among the closed connections.
-    pub(crate) fn forget_leaf(&self, connection: &Connection, remains: Remains) {
+    pub(crate) fn record_closed_leaf(&self, connection: &Connection, remains: Remains) {
         let reason = connection.close_reason();
         let snapshot = closed(connection, reason, remains);
         if connection.facts.lock().introduced {
-            self.tell(|| ClientEvent::Disconnected(snapshot.clone()));
+            self.notify_watcher(|| ClientEvent::Disconnected(snapshot.clone()));
         }
-        self.count_past(connection, reason);
+        self.add_to_totals(connection, reason);
         self.keep_closed(snapshot);
     }
 
     /// A client connection ended before there was anything to say about it but where it came from.
-    pub(crate) fn note_stranger(&self, connection: &Connection, reason: CloseReason) {
-        self.remember(closed(connection, reason, Remains::default()));
+    pub(crate) fn record_unregistered(&self, connection: &Connection, reason: CloseReason) {
+        self.record_closed(closed(connection, reason, Remains::default()));
     }
 
-    fn remember(&self, snapshot: ConnectionSnapshot) {
-        self.past.connections.fetch_add(1, Ordering::Relaxed);
+    fn record_closed(&self, snapshot: ConnectionSnapshot) {
+        self.closed_totals
+            .connections
+            .fetch_add(1, Ordering::Relaxed);
         self.keep_closed(snapshot);
     }
 
@@ -130,11 +129,11 @@ impl Hub {
     }
 
     /// Keeps the counters of a connection that is going.
-    pub(crate) fn count_past(&self, connection: &Connection, reason: CloseReason) {
+    pub(crate) fn add_to_totals(&self, connection: &Connection, reason: CloseReason) {
         let add = |counter: &AtomicU64, value: u64| {
             counter.fetch_add(value, Ordering::Relaxed);
         };
-        let past = &self.past;
+        let past = &self.closed_totals;
         let (messages, bytes) = {
             let out = connection.out.lock();
             (out.messages, out.bytes)

@@ -4,6 +4,7 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use super::listener::{Greeting, secure};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -11,9 +12,9 @@ use tokio::{
 };
 use wire::proxy::{self, Parsed};
 
+use super::Clients;
 use crate::{
-    hub::Hub,
-    listener::{Greeting, Io, say_last, secure},
+    accept::{Io, write_and_close},
     options::HandshakeFirst,
 };
 
@@ -36,9 +37,9 @@ enum Error {
 }
 
 /// Reads the header, if there is one, and goes on as without a proxy.
-pub(crate) async fn welcome(hub: Arc<Hub>, mut stream: TcpStream, mut greeting: Greeting) {
+pub(crate) async fn accept(clients: Arc<Clients>, mut stream: TcpStream, mut greeting: Greeting) {
     greeting.hide_address();
-    let tls = hub.tls();
+    let tls = clients.tls();
     let handshake_first = tls.as_ref().map(|tls| tls.handshake_first);
     let greets = match handshake_first {
         None | Some(HandshakeFirst::No) => true,
@@ -64,16 +65,18 @@ pub(crate) async fn welcome(hub: Arc<Hub>, mut stream: TcpStream, mut greeting: 
         greeting.come_from(SocketAddr::new(source.ip().to_canonical(), source.port()));
     }
     match tls {
-        Some(tls) if header.unread.is_empty() => secure(hub, stream, greeting, tls, greets).await,
+        Some(tls) if header.unread.is_empty() => {
+            secure(clients, stream, greeting, tls, greets).await
+        }
         Some(tls) if !tls.allow_non_tls || !greets => {
             // No handshake begins with these bytes.
             let mut line = Vec::new();
             let text = wire::Error::TlsRequired.text().unwrap_or_default();
             wire::encode::err(&mut line, &text);
-            say_last(&mut stream, &line).await;
+            write_and_close(&mut stream, &line).await;
         }
         _ => {
-            let driver = hub.start_client(Io::Plain(stream), greeting, !greets);
+            let driver = clients.start(Io::Plain(stream), greeting, !greets);
             driver.with_leftover(header.unread).run().await;
         }
     }

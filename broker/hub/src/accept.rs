@@ -1,0 +1,191 @@
+//! What all listeners share: the accept loop, the TLS handshake, and the making of a client connection.
+
+use routing::{
+    batch,
+    connection::{Connection, NewConnection, traits},
+    delivery::OriginKind,
+    protocol_log,
+};
+use std::{
+    io::ErrorKind,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{
+    io::AsyncWriteExt,
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
+use wire::{CloseReason, Error, ServerInfo, encode};
+
+use crate::{
+    drive::Endpoint,
+    encrypted::Encrypted,
+    linger,
+    options::TlsOptions,
+    shared::{Phase, Shared},
+    transport::Transport,
+    websocket::{Upgraded, WebSocket},
+};
+
+/// Pauses after a failed accept: descriptors may be free again by then.
+const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(10);
+
+const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// First byte of every TLS handshake record.
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
+
+pub(crate) enum Io {
+    Plain(TcpStream),
+    Tls(Box<Encrypted>),
+    WebSocket(Upgraded),
+}
+
+impl Io {
+    /// Makes a client connection of it, which is in no table yet.
+    pub fn into_endpoint(
+        self,
+        shared: &Shared,
+        cid: u64,
+        peer: SocketAddr,
+        nonce: Box<str>,
+    ) -> Endpoint {
+        let (mut socket, mut transport, mut tls, mut cookies) = (None, None, None, None);
+        match self {
+            Io::Plain(stream) => socket = Some(stream),
+            Io::Tls(stream) => {
+                tls = Some(Box::new(stream.peer()));
+                transport = Some(Transport::Tls(stream));
+            }
+            Io::WebSocket(greeted) => {
+                tls = greeted.tls;
+                cookies = Some(greeted.cookies);
+                transport = Some(Transport::WebSocket(greeted.websocket));
+            }
+        }
+        let limits = shared.limits();
+        let new = NewConnection {
+            pool: shared.outbound.clone(),
+            id: cid,
+            kind: OriginKind::Client,
+            peer,
+            socket: None,
+            max_pending: limits.max_pending,
+            tls,
+            nonce,
+        };
+        let endpoint = Endpoint::new(new, socket, transport);
+        let connection = &endpoint.connection;
+        connection.set_trait(traits::WEBSOCKET, cookies.is_some());
+        connection.set_trait(traits::MISSES, limits.no_fast_producer_stall);
+        connection.facts.lock().cookies = cookies;
+        endpoint
+    }
+}
+
+/// Tells somebody who does not become a client why.
+pub(crate) async fn write_and_close(stream: &mut TcpStream, line: &[u8]) {
+    if stream.write_all(line).await.is_ok() {
+        linger::hang_up(stream).await;
+    }
+}
+
+/// Why a handshake failed, in the words of who judged the certificate if that has its own.
+fn reason(error: &std::io::Error) -> String {
+    use rustls::{CertificateError, Error::InvalidCertificate};
+    let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
+    match inner {
+        Some(InvalidCertificate(CertificateError::Other(reason))) => {
+            format!("invalid peer certificate: {reason}")
+        }
+        _ => error.to_string(),
+    }
+}
+
+pub(crate) async fn speaks_tls(stream: &TcpStream) -> bool {
+    let mut first = [0];
+    matches!(stream.peek(&mut first).await, Ok(1) if first[0] == TLS_HANDSHAKE_BYTE)
+}
+
+/// Sets a port that was configured as 0 to the one the system chose.
+pub(crate) fn learn_port(port: &AtomicU64, listener: &TcpListener) {
+    if let (Ok(address), 0) = (listener.local_addr(), port.load(Ordering::Relaxed)) {
+        port.store(u64::from(address.port()), Ordering::Relaxed);
+    }
+}
+
+impl Shared {
+    /// Calls `on_accept` with every accepted connection until the hub reaches `end`.
+    pub(crate) async fn accept_until(
+        &self,
+        end: Phase,
+        listener: TcpListener,
+        on_accept: impl Fn(TcpStream, SocketAddr),
+    ) {
+        let mut pause = ACCEPT_PAUSE_MIN;
+        loop {
+            let accepted = tokio::select! {
+                accepted = listener.accept() => accepted,
+                () = self.reached(end) => return,
+            };
+            match accepted {
+                Ok((stream, peer)) => {
+                    pause = ACCEPT_PAUSE_MIN;
+                    // A listener for both families sees IPv4 addresses in their mapped form.
+                    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+                    self.panics.contain(|| on_accept(stream, peer));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "accept failed; retrying");
+                    tokio::time::sleep(pause).await;
+                    pause = (pause * 2).min(ACCEPT_PAUSE_MAX);
+                }
+            }
+        }
+    }
+
+    /// The TLS handshake of a client. Logs why it failed.
+    pub(crate) async fn accept_tls(
+        &self,
+        stream: TcpStream,
+        tls: &TlsOptions,
+        cid: u64,
+        peer: SocketAddr,
+    ) -> Option<Io> {
+        match timeout(tls.timeout, Encrypted::accept(stream, &tls.config)).await {
+            Ok(Ok(stream)) => return Some(Io::Tls(Box::new(stream))),
+            // Whoever only looks whether the port is open makes no mistake.
+            Ok(Err(error))
+                if matches!(
+                    error.kind(),
+                    ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
+                ) => {}
+            Ok(Err(error)) => {
+                let reason = reason(&error);
+                self.log_handshake_error(peer, cid, format_args!("TLS handshake error: {reason}"));
+            }
+            Err(_) => self.log_handshake_error(peer, cid, "TLS handshake timeout"),
+        }
+        None
+    }
+
+    /// Remembers somebody who did not get as far as to be a client.
+    pub(crate) fn record_rejected(&self, cid: u64, peer: SocketAddr, reason: CloseReason) {
+        let connection = Connection::new(NewConnection {
+            pool: self.outbound.clone(),
+            id: cid,
+            kind: OriginKind::Client,
+            peer,
+            socket: None,
+            max_pending: 0,
+            tls: None,
+            nonce: Box::default(),
+        });
+        self.record_unregistered(&connection, reason);
+    }
+}

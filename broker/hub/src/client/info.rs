@@ -1,0 +1,162 @@
+//! INFO lines: what clients are told about this server.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use identity::authenticator::ConnectionKind;
+use rand::Rng;
+use routing::{
+    batch,
+    connection::{Connection, traits},
+};
+use wire::ServerInfo;
+
+use super::Clients;
+use crate::{
+    login::{ListenerKind, max_payload},
+    shared::Phase,
+};
+
+impl Clients {
+    fn client_info_base(&self, listener: ListenerKind) -> ServerInfo {
+        let mut info = self.shared.base_info();
+        info.auth_required = self
+            .shared
+            .authenticator()
+            .auth_required_of(listener.kind());
+        match (listener, self.shared.websocket()) {
+            (ListenerKind::WebSockets, Some(websocket)) => {
+                info.host = websocket.host.clone();
+                info.port = self.shared.websocket_port.load(Ordering::Relaxed) as u16;
+                info.tls_required = websocket.tls.is_some();
+                info.tls_verify = websocket.tls.as_ref().is_some_and(|tls| tls.verify);
+            }
+            _ => {
+                if let Some(tls) = self.tls() {
+                    info.tls_required = !tls.allow_non_tls;
+                    info.tls_available = tls.allow_non_tls;
+                    info.tls_verify = tls.verify;
+                }
+            }
+        }
+        if let Some(cluster) = self.routes.options() {
+            info.cluster = cluster.name.clone();
+        }
+        info.connect_urls = self.routes.connect_urls(listener);
+        info.ldm = self.shared.phase() == Phase::LameDuck;
+        info
+    }
+
+    /// The INFO a client sees first.
+    pub(crate) fn first_info(
+        &self,
+        listener: ListenerKind,
+        cid: u64,
+        ip: String,
+        nonce: &str,
+    ) -> ServerInfo {
+        let mut info = self.client_info_base(listener);
+        info.client_id = cid;
+        info.client_ip = ip;
+        info.nonce = nonce.to_owned();
+        info
+    }
+
+    /// The INFO a client sees after its first PING, and when the topology changes.
+    pub(crate) fn connect_info(&self, connection: &Connection) -> ServerInfo {
+        let (account, max_payload) = {
+            let facts = connection.facts.lock();
+            let login = facts.login.as_deref();
+            let account = facts.account.as_deref();
+            let max = login.map(|login| max_payload(login, account, &self.shared.limits()));
+            (facts.account.clone(), max)
+        };
+        let listener = ListenerKind::of(connection);
+        let ip = connection.peer.ip().to_string();
+        // It has signed its nonce, if it had to.
+        let mut info = self.first_info(listener, connection.id, ip, "");
+        if let Some(account) = account {
+            info.connect_info = true;
+            info.remote_account = account.name().to_owned();
+            info.acc_is_sys = account.name() == self.shared.options().system_account;
+            if let Some(max) = max_payload {
+                info.max_payload = i32::try_from(max).unwrap_or(i32::MAX);
+            }
+        }
+        info
+    }
+
+    /// Tells every client that understands it about a new topology.
+    pub(crate) fn announce(self: &Arc<Self>) {
+        match self.shared.phase() {
+            Phase::Running if self.shared.advertised.load().nothing => return,
+            // Its routes end one after the other. That says nothing about the other servers, and the clients go anyway.
+            Phase::Stopped => return,
+            _ => {}
+        }
+        let clients: Vec<_> = self.router.clients.lock().values().cloned().collect();
+        batch::run(|| {
+            for client in clients
+                .iter()
+                .filter(|client| client.has_trait(traits::ASYNC_INFO))
+            {
+                let info = self.update_info(client);
+                client.send(0, |out| wire::encode::info(out, &info));
+            }
+        });
+    }
+
+    /// The INFO a client sees when something about the servers is new.
+    fn update_info(&self, client: &Connection) -> ServerInfo {
+        ServerInfo {
+            connect_info: false,
+            remote_account: String::new(),
+            acc_is_sys: false,
+            ..self.connect_info(client)
+        }
+    }
+
+    /// Tells one client, as in lame duck mode, that it should go to another server.
+    pub fn ask_to_leave(&self, cid: u64) -> Result<(), NotAsked> {
+        let client = self.router.clients.lock().get(&cid).cloned();
+        let client = client.ok_or(NotAsked::Unknown)?;
+        if !client.has_trait(traits::ASYNC_INFO) {
+            return Err(NotAsked::Deaf);
+        }
+        let info = ServerInfo {
+            ldm: true,
+            ..self.update_info(&client)
+        };
+        batch::run(|| client.send(0, |out| wire::encode::info(out, &info)));
+        Ok(())
+    }
+}
+
+/// Why a client was not asked to leave, as nats-server says it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotAsked {
+    #[error("no such client id")]
+    Unknown,
+    #[error("client does not support Lame Duck Mode or is not ready to receive the notification")]
+    Deaf,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{AllowAll, Hub, Options};
+
+    #[tokio::test]
+    async fn clients_are_asked_to_leave_in_lame_duck_mode_only() {
+        let hub = Hub::new(Options::default(), Arc::new(AllowAll));
+        let asks = || {
+            hub.clients
+                .first_info(ListenerKind::Clients, 1, String::new(), "")
+                .ldm
+        };
+        assert!(!asks());
+        hub.stop_accepting();
+        assert!(asks());
+        hub.shutdown();
+        assert!(!asks(), "a server that stops is no lame duck");
+    }
+}

@@ -1,0 +1,259 @@
+//! New client connections, up to the point where their driver takes over.
+
+use std::{
+    io::ErrorKind,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use super::{proxied, session::Session};
+use routing::{
+    batch,
+    connection::{Connection, NewConnection, traits},
+    delivery::OriginKind,
+    protocol_log,
+};
+use tokio::{
+    io::AsyncWriteExt,
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
+use wire::{CloseReason, Error, ServerInfo, encode};
+
+use super::Clients;
+use crate::{
+    accept::{Io, learn_port, speaks_tls, write_and_close},
+    close,
+    drive::Driver,
+    login::{self, ListenerKind},
+    options::{HandshakeFirst, TlsOptions},
+    shared::Phase,
+};
+
+impl Clients {
+    /// Accepts clients until lame duck mode or shutdown closes the listener.
+    pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
+        learn_port(&self.shared.client_port, &listener);
+        let clients = self.clone();
+        self.shared
+            .accept_until(Phase::LameDuck, listener, move |stream, peer| {
+                clients.clone().accept(stream, peer);
+            })
+            .await;
+    }
+
+    fn accept(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
+        // Small messages must not wait for each other; a socket that refuses the option works too.
+        let _ = stream.set_nodelay(true);
+        let greeting = Greeting::new(&self, ListenerKind::Clients, peer);
+        if self.router.clients.lock().len() >= self.shared.limits().max_connections {
+            self.shared.record_rejected(
+                greeting.cid,
+                greeting.peer,
+                CloseReason::MaxConnectionsExceeded,
+            );
+            self.shared
+                .log_handshake_error(peer, greeting.cid, Error::MaxConnections);
+            tokio::spawn(refuse(stream, greeting));
+            return;
+        }
+        if self.shared.limits().proxy_protocol {
+            tokio::spawn(proxied::accept(self, stream, greeting));
+            return;
+        }
+        match self.tls() {
+            Some(tls) => {
+                tokio::spawn(secure(self, stream, greeting, tls, false));
+            }
+            None => {
+                let driver = self.start(Io::Plain(stream), greeting, true);
+                tokio::spawn(driver.run());
+            }
+        }
+    }
+
+    pub(crate) fn start(
+        self: &Arc<Self>,
+        io: Io,
+        greeting: Greeting,
+        greet: bool,
+    ) -> Driver<Session> {
+        let is_tls = matches!(io, Io::Tls(_));
+        let endpoint = io.into_endpoint(
+            &self.shared,
+            greeting.cid,
+            greeting.peer,
+            greeting.nonce.into(),
+        );
+        let connection = endpoint.connection.clone();
+        connection.facts.lock().tls_first = greet && is_tls;
+        let limits = self.shared.limits();
+        let listener = ListenerKind::of(&connection);
+        if self.shared.authenticator().has_users(listener.kind()) {
+            let limit_ms = self.auth_timeout(listener).as_millis() as u64;
+            connection.deadline_ms.store(limit_ms, Ordering::Relaxed);
+        }
+        // Others may have come since it was accepted.
+        let is_full = {
+            let mut clients = self.router.clients.lock();
+            let is_full = clients.len() >= limits.max_connections;
+            clients.insert(connection.id, connection.clone());
+            is_full
+        };
+        if greet {
+            let info = &greeting.info;
+            batch::run(|| connection.send(0, |out| encode::info(out, info)));
+        }
+        if is_full {
+            self.shared
+                .log_violation(&connection, &Error::MaxConnections);
+            close::fail(&connection, Error::MaxConnections);
+        }
+        if self.shared.phase() == Phase::Stopped {
+            connection.close(CloseReason::ServerShutdown);
+        }
+        tracing::debug!(
+            "{} - Client connection created",
+            protocol_log::name(&connection)
+        );
+        let session = Session::new(self.clone(), connection.clone());
+        Driver::new(endpoint, session, &self.shared)
+    }
+
+    /// Time for CONNECT when authentication is required.
+    fn auth_timeout(&self, listener: ListenerKind) -> Duration {
+        let websocket = self
+            .shared
+            .websocket()
+            .filter(|_| listener == ListenerKind::WebSockets);
+        let own = websocket.and_then(|websocket| websocket.auth_timeout);
+        own.unwrap_or(self.shared.limits().auth_timeout)
+    }
+}
+
+/// What a connection is told first.
+pub(crate) struct Greeting {
+    cid: u64,
+    peer: SocketAddr,
+    nonce: String,
+    info: Box<ServerInfo>,
+}
+
+impl Greeting {
+    fn new(clients: &Clients, listener: ListenerKind, peer: SocketAddr) -> Greeting {
+        let cid = clients.router.next_id();
+        let wanted = clients.shared.authenticator().nonce_required();
+        let nonce = if wanted {
+            login::nonce()
+        } else {
+            String::new()
+        };
+        let info = Box::new(clients.first_info(listener, cid, peer.ip().to_string(), &nonce));
+        Greeting {
+            cid,
+            peer,
+            nonce,
+            info,
+        }
+    }
+
+    pub fn for_websocket(clients: &Clients, peer: SocketAddr) -> Greeting {
+        Greeting::new(clients, ListenerKind::WebSockets, peer)
+    }
+
+    /// Says nothing of where the client is: it is not known yet.
+    pub fn hide_address(&mut self) {
+        self.info.client_ip.clear();
+    }
+
+    /// The client is elsewhere than it seemed.
+    pub fn come_from(&mut self, peer: SocketAddr) {
+        self.peer = peer;
+        self.info.client_ip = peer.ip().to_string();
+    }
+
+    pub fn peer(&self) -> SocketAddr {
+        self.peer
+    }
+
+    pub fn line(&self) -> Vec<u8> {
+        let mut line = Vec::new();
+        encode::info(&mut line, &self.info);
+        line
+    }
+}
+
+async fn refuse(mut stream: TcpStream, greeting: Greeting) {
+    let mut line = greeting.line();
+    let text = Error::MaxConnections.text().unwrap_or_default();
+    encode::err(&mut line, &text);
+    write_and_close(&mut stream, &line).await;
+}
+
+/// A client on a port with TLS: finds out who speaks first, and what. It may have been greeted
+/// already.
+pub(crate) async fn secure(
+    clients: Arc<Clients>,
+    mut stream: TcpStream,
+    greeting: Greeting,
+    tls: Arc<TlsOptions>,
+    is_greeted: bool,
+) {
+    let handshake_first = match tls.handshake_first {
+        _ if is_greeted => false,
+        HandshakeFirst::No => false,
+        HandshakeFirst::Yes => true,
+        HandshakeFirst::Auto(pause) => {
+            matches!(timeout(pause, speaks_tls(&stream)).await, Ok(true))
+        }
+    };
+    if !handshake_first && !is_greeted && stream.write_all(&greeting.line()).await.is_err() {
+        return;
+    }
+    let failed = CloseReason::TlsHandshakeError;
+    let Ok(speaks_tls) = timeout(tls.timeout, speaks_tls(&stream)).await else {
+        clients
+            .shared
+            .record_rejected(greeting.cid, greeting.peer, failed);
+        return;
+    };
+    if !speaks_tls {
+        if tls.allow_non_tls && !handshake_first {
+            clients
+                .start(Io::Plain(stream), greeting, false)
+                .run()
+                .await;
+        } else {
+            clients
+                .shared
+                .record_rejected(greeting.cid, greeting.peer, failed);
+            let mut line = Vec::new();
+            encode::err(&mut line, &Error::TlsRequired.text().unwrap_or_default());
+            write_and_close(&mut stream, &line).await;
+        }
+        return;
+    }
+    if let Some(limit) = tls.connection_rate_limit
+        && !clients.handshakes.allows(limit)
+    {
+        let mut line = Vec::new();
+        let text = Error::ConnectionThrottled.text().unwrap_or_default();
+        encode::err(&mut line, &text);
+        write_and_close(&mut stream, &line).await;
+        return;
+    }
+    match clients
+        .shared
+        .accept_tls(stream, &tls, greeting.cid, greeting.peer)
+        .await
+    {
+        Some(io) => Box::pin(clients.start(io, greeting, handshake_first).run()).await,
+        None => clients
+            .shared
+            .record_rejected(greeting.cid, greeting.peer, failed),
+    }
+}

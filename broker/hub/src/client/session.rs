@@ -1,0 +1,459 @@
+//! One client: the operations of the client protocol.
+//!
+//! A [`Session`] is owned by the connection's task. [`Session::process`] takes bytes and never
+//! waits; whatever needs waiting (a login) is handed back to the driver.
+
+mod follow;
+mod login;
+
+use std::sync::{Arc, atomic::Ordering};
+
+use routing::{
+    account::Account,
+    connection::Connection,
+    deliver::{Followed, Message, Unseen},
+    ingress::{self, Sender},
+    protocol_log, reserved,
+    subscription::{NewSub, Sub, Target},
+    trace,
+};
+use subject::Matches;
+use wire::{
+    CloseReason, ConnectOptions, Error, Field,
+    client::{Op, Parsed, Publish},
+    encode,
+    headers::Builder,
+};
+
+use super::Clients;
+use crate::{
+    drive::{Next, Payer, Protocol},
+    login::{Refusal, kind_of},
+    shared::ClientEvent,
+};
+use routing::snapshot::{Remains, snapshot};
+
+/// Room for a short control message.
+const SHORT_BYTES: usize = 256;
+
+pub(crate) struct Session {
+    clients: Arc<Clients>,
+    connection: Arc<Connection>,
+    limits: wire::client::Limits,
+    /// From the login on.
+    sender: Option<Sender>,
+    max_subscriptions: usize,
+    verbose: bool,
+    pedantic: bool,
+    no_responders: bool,
+    async_info: bool,
+    told_connect_info: bool,
+    /// There was a CONNECT.
+    has_connected: bool,
+    in_messages: u64,
+    in_bytes: u64,
+}
+
+impl Protocol for Session {
+    fn payer(&self) -> Payer<'_> {
+        let sender = self.sender.as_ref();
+        sender.map_or(Payer::Anonymous, |it| Payer::of(it.account(), &it.throttle))
+    }
+
+    /// Acts on every complete operation of `buf`. Returns how many bytes are done with.
+    fn process(&mut self, buf: &[u8]) -> (usize, Next) {
+        let (messages, bytes) = (self.in_messages, self.in_bytes);
+        let mut done = 0;
+        let next = loop {
+            if self.sender.is_none()
+                && let Some(next) = self.before_login(&buf[done..])
+            {
+                break next;
+            }
+            let limits = match buf.get(done) {
+                Some(b'C' | b'c') => &self.connect_limits(),
+                _ => &self.limits,
+            };
+            match wire::client::parse(&buf[done..], limits) {
+                Ok(Parsed::Complete { op, consumed }) => {
+                    if let (Op::Pub(publish), Some(sender)) = (&op, &mut self.sender)
+                        && let Some(pause) = sender
+                            .throttle
+                            .delay(&publish.subject, publish.message.len())
+                    {
+                        break Next::Wait(pause);
+                    }
+                    done += consumed;
+                    match self.operate(op) {
+                        Ok(None) => {}
+                        Ok(Some(next)) => break next,
+                        Err(error) => break self.fail(error),
+                    }
+                }
+                Ok(Parsed::Incomplete { needed }) => break Next::Read { needed },
+                Err(error) => {
+                    if matches!(error, Error::MaxPayload) {
+                        self.refuse_too_large(&buf[done..]);
+                    }
+                    break self.fail(error);
+                }
+            }
+        };
+        self.count(messages, bytes);
+        protocol_log::received(&self.connection, &buf[..done]);
+        (done, next)
+    }
+
+    async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
+        let asked = options.is_some();
+        // From here on it is not the client that is late: whoever is asked about it has a deadline of their own.
+        self.connection
+            .deadline_ms
+            .store(u64::MAX, Ordering::Relaxed);
+        match self.try_login(options.unwrap_or_default()).await {
+            Ok(()) if asked => self.ok(),
+            Ok(()) => {}
+            Err(error) => return Err(self.fail(error)),
+        }
+        let connection = &self.connection;
+        self.clients
+            .shared
+            .notify_watcher(|| ClientEvent::Connected(snapshot(connection)));
+        Ok(())
+    }
+
+    async fn login_again(&mut self) -> Result<(), Next> {
+        match self.try_login_again().await {
+            Ok(()) => Ok(()),
+            Err(Refusal::Told(error)) => Err(self.fail(error)),
+            Err(Refusal::Silent) => {
+                self.connection.close(CloseReason::ClientClosed);
+                Err(Next::Close)
+            }
+        }
+    }
+
+    fn refresh_limits(&mut self) {
+        Session::refresh_limits(self);
+    }
+
+    fn stalls(&self) -> bool {
+        !self.clients.shared.limits().no_fast_producer_stall
+    }
+
+    fn end(&mut self) {
+        self.connection.close(CloseReason::ClientClosed);
+        let remains = Remains::of(&self.connection);
+        self.leave_account();
+        self.clients
+            .shared
+            .record_closed_client(&self.connection, remains);
+    }
+}
+
+impl Session {
+    pub fn new(clients: Arc<Clients>, connection: Arc<Connection>) -> Session {
+        let defaults = ConnectOptions::default();
+        let limits = wire::client::Limits {
+            max_control_line: clients.shared.limits().max_control_line,
+            max_payload: Some(clients.shared.limits().max_payload),
+            headers: false,
+        };
+        Session {
+            clients,
+            connection,
+            limits,
+            sender: None,
+            max_subscriptions: usize::MAX,
+            verbose: defaults.verbose,
+            pedantic: defaults.pedantic,
+            no_responders: false,
+            async_info: false,
+            told_connect_info: false,
+            has_connected: false,
+            in_messages: 0,
+            in_bytes: 0,
+        }
+    }
+
+    fn account(&self) -> Option<&Arc<Account>> {
+        self.sender.as_ref().map(Sender::account)
+    }
+
+    fn leave_account(&mut self) {
+        if let Some(sender) = self.sender.take() {
+            self.drop_subscriptions(sender.account());
+            sender.account().leave();
+        }
+    }
+
+    /// Publishes the counters, once per buffer.
+    fn count(&mut self, messages_before: u64, bytes_before: u64) {
+        let messages = self.in_messages - messages_before;
+        if messages == 0 {
+            return;
+        }
+        self.connection
+            .in_messages
+            .store(self.in_messages, Ordering::Relaxed);
+        self.connection
+            .in_bytes
+            .store(self.in_bytes, Ordering::Relaxed);
+        if let Some(account) = self.account() {
+            account.in_messages.fetch_add(messages, Ordering::Relaxed);
+            account
+                .in_bytes
+                .fetch_add(self.in_bytes - bytes_before, Ordering::Relaxed);
+        }
+    }
+
+    /// Decides by the verb alone, so that nothing is buffered for a stranger. A client that nobody asked to log in may start
+    /// with any operation: it is logged in with default options then, and the operation is looked at again.
+    #[cold]
+    fn before_login(&self, input: &[u8]) -> Option<Next> {
+        let begins = |verb: &[u8]| {
+            input
+                .iter()
+                .zip(verb)
+                .all(|(a, b)| a.eq_ignore_ascii_case(b))
+        };
+        if begins(b"CONNECT") {
+            return None;
+        }
+        let (authenticator, kind) = (
+            self.clients.shared.authenticator(),
+            kind_of(&self.connection),
+        );
+        if authenticator.auth_required_of(kind) {
+            return Some(self.fail(Error::AuthorizationViolation));
+        }
+        let needs_account = [&b"PUB"[..], b"HPUB", b"SUB", b"UNSUB"]
+            .into_iter()
+            .any(begins);
+        // Where there are users, a ping logs in too, which ends the time limit for it.
+        let logs_in = needs_account || begins(b"PING") && authenticator.has_users(kind);
+        // One letter does not tell PUB from PONG.
+        (logs_in && input.len() > 1).then_some(Next::ImplicitLogin)
+    }
+
+    fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
+        match op {
+            Op::Pub(publish) => self.publish(&publish)?,
+            Op::InvalidPub => self.complain(&Error::InvalidPublishSubject),
+            Op::Sub {
+                subject,
+                queue,
+                sid,
+            } => self.subscribe(subject, queue, sid)?,
+            Op::Unsub { sid, max } => self.unsubscribe(sid, max),
+            Op::Ping => self.ping(),
+            Op::Pong => self.connection.note_pong(),
+            Op::Connect(json) => {
+                let mut options = ConnectOptions::parse(json)
+                    .map_err(|_| Error::Malformed { verb: "CONNECT" })?;
+                if let Some(account) = self.account() {
+                    self.keep_unmentioned(json, &mut options);
+                    if self.has_connected {
+                        // Whoever introduces itself anew begins anew.
+                        self.drop_subscriptions(account);
+                    }
+                }
+                self.has_connected = true;
+                return Ok(Some(Next::Login(Box::new(options))));
+            }
+            Op::Info(_) | Op::Ok => {}
+            Op::Err(_) => return Err(Error::Malformed { verb: "-ERR" }),
+        }
+        Ok(None)
+    }
+
+    /// Tells the client what it did wrong, if it is told at all.
+    fn complain(&self, error: &Error) {
+        self.clients.shared.log_violation(&self.connection, error);
+        if let Some(text) = error.text() {
+            self.connection
+                .send(SHORT_BYTES + text.len(), |out| encode::err(out, &text));
+        }
+    }
+
+    fn fail(&self, error: Error) -> Next {
+        self.complain(&error);
+        self.connection.close(error.close_reason());
+        Next::Close
+    }
+
+    fn ok(&self) {
+        if self.verbose {
+            self.connection.send(SHORT_BYTES, encode::ok);
+        }
+    }
+
+    fn publish(&mut self, publish: &Publish<'_>) -> Result<(), Error> {
+        self.in_messages += 1;
+        self.in_bytes += publish.message.len() as u64;
+        if publish.header_len > 0
+            && let Some(account) = self.account()
+            && trace::request::is_possible(publish.headers(), account)
+        {
+            self.publish_if_followed(publish);
+        } else {
+            self.pass_on(publish, Unseen);
+        }
+        Ok(())
+    }
+
+    /// Gives a message to everybody who may and wants to have it.
+    #[inline]
+    fn pass_on<F: Followed>(&mut self, publish: &Publish<'_>, followed: F) {
+        if self.pedantic && !subject::is_valid_publish(&publish.subject) {
+            self.complain(&Error::InvalidPublishSubject);
+        }
+        let Some(sender) = &mut self.sender else {
+            return;
+        };
+        let accepted = || {
+            if self.verbose {
+                self.connection.send(SHORT_BYTES, encode::ok);
+            }
+        };
+        let unanswered = |message: &Message<'_>| {
+            if self.no_responders && message.reply.is_some() {
+                tell_no_responders(&self.connection, message);
+            }
+        };
+        if let Err(refusal) = sender.publish(publish, followed, accepted, unanswered) {
+            self.refuse(&refusal, followed);
+        }
+    }
+
+    #[cold]
+    fn refuse(&self, refusal: &ingress::Refusal, followed: impl Followed) {
+        let Some(error) = refusal.error() else { return };
+        if let Some(trace) = followed.trace() {
+            trace.refused(error.text().unwrap_or_default());
+        }
+        self.complain(&error);
+    }
+
+    fn subscribe(&mut self, subject: &[u8], queue: Option<&[u8]>, sid: &[u8]) -> Result<(), Error> {
+        let Some(sender) = &self.sender else {
+            return Ok(());
+        };
+        if let Err(error) = self.check_subscribe(sender, subject, queue, sid) {
+            self.complain(&error);
+            return Ok(());
+        }
+        let sub = Sub::new(NewSub {
+            target: Target::Client(self.connection.clone()),
+            subject,
+            queue: queue.unwrap_or_default(),
+            sid,
+            deny: sender.permissions().delivery_filter(subject, queue),
+            weight: 1,
+            gossip: true,
+        });
+        // A sid that is taken keeps its subscription; the client is not told.
+        if self.connection.subs.lock().insert(sub.clone()) {
+            sender.account().insert(&sub);
+        }
+        self.ok();
+        Ok(())
+    }
+
+    fn check_subscribe(
+        &self,
+        sender: &Sender,
+        subject: &[u8],
+        queue: Option<&[u8]>,
+        sid: &[u8],
+    ) -> Result<(), Error> {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        if queue.is_some_and(reserved::is_queue)
+            || !sender.permissions().can_subscribe(subject, queue)
+        {
+            return Err(Error::SubscribeDenied {
+                subject: text(subject),
+                queue: queue.map(text),
+            });
+        }
+        let max_tokens = self.clients.shared.limits().max_sub_tokens;
+        if max_tokens > 0 && subject::tokens(subject).count() > max_tokens {
+            return Err(Error::TooManyTokens {
+                subject: text(subject),
+            });
+        }
+        let account = sender.account();
+        if self.connection.subs.lock().len() >= self.subscriptions_allowed(account)
+            || !account.has_memory()
+        {
+            return Err(Error::MaxSubscriptions);
+        }
+        let is_field = |text| Field::new(text).is_some();
+        if !(subject::is_valid_subscribe(subject) && queue.is_none_or(is_field) && is_field(sid)) {
+            return Err(Error::InvalidSubject);
+        }
+        Ok(())
+    }
+
+    fn unsubscribe(&mut self, sid: &[u8], max: Option<u64>) {
+        self.ok();
+        let mut subs = self.connection.subs.lock();
+        let Some(sub) = subs.get(sid).cloned() else {
+            return;
+        };
+        if let Some(max) = max {
+            sub.set_max(max);
+            if sub.delivered() < max {
+                return;
+            }
+        }
+        subs.remove(sid);
+        drop(subs);
+        if let (true, Some(account)) = (sub.close(), self.account()) {
+            account.remove(&sub);
+        }
+    }
+
+    fn ping(&mut self) {
+        self.connection.send(SHORT_BYTES, encode::pong);
+        if self.sender.is_none() || self.told_connect_info || !self.async_info {
+            return;
+        }
+        self.told_connect_info = true;
+        let info = self.clients.connect_info(&self.connection);
+        self.connection
+            .send(SHORT_BYTES, |out| encode::info(out, &info));
+    }
+
+    /// Ends every subscription: the connection is gone or belongs to another account now.
+    fn drop_subscriptions(&self, account: &Account) {
+        let subs = self.connection.subs.lock().take_all();
+        for sub in subs {
+            if sub.close() {
+                account.remove(&sub);
+            }
+        }
+    }
+}
+
+/// A request nobody is there to answer: the requester learns it at once. For the subscription by which it does that is
+/// no message.
+#[cold]
+fn tell_no_responders(connection: &Arc<Connection>, message: &Message<'_>) {
+    let Some(reply) = message.reply else { return };
+    let header = Builder::with_status(503, "")
+        .add("Nats-Subject", &*message.subject)
+        .build();
+    let mut matches = Matches::default();
+    message.account.match_into(&reply, &mut matches);
+    let own = matches.plain().iter().find(|sub| match &sub.target {
+        Target::Client(target) => Arc::ptr_eq(target, connection),
+        _ => false,
+    });
+    if let Some(sid) = own.and_then(|sub| Field::new(sub.sid())) {
+        let size = SHORT_BYTES + reply.len() + sid.len() + header.len();
+        connection.send(size, |out| {
+            encode::hmsg(out, reply, sid, None, header.len(), &header);
+        });
+    }
+}

@@ -1,0 +1,79 @@
+//! What may change while connections live, and how they come to know.
+
+use std::sync::Arc;
+
+use identity::authenticator::ConnectionKind;
+use routing::connection::{Connection, wish};
+use wire::{CloseReason, Error, encode};
+
+use super::Hub;
+use crate::{
+    close::disconnect,
+    options::{Advertised, Limits},
+};
+
+impl Hub {
+    /// Replaces the limits. Connections see the new ones at their next operation; of more clients
+    /// than are allowed now the youngest are ended.
+    pub fn set_limits(&self, limits: Limits) {
+        let max = limits.max_connections;
+        self.shared.limits.store(Arc::new(limits));
+        let mut clients: Vec<_> = self.router.clients.lock().values().cloned().collect();
+        for client in &clients {
+            client.wish(wish::REFRESH_LIMITS);
+        }
+        for link in self.link_connections() {
+            link.wish(wish::REFRESH_LIMITS);
+        }
+        clients.sort_unstable_by_key(|client| client.id);
+        for client in clients.iter().skip(max) {
+            disconnect(
+                client,
+                &Error::MaxConnections,
+                CloseReason::MaxConnectionsExceeded,
+            );
+        }
+    }
+
+    /// Replaces the addresses that clients are told, and tells the cluster and the clients.
+    pub fn set_advertised(self: &Arc<Self>, advertised: Advertised) {
+        if **self.shared.advertised.load() == advertised {
+            return;
+        }
+        self.shared.advertised.store(Arc::new(advertised));
+        self.routes.announce();
+        self.clients.announce();
+    }
+
+    /// Checks the credentials of one account's clients again; see [`Hub::reauthenticate_all`].
+    pub fn reauthenticate(&self, account: &str) {
+        for connection in self.with_logins() {
+            let facts = connection.facts.lock();
+            // A login in progress has no account yet, but may have been verified against the old claims.
+            let is_affected = facts.is_logging_in
+                || facts
+                    .account
+                    .as_ref()
+                    .is_some_and(|own| own.name() == account);
+            drop(facts);
+            if is_affected {
+                connection.wish(wish::REAUTHENTICATE);
+            }
+        }
+    }
+
+    /// Checks every client's credentials again, after users, permissions or account claims have
+    /// changed. Who is refused is disconnected; subscriptions no longer allowed end.
+    pub fn reauthenticate_all(&self) {
+        for connection in self.with_logins() {
+            connection.wish(wish::REAUTHENTICATE);
+        }
+    }
+
+    /// Clients and leafnodes.
+    fn with_logins(&self) -> Vec<Arc<Connection>> {
+        let mut all: Vec<_> = self.router.clients.lock().values().cloned().collect();
+        all.extend(self.router.leaf_connections.lock().values().cloned());
+        all
+    }
+}

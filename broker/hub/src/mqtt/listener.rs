@@ -1,0 +1,102 @@
+//! New MQTT connections, up to the point where their session takes over.
+
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+
+use routing::account::Account;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
+use wire::CloseReason;
+
+use super::Mqtt;
+use crate::{
+    accept::{Io, speaks_tls},
+    options::{MqttOptions, TlsOptions},
+    shared::Phase,
+};
+
+impl Mqtt {
+    /// The MQTT options for new connections; `None` = MQTT is not served.
+    pub fn options(&self) -> Option<Arc<MqttOptions>> {
+        self.options.load_full()
+    }
+
+    /// Replaces the MQTT options. Live connections keep what they have.
+    pub fn set_options(&self, options: Option<MqttOptions>) {
+        self.options.store(options.map(Arc::new));
+    }
+
+    /// The JetStream domain that holds an account's sessions, and whether it is behind a leafnode link. `None` while the link
+    /// that would tell is down.
+    pub(crate) fn store_of(
+        &self,
+        options: &MqttOptions,
+        account: &Account,
+    ) -> Option<(String, bool)> {
+        let of_account = options.account_domains.get(account.name());
+        let named = of_account.filter(|domain| !domain.is_empty());
+        let named = named.or(options.domain.as_ref());
+        let own = &options.own_domain;
+        let is_in_cluster = self.shared.jetstream().is_on || self.routes.have_jetstream();
+        let hub = || self.leaves.hub_domain(account);
+        let has_hub = || !self.leaves.options().remotes.is_empty() || hub().is_some();
+        // An account with a `default_js_domain` has no JetStream here.
+        let uses_hub = (!is_in_cluster || of_account.is_some()) && has_hub();
+        match named {
+            Some(named) => Some((named.clone(), uses_hub || named != own)),
+            None if uses_hub => Some((hub()?, true)),
+            None => Some((own.clone(), false)),
+        }
+    }
+
+    /// Accepts MQTT clients until lame duck mode or shutdown closes the listener.
+    pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
+        let mqtt = self.clone();
+        self.shared
+            .accept_until(Phase::LameDuck, listener, move |stream, peer| {
+                mqtt.clone().accept(stream, peer);
+            })
+            .await;
+    }
+
+    fn accept(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
+        let Some(options) = self.options() else {
+            return;
+        };
+        // Small messages must not wait for each other; a socket that refuses the option works too.
+        let _ = stream.set_nodelay(true);
+        let cid = self.router.next_id();
+        let Some(tls) = options.tls.clone() else {
+            super::serve(self, Io::Plain(stream), cid, peer);
+            return;
+        };
+        tokio::spawn(async move {
+            if let Some(io) = self.secure(stream, &tls, cid, peer).await {
+                super::serve(self, io, cid, peer);
+            }
+        });
+    }
+
+    async fn secure(
+        &self,
+        stream: TcpStream,
+        tls: &TlsOptions,
+        cid: u64,
+        peer: SocketAddr,
+    ) -> Option<Io> {
+        if tls.allow_non_tls && timeout(tls.timeout, speaks_tls(&stream)).await != Ok(true) {
+            return Some(Io::Plain(stream));
+        }
+        let limit = tls.connection_rate_limit;
+        if limit.is_some_and(|limit| !self.handshakes.allows(limit)) {
+            return None;
+        }
+        let io = self.shared.accept_tls(stream, tls, cid, peer).await;
+        if io.is_none() {
+            self.shared
+                .record_rejected(cid, peer, CloseReason::TlsHandshakeError);
+        }
+        io
+    }
+}

@@ -1,0 +1,177 @@
+//! What the connections of every protocol have in common. It knows none of them.
+
+mod error_log;
+mod history;
+mod info;
+mod watch;
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use parking_lot::Mutex;
+use routing::{
+    Router, RouterOptions,
+    account::{Account, AccountLimits},
+    mesh::Mesh,
+    rate::Rate,
+    sharing::Sharing,
+};
+use std::{
+    collections::VecDeque,
+    ops::Deref,
+    sync::{Arc, atomic::AtomicU64},
+    time::SystemTime,
+};
+
+use wire::CloseReason;
+
+use self::history::ClosedTotals;
+pub use self::{
+    history::ByKind,
+    watch::{ClientEvent, ClientWatcher},
+};
+use routing::outbound::Pool;
+use tokio::sync::watch::{Receiver, Sender};
+
+use crate::{
+    auth::Authenticator,
+    linger::OpenConnections,
+    options::{Advertised, JetStreamInfo, Limits, Options, WebSocketOptions},
+    panics::PanicCounter,
+};
+use routing::snapshot::ConnectionSnapshot;
+
+/// Where the hub is in its life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    Running,
+    /// No new clients; the ones that are here are asked to leave, then made to.
+    LameDuck,
+    Stopped,
+}
+
+pub struct Shared {
+    pub(crate) router: Arc<Router>,
+    pub(crate) outbound: Arc<Pool>,
+    options: Options,
+    pub(crate) limits: ArcSwap<Limits>,
+    pub(crate) advertised: ArcSwap<Advertised>,
+    jetstream: ArcSwap<JetStreamInfo>,
+    websocket: ArcSwapOption<WebSocketOptions>,
+    pub(crate) client_port: AtomicU64,
+    pub(crate) websocket_port: AtomicU64,
+    authenticator: Arc<dyn Authenticator>,
+    closed: Mutex<VecDeque<ConnectionSnapshot>>,
+    pub(crate) closed_totals: ClosedTotals,
+    pub(crate) panics: Arc<PanicCounter>,
+    pub(crate) open: OpenConnections,
+    /// Of the log lines about peers' errors.
+    pub(crate) error_rate: Rate,
+    client_watcher: ArcSwapOption<ClientWatcher>,
+    link_changes: Sender<u64>,
+    phase: Sender<Phase>,
+    started: SystemTime,
+}
+
+impl Shared {
+    pub(crate) fn new(
+        router: Arc<Router>,
+        options: Options,
+        authenticator: Arc<dyn Authenticator>,
+    ) -> Shared {
+        let websocket_port = options
+            .websocket
+            .as_ref()
+            .map_or(0, |websocket| websocket.port);
+        Shared {
+            router,
+            outbound: Pool::new(options.limits.max_pending_total),
+            limits: ArcSwap::from_pointee(options.limits.clone()),
+            advertised: ArcSwap::from_pointee(options.advertised.clone()),
+            jetstream: ArcSwap::default(),
+            websocket: ArcSwapOption::from(options.websocket.clone().map(Arc::new)),
+            client_port: AtomicU64::new(options.server.port.into()),
+            websocket_port: AtomicU64::new(websocket_port.into()),
+            options,
+            authenticator,
+            closed: Mutex::default(),
+            closed_totals: ClosedTotals::default(),
+            panics: Arc::default(),
+            open: OpenConnections::default(),
+            error_rate: Rate::new(),
+            client_watcher: ArcSwapOption::empty(),
+            link_changes: Sender::new(0),
+            phase: Sender::new(Phase::Running),
+            started: SystemTime::now(),
+        }
+    }
+
+    /// Whether clients must identify themselves.
+    pub fn is_auth_required(&self) -> bool {
+        self.authenticator.auth_required()
+    }
+
+    /// What the hub was told when it started.
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
+    /// When the hub was made.
+    pub fn started(&self) -> SystemTime {
+        self.started
+    }
+
+    pub fn limits(&self) -> arc_swap::Guard<Arc<Limits>> {
+        self.limits.load()
+    }
+
+    pub(crate) fn authenticator(&self) -> &dyn Authenticator {
+        &*self.authenticator
+    }
+
+    /// Resolves when the phase is at least `phase`.
+    pub async fn reached(&self, phase: Phase) {
+        // The sender lives as long as the hub, so waiting cannot fail.
+        let _ = self.phase.subscribe().wait_for(|now| *now >= phase).await;
+    }
+
+    pub fn phase(&self) -> Phase {
+        *self.phase.borrow()
+    }
+
+    pub(crate) fn advance(&self, phase: Phase) {
+        self.phase.send_if_modified(|now| {
+            let later = phase > *now;
+            *now = phase.max(*now);
+            later
+        });
+    }
+
+    /// The WebSocket listener, as new clients meet it.
+    pub fn websocket(&self) -> Option<Arc<WebSocketOptions>> {
+        self.websocket.load_full()
+    }
+
+    /// Replaces everything about the WebSocket listener but where it listens. Live connections keep
+    /// what they have.
+    pub fn set_websocket(&self, websocket: Option<WebSocketOptions>) {
+        self.websocket.store(websocket.map(Arc::new));
+    }
+
+    /// What clients are told of JetStream on this server.
+    pub fn jetstream(&self) -> Arc<JetStreamInfo> {
+        self.jetstream.load_full()
+    }
+
+    /// Says something else of JetStream to the clients that connect from now on, as nats-server does.
+    pub fn set_jetstream(&self, jetstream: JetStreamInfo) {
+        self.jetstream.store(Arc::new(jetstream));
+    }
+
+    /// Changes whenever a leafnode or gateway link comes up or goes down.
+    pub fn link_changes(&self) -> Receiver<u64> {
+        self.link_changes.subscribe()
+    }
+
+    pub(crate) fn note_link_change(&self) {
+        self.link_changes.send_modify(|count| *count += 1);
+    }
+}

@@ -1,0 +1,80 @@
+//! What every INFO says about this server, and where clients reach it.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use wire::ServerInfo;
+
+use super::Shared;
+use crate::address::{addresses_of, split};
+
+impl Shared {
+    /// Host and port at which clients reach this server: those that are advertised, or else where it listens.
+    pub fn client_address(&self) -> (String, u16) {
+        let port = self.client_port.load(Ordering::Relaxed) as u16;
+        match &self.advertised.load().address {
+            Some(address) => split(address, port),
+            None => (self.options().server.host.clone(), port),
+        }
+    }
+
+    /// What every connection of this server is told.
+    pub(crate) fn base_info(&self) -> ServerInfo {
+        let options = self.options();
+        let server = &options.server;
+        let (limits, jetstream) = (self.limits(), self.jetstream());
+        let (host, port) = self.client_address();
+        ServerInfo {
+            server_id: server.server_id.clone(),
+            server_name: server.server_name.clone(),
+            version: server.version.clone(),
+            proto: 1,
+            git_commit: server.git_commit.clone().unwrap_or_default(),
+            go: server.go.clone(),
+            host,
+            port,
+            headers: !limits.no_header_support,
+            max_payload: i32::try_from(limits.max_payload).unwrap_or(i32::MAX),
+            jetstream: jetstream.is_on,
+            domain: jetstream.domain.clone(),
+            xkey: server.xkey.clone().unwrap_or_default(),
+            api_lvl: u64::from(server.api_level),
+            ..ServerInfo::default()
+        }
+    }
+
+    pub(crate) fn own_client_urls(&self) -> Vec<String> {
+        let server = &self.options().server;
+        let advertised = self.advertised.load();
+        self.listener_urls(
+            advertised.address.as_deref(),
+            &server.host,
+            &self.client_port,
+        )
+    }
+
+    /// Where a listener of this server can be reached.
+    pub(crate) fn listener_urls(
+        &self,
+        advertise: Option<&str>,
+        host: &str,
+        port: &AtomicU64,
+    ) -> Vec<String> {
+        let port = port.load(Ordering::Relaxed) as u16;
+        if self.advertised.load().nothing {
+            return Vec::new();
+        }
+        addresses_of(advertise, host, port)
+    }
+
+    /// Where WebSocket clients find this server.
+    pub(crate) fn own_websocket_urls(&self) -> Vec<String> {
+        let Some(options) = self.websocket() else {
+            return Vec::new();
+        };
+        self.listener_urls(
+            options.advertise.as_deref(),
+            &options.host,
+            &self.websocket_port,
+        )
+    }
+}
