@@ -1,18 +1,13 @@
 //! What all listeners share: the accept loop, the TLS handshake, and the making of a client connection.
 
 use routing::{
-    batch,
     connection::{Connection, NewConnection, traits},
     delivery::OriginKind,
-    protocol_log,
 };
 use std::{
     io::ErrorKind,
     net::SocketAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 use tokio::{
@@ -20,7 +15,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
     time::timeout,
 };
-use wire::{CloseReason, Error, ServerInfo, encode};
+use wire::CloseReason;
 
 use crate::{
     drive::Endpoint,
@@ -29,7 +24,7 @@ use crate::{
     options::TlsOptions,
     shared::{Phase, Shared},
     transport::Transport,
-    websocket::{Upgraded, WebSocket},
+    websocket::Upgraded,
 };
 
 /// Pauses after a failed accept: descriptors may be free again by then.

@@ -1,18 +1,6 @@
 //! `host:port` texts, and the addresses at which a listener can be reached.
 
-use identity::SubjectRules;
-use routing::batch;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-};
-use wire::{ServerInfo, SubjectPermission};
+use std::net::IpAddr;
 
 /// `host:port`, with the brackets IPv6 needs.
 pub fn host_and_port(host: &str, port: u16) -> String {

@@ -5,15 +5,8 @@ mod reload;
 pub(crate) mod snapshot;
 mod sweeper;
 
-use std::{
-    collections::VecDeque,
-    ops::Deref,
-    sync::{Arc, atomic::AtomicU64},
-    time::SystemTime,
-};
+use std::sync::Arc;
 
-use arc_swap::{ArcSwap, ArcSwapOption};
-use parking_lot::Mutex;
 use routing::{
     Router, RouterOptions,
     account::{Account, AccountLimits},
@@ -26,7 +19,6 @@ use routing::{
     snapshot::{SubscriptionSnapshot, sub_snapshot},
     subscription::Target,
 };
-use tokio::sync::watch;
 use wire::CloseReason;
 
 use crate::{

@@ -16,13 +16,7 @@ use std::{
     time::Duration,
 };
 
-use routing::{
-    connection::Connection,
-    protocol_log,
-    snapshot::{SubscriptionSnapshot, sub_snapshot},
-    subscription::Target,
-};
-use tokio::sync::watch;
+use routing::{connection::Connection, protocol_log};
 use wire::{
     Error, ServerInfo, encode,
     route::{Message, Op, Parsed},

@@ -13,10 +13,8 @@ use wire::{ConnectOptions, Error};
 
 use crate::{
     auth::{AuthFailure, ConnectRequest},
-    client::Clients,
     options::Limits,
     shared::Shared,
-    websocket_listener::WebSockets,
 };
 
 /// Notes what the client says about itself, true or not.

@@ -39,7 +39,6 @@ use parking_lot::Mutex;
 use routing::{
     connection::{Connection, wish},
     delivery::WatchId,
-    mesh::Mesh,
 };
 use std::{net::SocketAddr, time::SystemTime};
 use tokio::sync::watch;
@@ -55,7 +54,7 @@ use self::{
     table::{Peer, Route, Table},
 };
 
-use crate::{gateway::Gateways, options::ClusterOptions, shared::Shared};
+use crate::{options::ClusterOptions, shared::Shared};
 use routing::Router;
 
 /// A route came up, went down, or its server said something new about itself.

@@ -7,21 +7,12 @@ mod watch;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
-use routing::{
-    Router, RouterOptions,
-    account::{Account, AccountLimits},
-    mesh::Mesh,
-    rate::Rate,
-    sharing::Sharing,
-};
+use routing::{Router, rate::Rate};
 use std::{
     collections::VecDeque,
-    ops::Deref,
     sync::{Arc, atomic::AtomicU64},
     time::SystemTime,
 };
-
-use wire::CloseReason;
 
 use self::history::ClosedTotals;
 pub use self::{

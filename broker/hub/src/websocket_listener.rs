@@ -1,15 +1,15 @@
 //! New WebSocket clients, up to the point where their driver takes over.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
-use routing::{claimed::CookieLogin, connection::PeerTls};
+use routing::claimed::CookieLogin;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     time::timeout,
 };
 use websocket::{
-    Origins, Refusal, Upgrade,
+    Refusal, Upgrade,
     upgrade::{self, Granted, Parsed},
 };
 

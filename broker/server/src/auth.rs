@@ -4,9 +4,7 @@ mod hashing;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use arc_swap::ArcSwap;
 use engine::Running;
 use futures::future::BoxFuture;
 use hub::{AuthFailure, ConnectRequest};
@@ -14,15 +12,14 @@ use identity::authenticator::callout::{Delegation, Verdict};
 use identity::authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
 use identity::jwt::UserClaims;
 use identity::{DistinguishedName, Login};
+use pki::now_s;
+use pki::tls;
+use resolver::CurrentRules;
+use resolver::Resolver;
 use wire::ConnectOptions;
 
 use self::hashing::HashQueue;
 use crate::callout::Callouts;
-use crate::resolver::Resolver;
-use crate::tls;
-
-/// The rules in force. They are replaced as a whole when the configuration is read again.
-pub type CurrentRules = Arc<ArcSwap<Authenticator>>;
 
 /// The configured rules, the accounts they may refer to, and the services they may leave it to.
 pub struct Gate {
@@ -276,14 +273,6 @@ fn failure(error: &AuthError) -> AuthFailure {
     }
 }
 
-/// Unix time in seconds.
-pub fn now_s() -> i64 {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use std::task::Poll;
@@ -302,7 +291,7 @@ mod tests {
         let mut options = Options::default();
         options.authorization.token = Some(token.to_owned());
         let rules = Authenticator::new(accounts::rules(&options, Vec::new()));
-        let rules: CurrentRules = Arc::new(ArcSwap::from_pointee(rules));
+        let rules: CurrentRules = Arc::new(arc_swap::ArcSwap::from_pointee(rules));
         let accounts = Resolver::open(&options, rules.clone()).await.unwrap();
         let key = KeyPair::from_entropy(Kind::Server, [0; 32]);
         Gate::new(

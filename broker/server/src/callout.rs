@@ -20,9 +20,8 @@ use identity::jwt::{
 use identity::nkey::{KeyPair, Kind};
 use identity::xkey::XKey;
 use parking_lot::{Mutex, RwLock};
+use pki::now_s;
 use tokio::sync::oneshot;
-
-use crate::auth::now_s;
 
 /// Characters in a line of PEM.
 const PEM_LINE: usize = 64;

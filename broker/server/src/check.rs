@@ -2,12 +2,12 @@
 
 use anyhow::Context;
 use identity::nkey::{KeyPair, Kind};
+use pki::ocsp::Staples;
+use resolver::Place;
 use settings::flags::Flags;
 use settings::options::{OcspMode, Resolver};
 use settings::{Options, Source};
 
-use crate::ocsp::Staples;
-use crate::resolver::Place;
 use crate::trust::Trust;
 use crate::{accounts, archive, logging, monitoring, operators, routes, start};
 

@@ -6,13 +6,13 @@ use arc_swap::ArcSwap;
 use engine::Running;
 use hub::{AccountLimits, Hub};
 use identity::jwt::AccountClaims;
+use resolver::Resolver;
 use settings::Options;
 use wire::CloseReason;
 
 use crate::accounts;
 use crate::domain::Domain;
 use crate::limits::allowance_of_claims;
-use crate::resolver::Resolver;
 use crate::sharing;
 
 /// Has the hub and JetStream follow the account tokens.
@@ -107,5 +107,56 @@ impl Claims {
         hub.remove_account(account, CloseReason::AuthenticationExpired);
         // For logins in progress.
         hub.reauthenticate(account);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use identity::authenticator::{Authenticator, Rules};
+    use identity::jwt::{JetStreamLimits, OperatorClaims, OperatorLimits};
+    use identity::nkey::{KeyPair, Kind};
+
+    use super::*;
+    use crate::switch::Switch;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn accounts_have_the_jetstream_of_their_tokens_whenever_it_is_on() {
+        let dir = tempfile::tempdir().unwrap();
+        let operator = KeyPair::from_entropy(Kind::Operator, [1; 32]);
+        let account = |number| KeyPair::from_entropy(Kind::Account, [number; 32]).public_key();
+        let mut options = Options {
+            resolver: Some(settings::options::Resolver::Memory),
+            system_account: Some(account(99)),
+            trusted_keys: vec![operator.public_key()],
+            ..Options::default()
+        };
+        options.jetstream.store_dir = Some(dir.path().to_owned());
+        let mut claims = AccountClaims::new(&account(2));
+        claims.body.limits = OperatorLimits::unlimited();
+        claims.body.limits.jetstream = JetStreamLimits::unlimited();
+        let rules = Rules {
+            operators: vec![OperatorClaims::new(&operator.public_key())],
+            ..Rules::default()
+        };
+        let rules = Arc::new(arc_swap::ArcSwap::from_pointee(Authenticator::new(rules)));
+        let resolver = Resolver::open(&options, rules).await.unwrap();
+        resolver
+            .keep(
+                &claims.encode(&operator, pki::now_s()).unwrap(),
+                resolver::Order::Any,
+            )
+            .unwrap();
+        let hub = Hub::new(hub::Options::default(), Arc::new(hub::AllowAll));
+        let switch = Switch::new(&hub, Running::default());
+        let claims = Claims::follow(&options, &hub, switch.running(), &resolver);
+        options.jetstream.enabled = true;
+        for _ in 0..2 {
+            switch.turn_on(&options).await.unwrap();
+            claims.follow_jetstream(&options, &resolver);
+            let engine = switch.running().get().unwrap();
+            assert_eq!(engine.accounts().account_names(), [account(2)]);
+            drop(engine);
+            switch.turn_off().await;
+        }
     }
 }

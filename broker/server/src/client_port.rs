@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use hub::{Advertised, HandshakeFirst, Limits, ServerFacts, TlsOptions, WriteTimeout};
+use pki::ocsp::clients::Registry;
+use pki::tls;
 use settings::{Options, options};
 
-use crate::ocsp::clients::Registry;
-use crate::{NATS_VERSION, accounts, gateways, leafnodes, mqtt, routes, tls, websocket};
+use crate::{NATS_VERSION, accounts, gateways, leafnodes, mqtt, routes, websocket};
 
 /// Everything the hub is told when it starts.
 pub fn hub_options(

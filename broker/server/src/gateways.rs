@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use hub::{ClientTls, GatewayOptions, GatewayRemote, Hub, RouteUrl, host_and_port};
+use pki::tls;
 use settings::{Options, options};
 use tokio::net::TcpListener;
 
+use crate::routes;
 use crate::server_url::ServerUrl;
-use crate::{routes, tls};
 
 /// The port of gateways whose URL names none.
 const DEFAULT_PORT: u16 = 7222;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::Context;
 use arc_swap::ArcSwap;
 use monitor::Listener;
+use pki::tls;
 use rustls::ServerConfig;
 use settings::options::Tls;
 use tokio::net::{TcpListener, TcpStream};
@@ -17,8 +18,6 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-
-use crate::tls;
 
 /// Handshakes that are under way at the same time; further connections wait for them.
 const MAX_HANDSHAKES: usize = 64;

@@ -17,6 +17,7 @@ use engine::random::Random;
 use engine::{Engine, Founding};
 use hub::Hub;
 use parking_lot::RwLock;
+use peers::Peers;
 use settings::Options;
 use settings::options::{self, SyncInterval};
 use storage::encryption::{self, Cipher, STRETCHING_ROUNDS, Secrets};
@@ -26,7 +27,6 @@ use storage::wal::{self, SyncPolicy, Wal};
 use crate::archive;
 use crate::bus::HubBus;
 use crate::links::{Calls, Links, Presence};
-use crate::peers::Peers;
 use crate::sizing::Sizing;
 use crate::{memory, routes};
 

@@ -8,12 +8,13 @@ use anyhow::Context;
 use hub::{Hub, LeafListener, LeafOptions, host_and_port};
 use identity::Permissions;
 use identity::authenticator::{ConnectionKind, GLOBAL_ACCOUNT, LeafRules, Secret, User};
+use pki::ocsp::clients::Registry;
+use pki::tls;
 use settings::Options;
 use settings::options::Port;
 use tokio::net::TcpListener;
 
-use crate::ocsp::clients::Registry;
-use crate::{client_port, routes, tls};
+use crate::{client_port, routes};
 
 /// Where leafnodes are accepted.
 pub fn host(options: &Options) -> &str {

@@ -2,7 +2,7 @@
 //!
 //! Nothing is decided here that belongs to one of the parts. [`run`] is the program; `start` puts a
 //! server together; the other modules adapt one part to another: `bus` joins JetStream to live
-//! connections, `peers` and `links` carry consensus between servers, `auth` and `resolver` ask the
+//! connections, `links` gives consensus the peers that routes discover, and `auth` asks the
 //! `identity` crate for the hub.
 
 mod accounts;
@@ -15,7 +15,6 @@ mod claims;
 mod client_port;
 mod descriptors;
 mod domain;
-mod failure_detector;
 mod files;
 mod gateways;
 mod https;
@@ -29,11 +28,8 @@ mod logging;
 mod memory;
 mod monitoring;
 mod mqtt;
-mod ocsp;
 mod operators;
-mod peers;
 mod reload;
-mod resolver;
 mod routes;
 mod server_url;
 mod sharing;
@@ -41,11 +37,8 @@ mod signals;
 mod sizing;
 mod start;
 mod switch;
-mod system;
-mod tls;
 mod trust;
 mod uplinks;
-mod web;
 mod websocket;
 
 use std::path::Path;

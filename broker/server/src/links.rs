@@ -18,14 +18,14 @@ use engine::level::{ActiveLevel, LevelRange};
 use engine::peer::{Hello, Lineage, UnsupportedRpc};
 use hub::{Hub, PeerHello, RouteEvent, WatchId};
 use parking_lot::RwLock;
+use peers::failure_detector::FailureDetector;
+use peers::{self, Channel, Dialer, PeerStream, Peers, Reply, Service};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::failure_detector::FailureDetector;
 use crate::jetstream::{Fenced, Superseded, bootstrap};
-use crate::peers::{self, Channel, Dialer, PeerStream, Peers, Reply, Service};
 
 /// How often somebody is looked for where a server was that lost its connections.
 const KNOCKS: usize = 5;

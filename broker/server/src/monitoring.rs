@@ -14,6 +14,8 @@ use identity::creds::token_in;
 use jetstream::ApiError;
 use monitor::jsz::JetStreamLimits;
 use monitor::{CertificateEnds, JetStreamFacts, Listener, ServerFacts, Sources, Unready, claims};
+use pki::ocsp;
+use pki::tls;
 use serde_json::{Map, Value, json};
 use settings::Options;
 use settings::options::{self, SyncInterval, WriteTimeout};
@@ -21,7 +23,7 @@ use tokio::net::TcpListener;
 
 use crate::https::{self, Certificates, HttpsListener};
 use crate::switch::Switch;
-use crate::{listen, mqtt, ocsp, routes, tls, websocket};
+use crate::{listen, mqtt, routes, websocket};
 
 /// Where monitoring is served.
 pub struct Endpoint {

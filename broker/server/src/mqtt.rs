@@ -6,13 +6,15 @@ use anyhow::Context;
 use hub::{Hub, MqttOptions, TlsOptions, host_and_port};
 use identity::authenticator::ListenerRules;
 use mqtt::limits::Limits;
+use pki::ocsp;
+use pki::ocsp::clients::Registry;
+use pki::tls;
 use serde_json::{Map, Value, json};
 use settings::Options;
 use settings::options::{MqttLimits, Tls};
 use tokio::net::TcpListener;
 
-use crate::ocsp::clients::Registry;
-use crate::{accounts, monitoring, ocsp, tls};
+use crate::{accounts, monitoring};
 
 /// Where MQTT clients are accepted. The default does not follow the client host.
 pub fn host(options: &Options) -> &str {

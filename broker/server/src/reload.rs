@@ -14,6 +14,11 @@ use hub::{
 use identity::authenticator::{Authenticator, ConnectionKind};
 use monitor::Sources;
 use parking_lot::Mutex;
+use pki::ocsp::Staples;
+use pki::ocsp::clients::Registry;
+use pki::tls;
+use resolver::Place;
+use resolver::service::ClaimsService;
 use rustls::ServerConfig;
 use settings::flags::Flags;
 use settings::options::Port;
@@ -25,16 +30,12 @@ use crate::claims::Claims;
 use crate::files::Files;
 use crate::https::{self, Certificates};
 use crate::logging::Log;
-use crate::ocsp::Staples;
-use crate::ocsp::clients::Registry;
-use crate::resolver::Place;
-use crate::resolver::service::ClaimsService;
 use crate::start::tell_warnings;
 use crate::switch::Switch;
 use crate::trust::Trust;
 use crate::{
     accounts, archive, client_port, gateways, jetstream, leafnodes, monitoring, mqtt, operators,
-    routes, tls, websocket, with_source,
+    routes, websocket, with_source,
 };
 
 /// The parts of a running server that follow its configuration.

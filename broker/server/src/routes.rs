@@ -10,11 +10,12 @@ use hub::{
     Admission, ClusterOptions, Compression, CompressionLevel, LinkTimeouts, RouteTls, RouteUrl,
     WriteTimeout,
 };
+use pki::tls;
 use settings::Options;
 use settings::options::{self, RoutePool, Tls};
 
+use crate::accounts;
 use crate::server_url::ServerUrl;
-use crate::{accounts, tls};
 
 /// The name of clusters that nobody named.
 const DEFAULT_NAME: &str = "weir";

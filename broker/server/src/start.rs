@@ -8,9 +8,12 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use identity::nkey::{KeyPair, Kind};
+use pki::tls;
+use resolver::service::ClaimsService;
 use settings::flags::Flags;
 use settings::options::{Limits, Tls};
 use settings::{Options, unserved};
+use system::{self, SystemServices};
 use tokio::time::timeout;
 
 use crate::claims::Claims;
@@ -19,12 +22,10 @@ use crate::listeners::Listeners;
 use crate::logging::Log;
 use crate::monitoring::Endpoint;
 use crate::reload::{Bound, Parts, Reloader};
-use crate::resolver::service::ClaimsService;
 use crate::signals::{Signals, Wish};
 use crate::switch::Switch;
-use crate::system::{self, SystemServices};
 use crate::trust::Trust;
-use crate::{NATS_VERSION, accounts, client_port, descriptors, leafnodes, monitoring, tls};
+use crate::{NATS_VERSION, accounts, client_port, descriptors, leafnodes, monitoring};
 
 /// Payloads over this size hold up others on the same connection for long.
 const ADVISABLE_PAYLOAD_BYTES: u32 = 8 * 1024 * 1024;

@@ -10,14 +10,14 @@ use identity::authenticator::Authenticator;
 use identity::nkey::KeyPair;
 use monitor::{Sources, TrustStats};
 use parking_lot::Mutex;
+use pki::ocsp::clients::Registry;
+use pki::ocsp::{Staples, Stapling};
+use resolver::{CurrentRules, Resolver};
 use settings::Options;
 use tokio::sync::Notify;
 
-use crate::auth::{CurrentRules, Gate};
+use crate::auth::Gate;
 use crate::callout::Callouts;
-use crate::ocsp::clients::Registry;
-use crate::ocsp::{Staples, Stapling};
-use crate::resolver::Resolver;
 use crate::{accounts, client_port, operators};
 
 /// The parts of a server that decide who may connect. They follow its configuration while it runs.

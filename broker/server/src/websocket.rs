@@ -6,13 +6,15 @@ use std::time::Duration;
 use anyhow::Context;
 use hub::{Cookies, Hub, Origins, TlsOptions, WebSocketOptions};
 use identity::authenticator::ListenerRules;
+use pki::ocsp;
+use pki::ocsp::clients::Registry;
+use pki::tls;
 use serde_json::{Map, Value, json};
 use settings::Options;
 use settings::options::{Port, Tls};
 use tokio::net::TcpListener;
 
-use crate::ocsp::clients::Registry;
-use crate::{accounts, listen, monitoring, ocsp, tls};
+use crate::{accounts, listen, monitoring};
 
 /// Time for TLS and the request where none is configured.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

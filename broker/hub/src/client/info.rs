@@ -2,8 +2,6 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use identity::authenticator::ConnectionKind;
-use rand::Rng;
 use routing::{
     batch,
     connection::{Connection, traits},

@@ -1,22 +1,13 @@
 //! New client connections, up to the point where their driver takes over.
 
 use std::{
-    io::ErrorKind,
     net::SocketAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use super::{proxied, session::Session};
-use routing::{
-    batch,
-    connection::{Connection, NewConnection, traits},
-    delivery::OriginKind,
-    protocol_log,
-};
+use routing::{batch, protocol_log};
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},

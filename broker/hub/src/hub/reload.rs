@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use identity::authenticator::ConnectionKind;
 use routing::connection::{Connection, wish};
-use wire::{CloseReason, Error, encode};
+use wire::{CloseReason, Error};
 
 use super::Hub;
 use crate::{

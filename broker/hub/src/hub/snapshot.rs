@@ -2,19 +2,16 @@
 
 use std::{
     collections::HashMap,
-    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, SystemTime},
 };
 
 use routing::{
     account::Account, connection::Connection, policy::LinkKind, snapshot::sub_snapshot,
     subscription::Target, traffic::Traffic,
 };
-use wire::SubjectPermission;
 
 use super::Hub;
 use crate::shared::ByKind;

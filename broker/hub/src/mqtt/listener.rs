@@ -1,6 +1,6 @@
 //! New MQTT connections, up to the point where their session takes over.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
 use routing::account::Account;
 use tokio::{

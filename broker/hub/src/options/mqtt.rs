@@ -1,12 +1,6 @@
 //! The MQTT listener and its sessions.
 
-use routing::account::Account;
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
-use tokio::{
-    net::{TcpListener, TcpStream},
-    time::timeout,
-};
-use wire::CloseReason;
+use std::{collections::BTreeMap, time::Duration};
 
 use super::TlsOptions;
 

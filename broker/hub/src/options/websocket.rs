@@ -1,16 +1,7 @@
 //! The WebSocket listener.
 
-use ::websocket::{
-    Origins, Refusal, Upgrade,
-    upgrade::{self, Granted, Parsed},
-};
-use routing::{claimed::CookieLogin, connection::PeerTls};
-use std::{net::SocketAddr, sync::Arc, time::Duration};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
-    time::timeout,
-};
+use ::websocket::Origins;
+use std::time::Duration;
 
 use super::TlsOptions;
 

@@ -24,7 +24,7 @@ use super::{
     handshake::{self, Io},
 };
 
-use crate::{close::disconnect, stream::AsyncStream};
+use crate::stream::AsyncStream;
 
 /// The verb of the introduction.
 pub(super) const VERB: &[u8] = b"PEER ";

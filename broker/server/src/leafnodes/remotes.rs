@@ -11,11 +11,12 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hub::{ClientTls, HttpProxy, LeafRemote, LeafUrl, Proof, RemoteTerms, Signer};
 use identity::creds::Creds;
 use identity::nkey::KeyPair;
+use pki::ocsp::clients::Registry;
+use pki::tls;
 use settings::options::{self, HandshakeFirst, Leafnodes, RemoteCredentials, Tls, scheme_of};
 
-use crate::ocsp::clients::Registry;
+use crate::routes;
 use crate::server_url::ServerUrl;
-use crate::{routes, tls};
 
 /// The port of remotes whose URL names none, also over WebSocket.
 const DEFAULT_PORT: u16 = 7422;

@@ -48,16 +48,24 @@ pub fn list(source: &Path) -> Names {
             is_verb.then(|| format!("$JS.API.{verb}"))
         },
     );
-    add("subject", &["broker/server/src"], &|_, subject| {
-        let is_public = SYSTEM_PREFIXES.iter().any(|it| subject.starts_with(it));
-        let tokens = subject.split('.');
-        let tokens = tokens.map(|token| if token.starts_with('{') { "*" } else { token });
-        let subject = tokens.collect::<Vec<_>>().join(".");
-        only(is_public && !subject.ends_with(['.', '*']), &subject)
-    });
     add(
         "subject",
-        &["broker/server/src/system"],
+        &[
+            "broker/server/src",
+            "broker/resolver/src",
+            "broker/system/src",
+        ],
+        &|_, subject| {
+            let is_public = SYSTEM_PREFIXES.iter().any(|it| subject.starts_with(it));
+            let tokens = subject.split('.');
+            let tokens = tokens.map(|token| if token.starts_with('{') { "*" } else { token });
+            let subject = tokens.collect::<Vec<_>>().join(".");
+            only(is_public && !subject.ends_with(['.', '*']), &subject)
+        },
+    );
+    add(
+        "subject",
+        &["broker/server/src/system", "broker/system/src"],
         &|line, service| {
             let of =
                 |table: &str| line.contains(&format!("\", {table}::")) && is_upper_case(service);
@@ -68,7 +76,12 @@ pub fn list(source: &Path) -> Names {
     );
     add(
         "event",
-        &["broker/jetstream/src", "broker/server/src"],
+        &[
+            "broker/jetstream/src",
+            "broker/server/src",
+            "broker/resolver/src",
+            "broker/system/src",
+        ],
         &|_, schema| {
             only(
                 schema.starts_with("io.nats.") && !schema.contains('{') && !schema.ends_with('.'),

@@ -13,7 +13,7 @@ use storage::fs::DiskFs;
 
 use super::source::Source;
 use super::store::{Store, StoreRules};
-use crate::auth::CurrentRules;
+use crate::CurrentRules;
 
 /// What a resolver is made of that cannot become another kind. A reload may exchange it as a whole.
 pub struct Place {

@@ -8,11 +8,11 @@ use hub::{ClientEvent, ClientInfo, ConnectionSnapshot, Publish, Told};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use monitor::accountz::{self, AccountStat};
 use monitor::statsz;
+use pki::ocsp::clients::{Refused, Registry};
 use tokio::sync::mpsc;
 use wire::CloseReason;
 
 use super::{Shared, encoding, envelope};
-use crate::ocsp::clients::{Refused, Registry};
 
 /// Pauses between two reports of the server's numbers. The first ones come soon after each other.
 const STATISTICS_PAUSE_MIN: Duration = Duration::from_millis(250);

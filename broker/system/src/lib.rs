@@ -22,11 +22,11 @@ use bytes::Bytes;
 use hub::{Account, Delivery, Hub, Origin, Publish, SubscriptionId};
 use monitor::Sources;
 use parking_lot::Mutex;
+use pki::ocsp::clients::Registry;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use wire::headers;
 
-use crate::ocsp::clients::Registry;
 use request::{Asked, OfAccount, OfServer};
 
 /// Requests that wait for an answer; more are dropped.

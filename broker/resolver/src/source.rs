@@ -9,11 +9,10 @@ use bytes::Bytes;
 use hub::{Delivery, Hub, Publish};
 use monitor::Sources;
 use parking_lot::Mutex;
+use pki::tls;
+use pki::web::Web;
 use settings::options::{DirectoryKind, Resolver};
 use tokio::sync::mpsc;
-
-use crate::tls;
-use crate::web::Web;
 
 /// How long an answer may take, unless it is configured: less than a client has to log in.
 const TIMEOUT: Duration = Duration::from_millis(1900);

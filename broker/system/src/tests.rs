@@ -15,6 +15,34 @@ use super::*;
 const PATIENCE: Duration = Duration::from_secs(20);
 const SYSTEM: &str = "$SYS";
 
+/// Lets everybody into account `A`.
+struct Everybody;
+
+impl Authenticator for Everybody {
+    fn auth_required(&self) -> bool {
+        false
+    }
+
+    fn nonce_required(&self) -> bool {
+        false
+    }
+
+    fn authenticate(
+        &self,
+        request: ConnectRequest,
+    ) -> futures::future::BoxFuture<'_, Result<Login, AuthFailure>> {
+        let mut login = Login::unrestricted("A", &request.options.user);
+        login.permissions = Permissions::new(PermissionRules {
+            publish: SubjectRules {
+                allow: Some(vec!["$SYS.REQ.>".to_owned()]),
+                deny: vec![],
+            },
+            ..PermissionRules::default()
+        });
+        Box::pin(std::future::ready(Ok(login)))
+    }
+}
+
 struct Fixture {
     hub: Arc<Hub>,
     services: SystemServices,
@@ -40,7 +68,7 @@ impl Fixture {
             ..hub::ServerFacts::default()
         };
         let options = hub::Options { server, ..options };
-        let hub = Hub::new(options, Arc::new(hub::AllowAll));
+        let hub = Hub::new(options, Arc::new(Everybody));
         hub.router.account("A");
         let facts = ServerFacts {
             tags: vec!["az:1".to_owned()],

@@ -5,7 +5,7 @@ use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::CertificateDer;
 
 use super::message::{self, Link, Status};
-use crate::auth::now_s;
+use crate::now_s;
 use crate::tls::{Condition, Shown};
 
 /// By how much the clocks of this server and of a responder may differ.

@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use super::cache::{self, Cache, Kept};
 use super::message::{self, Answer, Link, Status};
 use super::{fingerprint, get};
-use crate::auth::now_s;
+use crate::now_s;
 use crate::tls::{self, Condition, Shown};
 use crate::web::Web;
 

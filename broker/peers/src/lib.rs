@@ -3,6 +3,7 @@
 
 #[cfg(test)]
 mod dead_path_tests;
+pub mod failure_detector;
 mod keepalive;
 mod link;
 

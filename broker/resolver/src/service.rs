@@ -12,12 +12,12 @@ use hub::{Delivery, Hub, InterestWatcher, Publish, SubscriptionId};
 use identity::jwt::{AccountClaims, GenericClaims};
 use monitor::Sources;
 use monitor::statsz::{self, ServerInfo};
+use pki::now_s;
 use serde::Serialize;
 use tokio::sync::{Notify, mpsc};
 
 use super::source::Source;
 use super::{Order, Place, Resolver, State};
-use crate::auth::now_s;
 
 /// Where servers tell each other of tokens.
 pub const TOKENS: &str = "$SYS._CLAIMS.TOKENS";

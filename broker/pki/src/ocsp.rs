@@ -30,7 +30,7 @@ use storage::fs::{DiskFs, FileSystem, write_file_atomic};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use crate::auth::now_s;
+use crate::now_s;
 use crate::tls;
 use crate::web::{Body, Web};
 use message::{Answer, Link, Status};
@@ -338,7 +338,11 @@ fn wanted(options: &Options) -> anyhow::Result<Vec<Wanted>> {
                 .as_ref()
                 .filter(|_| websocket.port.is_some() && !websocket.no_tls),
         ),
-        ("Client", "mqtt tls", crate::mqtt::tls(options)),
+        (
+            "Client",
+            "mqtt tls",
+            options.mqtt.port.and(options.mqtt.tls.as_ref()),
+        ),
         (
             "Router",
             "cluster tls",

@@ -7,11 +7,10 @@ use jetstream::timestamp::Timestamp;
 use monitor::Sources;
 use monitor::accountz::{AccountStat, DataStats};
 use monitor::statsz::{self, ServerInfo, ServerStats};
+use pki::ocsp::clients::Refused;
+use pki::tls;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
-
-use crate::ocsp::clients::Refused;
-use crate::tls;
 
 /// A page, and whose it is.
 #[derive(Serialize)]

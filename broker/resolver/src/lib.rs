@@ -1,7 +1,7 @@
 //! Account tokens in operator mode: where they come from, where they are kept, how they change while
 //! the server runs.
 //!
-//! - `resolver` (here): the tokens in force. Whoever logs in is judged by them, and the hub and
+//! - This file: the tokens in force. Whoever logs in is judged by them, and the hub and
 //!   JetStream follow them.
 //! - [`place`]: where they come from and are kept.
 //! - [`store`]: tokens as files.
@@ -29,10 +29,12 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use monitor::AccountToken;
 use parking_lot::{Mutex, RwLock};
+use pki::now_s;
 use settings::options;
 use sha2::{Digest, Sha256};
 
-use crate::auth::{CurrentRules, now_s};
+/// The login rules in force, which a reload replaces.
+pub type CurrentRules = Arc<arc_swap::ArcSwap<identity::Authenticator>>;
 pub use place::Place;
 use source::Source;
 use store::StoreRules;
@@ -78,7 +80,7 @@ struct Token {
 
 /// Whether a token replaces one that was issued later.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Order {
+pub enum Order {
     /// Somebody wants just this one.
     Any,
     Newer,
@@ -247,7 +249,7 @@ impl Resolver {
     }
 
     /// Has the server follow a token, and keeps it where tokens are kept.
-    fn keep(&self, text: &str, order: Order) -> anyhow::Result<Arc<AccountClaims>> {
+    pub fn keep(&self, text: &str, order: Order) -> anyhow::Result<Arc<AccountClaims>> {
         let text = text.trim();
         let claims = self.verify(text)?;
         if let Some(store) = &self.place().store {

@@ -2,9 +2,10 @@ use arc_swap::ArcSwap;
 use engine::Running;
 use hub::{Hub, RouteUrl};
 use identity::authenticator::{Authenticator, Rules};
-use identity::jwt::{Import, JetStreamLimits, OperatorClaims, OperatorLimits};
+use identity::jwt::{Import, OperatorClaims, OperatorLimits};
 use identity::nkey::{KeyPair, Kind};
 use monitor::{ServerFacts, Sources};
+use pki::testing::{answer, serve};
 use settings::Options;
 use settings::options::DirectoryKind;
 use tempfile::TempDir;
@@ -12,9 +13,6 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::claims::Claims;
-use crate::switch::Switch;
-use crate::web::tests::{answer, serve};
 use hub::AllowAll;
 
 fn operator() -> KeyPair {
@@ -284,29 +282,4 @@ async fn times_of_day_have_a_zone() {
     assert_eq!(offset("UTC", winter), Some(0));
     assert!(offset("", winter).is_some());
     assert_eq!(offset("Nowhere/Land", winter), None);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn accounts_have_the_jetstream_of_their_tokens_whenever_it_is_on() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut options = settings(options::Resolver::Memory);
-    options.trusted_keys = vec![operator().public_key()];
-    options.jetstream.store_dir = Some(dir.path().to_owned());
-    let resolver = open(options::Resolver::Memory).await.unwrap();
-    let with_jetstream = token(2, 0, |claims| {
-        claims.body.limits.jetstream = JetStreamLimits::unlimited();
-    });
-    resolver.keep(&with_jetstream, Order::Any).unwrap();
-    let hub = Hub::new(hub::Options::default(), Arc::new(AllowAll));
-    let switch = Switch::new(&hub, Running::default());
-    let claims = Claims::follow(&options, &hub, switch.running(), &resolver);
-    options.jetstream.enabled = true;
-    for _ in 0..2 {
-        switch.turn_on(&options).await.unwrap();
-        claims.follow_jetstream(&options, &resolver);
-        let engine = switch.running().get().unwrap();
-        assert_eq!(engine.accounts().account_names(), [account(2)]);
-        drop(engine);
-        switch.turn_off().await;
-    }
 }

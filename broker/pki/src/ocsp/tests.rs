@@ -5,7 +5,7 @@ use tempfile::TempDir;
 
 use super::authority::{Authority, LATER, Made, NOW};
 use super::*;
-use crate::web::tests::{answer, serve};
+use crate::testing::{answer, serve};
 
 const STATUSES: [Status; 3] = [Status::Good, Status::Revoked, Status::Unknown];
 
