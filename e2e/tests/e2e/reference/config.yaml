@@ -476,6 +476,14 @@
     permissions, permission, authorization: ["{Permissions}", the default permissions, What the user may publish and subscribe to.]
     allowed_connection_types, connection_types, clients: [strings, all, "Allowed connection types, such as `STANDARD` and `WEBSOCKET`."]
     proxy_required: [boolean, "`false`", The user must come through a trusted proxy.]
+    rate_limits: ["{Rate limits}", "", Rates that the user's connections to this server share. Weir only.]
+
+- title: Rate limits
+  block: true
+  options:
+    messages: [integer, unlimited, Published messages per second. Weir only.]
+    bytes: [integer, unlimited, Published bytes per second. Weir only.]
+    api_requests: [integer, unlimited, "JetStream API requests per second, except pulls and direct gets. Weir only."]
 
 - title: Permissions
   block: true
@@ -503,6 +511,7 @@
     nkey: [string, "", Public key of the account.]
     default_permissions: ["{Permissions}", "", Permissions of users that have none of their own.]
     limits: ["{Account limits}", "", Limits on the account's connections.]
+    rate_limits: ["{Rate limits}", "", Rates that the account's connections to this server share. Weir only.]
     jetstream: ["boolean or {Account JetStream limits}", "`false`", "Enable JetStream for the account. `enabled` and `disabled` are accepted as booleans."]
     exports: ["list of {Export}", "", Subjects offered to other accounts.]
     imports: ["list of {Import}", "", Subjects taken from other accounts.]
