@@ -6,6 +6,7 @@ mod leaves;
 mod markers;
 mod model;
 mod property;
+mod sessions;
 
 use e2e::raw::{Client, fence};
 use e2e::{Broker, Cluster, Setup, free_port};

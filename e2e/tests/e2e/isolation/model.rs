@@ -59,7 +59,7 @@ impl World {
                 let always = if number == 0 {
                     vec![">"]
                 } else {
-                    vec!["$JS.API.INFO", "trace.>"]
+                    vec!["$JS.API.INFO", "trace.>", "$MQTT.store.>"]
                 };
                 User {
                     name: format!("{name}-{number}"),
