@@ -32,6 +32,7 @@ mod mqtt_conformance;
 mod mqtt_failover;
 mod mqtt_listener;
 mod mqtt_routing;
+mod neighbours;
 mod quorum_loss;
 mod rate_limits;
 mod reference;

@@ -1,0 +1,327 @@
+//! One account overuses what it can, and another goes on working. See `docs/limits.md`.
+
+use std::any::Any;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use e2e::mqtt::{Connect, Message, Version};
+use e2e::raw::{Client, unique};
+use e2e::{Broker, Setup, free_port};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+
+use crate::limits::memory_bytes;
+
+const LIMIT_BYTES: u64 = 256 << 20;
+const PAYLOAD_BYTES: usize = 500_000;
+/// Together they are more than the limit.
+const PAYLOADS: usize = 600;
+
+#[derive(Clone, Copy, Debug)]
+enum Overuse {
+    Backups,
+    Restores,
+    StalledSubscribers,
+    OfflineSessions,
+    Streams,
+    MemoryStream,
+    UnfinishedMessages,
+    Subscriptions,
+}
+
+/// Each leaves what the later ones need.
+const ALL: [Overuse; 8] = {
+    use Overuse::*;
+    [
+        Backups,
+        Restores,
+        StalledSubscribers,
+        OfflineSessions,
+        Streams,
+        MemoryStream,
+        UnfinishedMessages,
+        Subscriptions,
+    ]
+};
+
+/// A memory cgroup, which only root can make. Without one, the peak of the resident memory is all that is checked.
+struct Cgroup(PathBuf);
+
+impl Cgroup {
+    fn around(pid: u32) -> Option<Cgroup> {
+        let versions = [
+            ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+            ("/sys/fs/cgroup", "memory.max"),
+        ];
+        versions.into_iter().find_map(|(root, limit)| {
+            let root = PathBuf::from(root);
+            root.join("cgroup.procs").exists().then_some(())?;
+            let group = Cgroup(root.join(format!("weir-test-{pid}")));
+            std::fs::create_dir(&group.0).ok()?;
+            std::fs::write(group.0.join(limit), LIMIT_BYTES.to_string()).ok()?;
+            std::fs::write(group.0.join("cgroup.procs"), pid.to_string()).ok()?;
+            Some(group)
+        })
+    }
+}
+
+impl Drop for Cgroup {
+    fn drop(&mut self) {
+        std::fs::remove_dir(&self.0).ok();
+    }
+}
+
+struct Site {
+    broker: Broker,
+    cgroup: Option<Cgroup>,
+    mqtt_port: u16,
+    hog: Client,
+    /// Connections that hold what was taken.
+    held: Vec<Box<dyn Any>>,
+    _files: TempDir,
+}
+
+impl Site {
+    async fn start() -> Site {
+        let (files, mqtt_port) = (TempDir::new().unwrap(), free_port());
+        let mut setup = Setup::alone("broker", files.path());
+        setup.memory_bytes = Some(LIMIT_BYTES);
+        setup.extra = format!(
+            "mqtt {{ listen: '127.0.0.1:{mqtt_port}', js_api_timeout: 60s }}\nno_fast_producer_stall: true\n\
+             accounts {{ A {{ jetstream: on, users: [{{user: hog, password: p}}] }}\n\
+             B {{ jetstream: on, users: [{{user: neighbour, password: p}}] }} }}\n"
+        );
+        let broker = Broker::start(setup).await;
+        Site {
+            cgroup: Cgroup::around(broker.pid()),
+            hog: Client::connect(broker.setup.client_port, "hog").await,
+            broker,
+            mqtt_port,
+            held: Vec::new(),
+            _files: files,
+        }
+    }
+
+    /// A connection of the hog that has sent these operations, and reads no more.
+    async fn socket(&self, operations: &str) -> TcpStream {
+        let mut socket = TcpStream::connect(("127.0.0.1", self.broker.setup.client_port))
+            .await
+            .unwrap();
+        let login = r#"CONNECT {"user":"hog","pass":"p","verbose":false}"#;
+        socket
+            .write_all(format!("{login}\r\n{operations}PING\r\n").as_bytes())
+            .await
+            .unwrap();
+        let mut lines = BufReader::new(&mut socket).lines();
+        while lines.next_line().await.unwrap().unwrap() != "PONG" {}
+        socket
+    }
+
+    /// Repeats a request of the API until it is refused.
+    async fn exhaust(&self, request: impl Fn(&str) -> (String, Value)) {
+        for _ in 0..10_000 {
+            let (call, body) = request(&unique("S").replace('.', "_"));
+            if !self.hog.try_api(&call, body).await["error"].is_null() {
+                return;
+            }
+        }
+        panic!("there is no limit");
+    }
+
+    async fn overuse(&mut self, what: Overuse) {
+        let payload = "x".repeat(PAYLOAD_BYTES);
+        match what {
+            Overuse::Backups => {
+                self.hog
+                    .create_stream(json!({"name": "SAVED", "subjects": ["saved"]}))
+                    .await;
+                self.hog.request("saved", "", &payload).await;
+                self.held
+                    .push(Box::new(self.socket("SUB unread 1\r\n").await));
+                let body =
+                    json!({"deliver_subject": "unread", "chunk_size": 1024, "window_size": 1024});
+                self.exhaust(|_| ("STREAM.SNAPSHOT.SAVED".to_owned(), body.clone()))
+                    .await;
+            }
+            Overuse::Restores => {
+                for number in 0..20 {
+                    let body = json!({"config": {"name": format!("R{number}")}, "state": {}});
+                    let answer = self
+                        .hog
+                        .try_api(&format!("STREAM.RESTORE.R{number}"), body)
+                        .await;
+                    for _ in 0..PAYLOADS / 20 {
+                        self.hog
+                            .publish(
+                                answer["deliver_subject"].as_str().unwrap(),
+                                "unread",
+                                "",
+                                &payload,
+                            )
+                            .await;
+                    }
+                }
+            }
+            Overuse::StalledSubscribers => {
+                for _ in 0..25 {
+                    self.held
+                        .push(Box::new(self.socket("SUB flood 1\r\n").await));
+                }
+                for _ in 0..PAYLOADS / 10 {
+                    self.hog.publish("flood", "", "", &payload).await;
+                }
+            }
+            Overuse::OfflineSessions => {
+                let connect =
+                    |id: &str| Connect::new(Version::V5, id).persistent().login("hog", "p");
+                for topic in ["a", "b", "c", "d", "e"] {
+                    let mut absent = connect(topic).open(self.mqtt_port).await.0;
+                    absent.subscribe(topic, 1).await;
+                    absent.disconnect().await;
+                }
+                let mut device = connect("writer").open(self.mqtt_port).await.0;
+                let mut topics = ["a", "b", "c", "d", "e"].into_iter().cycle().take(PAYLOADS);
+                while device
+                    .publish(Message::new(
+                        topics.next().expect("a refusal"),
+                        &*payload,
+                        1,
+                    ))
+                    .await
+                    == 0
+                {}
+            }
+            Overuse::Streams => {
+                self.hog
+                    .create_stream(
+                        json!({"name": "MEMORY", "subjects": ["memory"], "storage": "memory"}),
+                    )
+                    .await;
+                self.exhaust(|name| {
+                    (
+                        format!("STREAM.CREATE.{name}"),
+                        json!({"name": name, "storage": "memory"}),
+                    )
+                })
+                .await;
+            }
+            Overuse::MemoryStream => {
+                let config = json!({"name": "MEMORY", "subjects": ["memory"], "storage": "memory"});
+                self.hog.try_api("STREAM.CREATE.MEMORY", config).await;
+                let mut left = 0..PAYLOADS;
+                while self.hog.request("memory", "", &payload).await.json()["error"].is_null() {
+                    left.next().expect("a refusal");
+                }
+            }
+            Overuse::UnfinishedMessages => {
+                let unfinished = format!("PUB a {}\r\n{payload}", PAYLOAD_BYTES + 1);
+                for _ in 0..PAYLOADS {
+                    let socket = self.socket("").await;
+                    // The broker may stop reading, so this takes only what the socket's buffers hold.
+                    let mut rest = unfinished.as_bytes();
+                    while let Ok(Ok(())) =
+                        tokio::time::timeout(Duration::from_millis(1), socket.writable()).await
+                        && !rest.is_empty()
+                    {
+                        rest = &rest[socket.try_write(rest).unwrap_or(0)..];
+                    }
+                    self.held.push(Box::new(socket));
+                }
+            }
+            Overuse::Subscriptions => {
+                let subscriber = Client::connect(self.broker.setup.client_port, "hog").await;
+                let (name, mut batches) = ("s".repeat(1000), 0..3000);
+                while subscriber.errors().is_empty() {
+                    let batch = batches.next().expect("a refusal");
+                    let lines =
+                        (0..100).map(|it| format!("SUB {batch}.{it}.{name} {batch}.{it}\r\n"));
+                    subscriber.send(lines.collect::<String>()).await;
+                }
+                self.held.push(Box::new(subscriber));
+            }
+        }
+    }
+
+    /// The other account logs in, publishes, puts a new key, connects a device and takes a backup.
+    async fn check_neighbour(&self, after: Overuse) {
+        let client = Client::connect(self.broker.setup.client_port, "neighbour").await;
+        let bucket = json!({"name": "KV_b", "subjects": ["$KV.b.>"], "max_msgs_per_subject": 1});
+        client.create_stream(bucket).await;
+        let put = client
+            .request(&unique("$KV.b.key"), "", &"x".repeat(PAYLOAD_BYTES))
+            .await
+            .json();
+        assert!(put["seq"].is_u64(), "after {after:?}: {put}");
+
+        let connect = Connect::new(Version::V5, "device").login("neighbour", "p");
+        let mut device = connect.open(self.mqtt_port).await.0;
+        assert_eq!(device.subscribe("a", 1).await, 1, "after {after:?}");
+        assert_eq!(
+            device.publish(Message::new("a", "x", 1)).await,
+            0,
+            "after {after:?}"
+        );
+        device.receive().await;
+
+        client.send("SUB backup backup\r\n").await;
+        client
+            .api("STREAM.SNAPSHOT.KV_b", json!({"deliver_subject": "backup"}))
+            .await;
+        let mut acknowledged = 0;
+        loop {
+            let chunks = Vec::from_iter(
+                client
+                    .messages()
+                    .into_iter()
+                    .filter(|it| it.sid == "backup"),
+            );
+            if chunks.last().is_some_and(|it| it.payload.is_empty()) {
+                break;
+            }
+            for chunk in chunks[acknowledged..]
+                .iter()
+                .filter(|it| !it.reply.is_empty())
+            {
+                client.publish(&chunk.reply, "", "", "").await;
+            }
+            acknowledged = chunks.len();
+            let is_new = |it: &e2e::raw::Message| {
+                it.sid == "backup"
+                    && chunks
+                        .iter()
+                        .all(|known| known.reply != it.reply || it.payload.is_empty())
+            };
+            client.message("the next chunk", is_new).await;
+        }
+        // The kernel can drop the program's own pages, of which a debug build has many.
+        let peak = memory_bytes(&self.broker, "VmHWM:") - memory_bytes(&self.broker, "RssFile:");
+        println!(
+            "after {after:?}: {} MiB, in a cgroup: {}",
+            peak >> 20,
+            self.cgroup.is_some()
+        );
+        assert!(peak < LIMIT_BYTES, "after {after:?}: {peak}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
+async fn no_overuse_stops_another_account() {
+    for what in ALL {
+        let mut site = Site::start().await;
+        site.overuse(what).await;
+        site.check_neighbour(what).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
+async fn neither_do_all_of_them_together() {
+    let mut site = Site::start().await;
+    for what in ALL {
+        site.overuse(what).await;
+        site.check_neighbour(what).await;
+    }
+}
