@@ -622,6 +622,25 @@ spec:
                 x-kubernetes-list-map-keys:
                 - subject
                 x-kubernetes-list-type: map
+              rateLimits:
+                description: Rate limits that the account's connections to one broker share. A connection that exceeds one is slowed down.
+                properties:
+                  apiRequests:
+                    description: JetStream API requests per second, except pulls and direct gets.
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  bytes:
+                    description: Published bytes per second, such as `10Mi`.
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  messages:
+                    description: Published messages per second. Acknowledgements do not count.
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                type: object
               revokeIssuedBefore:
                 description: |-
                   Revokes all credentials issued before this time, whoever issued them. Users get new ones. A future time takes effect
@@ -666,6 +685,10 @@ spec:
             properties:
               claimsHash:
                 description: Hash of the account's desired JWT claims.
+                type: string
+              cluster:
+                description: The Cluster that serves the account, as `namespace/name`. The account stays there.
+                maxLength: 317
                 type: string
               conditions:
                 description: |-
@@ -788,6 +811,9 @@ spec:
         - spec
         title: Account
         type: object
+        x-kubernetes-validations:
+        - message: 'clusterRef must name the Cluster in status.cluster: an account cannot move between clusters; create a new Account'
+          rule: '!has(self.spec.clusterRef) || has(oldSelf.spec.clusterRef) || !has(oldSelf.status) || !has(oldSelf.status.cluster) || (has(self.spec.clusterRef.__namespace__) ? oldSelf.status.cluster == self.spec.clusterRef.__namespace__ + ''/'' + self.spec.clusterRef.name : oldSelf.status.cluster.endsWith(''/'' + self.spec.clusterRef.name))'
     served: true
     storage: true
     subresources:

@@ -1405,6 +1405,25 @@ spec:
                       minLength: 1
                       pattern: ^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$
                       type: string
+                    rateLimits:
+                      description: Rates on each broker.
+                      properties:
+                        apiRequests:
+                          description: JetStream API requests per second, except pulls and direct gets.
+                          maximum: 4294967295.0
+                          minimum: 1.0
+                          type: integer
+                        bytes:
+                          description: Published bytes per second, such as `10Mi`.
+                          minimum: 0.0
+                          pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                          x-kubernetes-int-or-string: true
+                        messages:
+                          description: Published messages per second. Acknowledgements do not count.
+                          maximum: 4294967295.0
+                          minimum: 1.0
+                          type: integer
+                      type: object
                     streams:
                       description: Number of streams, including buckets.
                       maximum: 4294967295.0

@@ -517,6 +517,20 @@ spec:
                     maxItems: 64
                     type: array
                 type: object
+              rateLimits:
+                description: Rate limits on publishes. The excess is refused with status 429.
+                properties:
+                  bytes:
+                    description: Header and payload bytes per second, such as `10Mi`.
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  messages:
+                    description: Messages per second.
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                type: object
               replicas:
                 default: 1
                 description: Number of replicas. Use an odd number; 3 tolerates the loss of one server.

@@ -254,6 +254,25 @@ spec:
                 minLength: 56
                 pattern: ^U[A-Z2-7]{55}$
                 type: string
+              rateLimits:
+                description: Rate limits that the user's connections to one broker share. The account's apply too.
+                properties:
+                  apiRequests:
+                    description: JetStream API requests per second, except pulls and direct gets.
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  bytes:
+                    description: Published bytes per second, such as `10Mi`.
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  messages:
+                    description: Published messages per second. Acknowledgements do not count.
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                type: object
               rotateBefore:
                 description: 'How long before expiry the credentials are renewed. Default: a third of `expiresAfter`.'
                 maxLength: 64
