@@ -141,6 +141,18 @@ impl Holding {
         fits
     }
 
+    /// Takes more only if all of it fits, and leaves `kept` of the account's share free. An account that holds next to nothing
+    /// else gets any amount, so that nothing waits forever.
+    pub fn try_add_whole(&self, amount: u64, kept: u64) -> bool {
+        let others = self.share.used().saturating_sub(self.amount());
+        let fits =
+            amount.saturating_add(kept) <= self.share.left() || others <= self.share.limit() / 16;
+        if fits {
+            self.add(amount);
+        }
+        fits
+    }
+
     /// The amount at which [`Holding::try_add`] begins to refuse, as things are now.
     pub fn ceiling(&self) -> u64 {
         let (budget, own) = (&self.share.budget, self.amount());
@@ -211,6 +223,15 @@ mod tests {
         assert_eq!(users.iter().map(fill).sum::<u64>(), 560);
         assert!(budget.share("A").is_exhausted() && !budget.share("B").is_short());
         assert_eq!(fill(&budget.holding("B")), 40);
+    }
+
+    #[test]
+    fn large_amounts_leave_room_for_another_account() {
+        let budget = Budget::new(160);
+        let [first, second] = [(); 2].map(|()| budget.holding("A"));
+        assert!(first.try_add_whole(80, 0) && !second.try_add_whole(80, 0));
+        assert!(!second.try_add_whole(10, 70) && second.try_add_whole(10, 0));
+        assert!(budget.holding("B").try_add_whole(500, 0));
     }
 
     #[test]

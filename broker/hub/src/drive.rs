@@ -45,6 +45,8 @@ const READ_BYTES: usize = 256 * 1024;
 const SMALL_READ_BYTES: usize = 4 * 1024;
 /// Time between two attempts to get that memory.
 const MEMORY_RETRY: Duration = Duration::from_millis(20);
+/// A peer that is silent for so long in the middle of an operation is closed if its account is short of that memory.
+const STALL_MAX: Duration = Duration::from_secs(10);
 /// A longer wait is interrupted, to show the sweeper that the peer is not silent.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// A login that has taken so long ends if its peer has hung up. A quicker one is answered, since a script may close only
@@ -191,6 +193,7 @@ pub(crate) struct Driver<P> {
     waiting: Option<Pin<Box<Sleep>>>,
     /// For `leftover`, if it is long or will be.
     memory: Option<Box<Holding>>,
+    stall_check: Option<Pin<Box<Sleep>>>,
     anonymous: Arc<Share>,
     panics: Arc<PanicCounter>,
     open: OpenConnection,
@@ -209,6 +212,7 @@ impl<P: Protocol> Driver<P> {
             is_paused: false,
             waiting: None,
             memory: None,
+            stall_check: None,
             anonymous: shared.router.memory().inbound.share(ANONYMOUS),
             panics: shared.panics.clone(),
             open: shared.open.register(),
@@ -356,6 +360,10 @@ impl<P: Protocol> Driver<P> {
                 {
                     self.note_activity();
                 }
+                if read.is_pending() && self.is_stalled(cx) {
+                    self.connection.close(CloseReason::StaleConnection);
+                    return Poll::Ready(Turn::End);
+                }
                 ready!(read)
             };
             match step {
@@ -445,10 +453,44 @@ impl<P: Protocol> Driver<P> {
     /// Whether the operation that has begun may be read to its end.
     fn reserve(&mut self) -> bool {
         let needed = self.needed as u64;
+        let is_throttled = matches!(
+            self.protocol.payer(),
+            Payer::Account {
+                is_rate_limited: true,
+                ..
+            }
+        );
         self.memory().is_none_or(|memory| {
             let missing = needed.saturating_sub(memory.amount());
-            missing == 0 || memory.try_add(missing)
+            // A throttled message holds its memory while it waits, so those leave half to the account's other users.
+            let kept = if is_throttled {
+                memory.share().limit() / 2
+            } else {
+                0
+            };
+            missing == 0 || memory.try_add_whole(missing, kept)
         })
+    }
+
+    /// Whether the peer has stopped in the middle of an operation whose memory others of its account lack.
+    fn is_stalled(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(memory) = self.memory.as_ref().filter(|_| self.needed > 0) else {
+            self.stall_check = None;
+            return false;
+        };
+        let timer = self
+            .stall_check
+            .get_or_insert_with(|| Box::pin(tokio::time::sleep(STALL_MAX)));
+        while timer.as_mut().poll(cx).is_ready() {
+            let last_in_ms = self.connection.last_in_ms.load(Ordering::Relaxed);
+            let silence =
+                Duration::from_millis(self.connection.age_ms().saturating_sub(last_in_ms));
+            if silence >= STALL_MAX && memory.share().left() < memory.amount() {
+                return true;
+            }
+            timer.as_mut().reset(tokio::time::Instant::now() + WAIT_MAX);
+        }
+        false
     }
 
     /// The peer's pongs wait too, which must not count against it.

@@ -318,6 +318,25 @@ async fn no_overuse_stops_another_account() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/full test-slow"]
+async fn senders_that_stop_in_a_message_do_not_block_their_account() {
+    let site = Site::start().await;
+    let mut stopped = Vec::new();
+    for _ in 0..16 {
+        stopped.push(site.socket("").await);
+        stopped
+            .last_mut()
+            .unwrap()
+            .write_all(b"PUB a 1000000\r\nx")
+            .await
+            .unwrap();
+    }
+    site.hog.send("SUB a 1\r\n").await;
+    site.hog.publish("a", "", "", &"x".repeat(1_000_000)).await;
+    assert_eq!(site.hog.messages().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn neither_do_all_of_them_together() {
     let mut site = Site::start().await;
     for what in ALL {
