@@ -112,6 +112,15 @@ impl Limiter {
         waits.max().unwrap_or_default()
     }
 
+    /// Takes the tokens for what cannot be refused, unless they are owed for `debt_max` already.
+    pub fn borrow(&self, cost: Cost, now: Duration, debt_max: Duration) {
+        for (full_at, refill) in self.buckets.lock().charged(cost) {
+            *full_at = (now.max(*full_at) + refill)
+                .min(now + debt_max)
+                .max(*full_at);
+        }
+    }
+
     /// Takes the tokens if they are there. A message that is larger than a bucket needs a full one.
     pub fn try_take(&self, cost: Cost, now: Duration) -> bool {
         let mut buckets = self.buckets.lock();

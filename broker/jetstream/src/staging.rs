@@ -20,7 +20,7 @@ pub const MAX_BYTES: usize = 128 * 1024 * 1024;
 /// Longest id of a batch, bytes.
 const MAX_ID_BYTES: usize = 64;
 
-const BATCH_ID: &str = "Nats-Batch-Id";
+pub const BATCH_ID: &str = "Nats-Batch-Id";
 pub const BATCH_SEQUENCE: &str = "Nats-Batch-Sequence";
 const BATCH_COMMIT: &str = "Nats-Batch-Commit";
 

@@ -127,6 +127,10 @@ async fn a_stream_refuses_the_excess_but_acknowledges_duplicates() {
     assert_eq!(publish("first").await["seq"], 1);
     assert_eq!(publish("second").await["error"]["code"], 429);
     assert_eq!(publish("first").await["duplicate"], true);
+    for batch in ["", "Nats-Batch-Id: b\r\n"] {
+        let headers = format!("NATS/1.0\r\n{batch}Nats-Batch-Sequence: 2\r\n\r\n");
+        assert!(client.request("s", &headers, "x").await.json()["error"].is_object());
+    }
     client.publish("s", "", "", "nobody could be told").await;
     assert_eq!(
         client.api("STREAM.INFO.S", json!({})).await["state"]["messages"],

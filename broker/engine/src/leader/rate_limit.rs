@@ -1,14 +1,19 @@
 //! A stream's limit on publishes.
 
+use std::time::Duration;
+
 use budget::{Cost, Limiter, Rates};
 use jetstream::rate_limit::{BYTES_KEY, MESSAGES_KEY};
-use jetstream::staging::BATCH_SEQUENCE;
-use jetstream::{ApiError, PubAck, StreamConfig};
+use jetstream::staging::{BATCH_ID, BATCH_SEQUENCE};
+use jetstream::{ApiError, PubAck, StreamConfig, fast};
 use tokio::time::Instant;
 
 use super::inbox::Request;
 use crate::bus::{Incoming, Outgoing};
 use crate::replica::Replica;
+
+/// The longest that batches make other publishes wait.
+const DEBT_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct RateLimit {
     limiter: Limiter,
@@ -38,25 +43,40 @@ impl RateLimit {
         });
     }
 
-    /// A publisher that cannot be told to try again is never refused, and neither is the rest of an atomic batch. Their
-    /// messages use up what tokens there are.
+    /// A publisher that cannot be told to try again is never refused, and neither is the rest of a batch.
     #[inline]
     pub fn admits(&self, message: &Incoming<'_>) -> bool {
         if !self.limiter.is_limited() {
             return true;
         }
         let bytes = (message.headers.len() + message.payload.len()) as u64;
-        let cost = Cost {
-            bytes,
-            is_api_request: false,
-        };
-        let sequence = wire::headers::get(message.headers, BATCH_SEQUENCE);
-        let (now, continues_batch) = (self.start.elapsed(), sequence.is_some_and(|it| it != b"1"));
-        if continues_batch {
-            self.limiter.reserve(cost, now);
+        let (cost, now) = (
+            Cost {
+                bytes,
+                is_api_request: false,
+            },
+            self.start.elapsed(),
+        );
+        if self.continues_batch(message) {
+            self.limiter.borrow(cost, now, DEBT_MAX);
             return true;
         }
         self.limiter.try_take(cost, now) || message.reply.is_none()
+    }
+
+    /// The stream refuses such a message unless its batch has begun.
+    fn continues_batch(&self, message: &Incoming<'_>) -> bool {
+        let header =
+            |name| wire::headers::get(message.headers, name).filter(|value| !value.is_empty());
+        let number = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<u64>().ok();
+        let atomic = header(BATCH_ID)
+            .and(header(BATCH_SEQUENCE))
+            .and_then(number);
+        let fast = message
+            .reply
+            .and_then(fast::Place::parse)
+            .map(|place| place.sequence);
+        fast.or(atomic).is_some_and(|sequence| sequence > 1)
     }
 }
 
