@@ -46,6 +46,8 @@ pub struct Stats {
     pub refused_retained: u64,
     /// Not queued for a session whose queue was full.
     pub dropped_messages: u64,
+    /// Publishes and deliveries that a leafnode link does not permit.
+    pub denied_messages: u64,
     pub expired_messages: u64,
     pub expired_sessions: u64,
 }

@@ -106,7 +106,7 @@ async fn serve(
 /// Logs that a store has refused or dropped something.
 #[derive(Default)]
 struct Warner {
-    told: [u64; 5],
+    told: [u64; 6],
     at: Option<Instant>,
 }
 
@@ -123,6 +123,7 @@ impl Warner {
                 "max_state_bytes or the account's file storage",
             ),
             (stats.refused_retained, "max_retained_messages"),
+            (stats.denied_messages, "the permissions of a leafnode link"),
             (
                 stats.dropped_messages,
                 "max_queued_messages or max_queued_bytes",

@@ -241,6 +241,7 @@ impl Store {
         let is_permitted =
             || unpack(&stored.packed).is_some_and(|it| edge.access.may_receive(it.subject));
         if !edge.access.0.is_empty() && !is_permitted() {
+            self.stats.denied_messages += 1;
             return false;
         }
         let count = edge.bodies.len();

@@ -200,6 +200,8 @@ impl Store {
                 self.decline(key, packet_id);
             }
             Request::Publish { message, .. } if !self.may_publish(edge, message.subject) => {
+                self.stats.denied_messages += 1;
+                // Edges of earlier releases know no outcome for this, and would close the connection at a refusal.
                 return Outcome::NoSubscribers;
             }
             Request::Publish { message, packet_id } => {
