@@ -4,12 +4,12 @@
 //! replica notes that when it applies the command. So the knowledge outlives the leader.
 
 use std::collections::{HashMap, VecDeque};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use consensus::Group;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 const REMEMBERED_MAX: usize = 8192;
 
@@ -20,10 +20,15 @@ pub struct RequestId(u64);
 impl RequestId {
     const MARK: u64 = 1 << 63;
 
-    pub(crate) fn of(request: &impl Hash) -> RequestId {
-        let mut hasher = DefaultHasher::new();
-        request.hash(&mut hasher);
-        RequestId(hasher.finish() | Self::MARK)
+    /// Servers compare these, so every release must compute the same.
+    pub(crate) fn of(parts: &[&[u8]]) -> RequestId {
+        let mut hasher = Sha256::new();
+        for part in parts {
+            hasher.update((part.len() as u64).to_be_bytes());
+            hasher.update(part);
+        }
+        let digest = hasher.finalize();
+        RequestId(u64::from_be_bytes(std::array::from_fn(|at| digest[at])) | Self::MARK)
     }
 
     pub(crate) fn from_proposal_number(number: u64) -> Option<RequestId> {
@@ -119,7 +124,7 @@ mod tests {
 
     #[test]
     fn an_execution_covers_the_clients_first_copy_only() {
-        let (executions, request) = (Executions::default(), RequestId::of(&"purge"));
+        let (executions, request) = (Executions::default(), RequestId::of(&[b"purge"]));
         assert!(!executions.replace(request, true));
         assert!(!executions.hear(request) && executions.contains(request));
         assert!(executions.hear(request) && !executions.contains(request));
@@ -127,7 +132,8 @@ mod tests {
 
     #[test]
     fn a_serial_number_is_no_request() {
-        let request = RequestId::of(&"purge");
+        let request = RequestId::of(&[b"purge"]);
+        assert_eq!(request.proposal_number(), 0xdca8_c2b2_d12b_05ab);
         assert_eq!(
             RequestId::from_proposal_number(request.proposal_number()),
             Some(request)

@@ -74,7 +74,12 @@ impl Job {
 
     /// Clients use a new reply subject for each request.
     pub fn id(&self) -> RequestId {
-        RequestId::of(&(&self.account, &self.subject, &self.reply, &self.payload))
+        RequestId::of(&[
+            self.account.as_bytes(),
+            self.subject.as_ref(),
+            self.reply.as_bytes(),
+            &self.payload,
+        ])
     }
 
     pub fn audit(&self) -> Audit {
