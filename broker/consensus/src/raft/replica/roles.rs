@@ -52,6 +52,13 @@ impl Replica {
             if self.leader().is_some() {
                 return;
             }
+            self.campaign_after_start().await;
+        }
+    }
+
+    /// A replica that is handing over knows no leader either, but must not run against its successor.
+    async fn campaign_after_start(&self) {
+        if self.handed_over.load(std::sync::atomic::Ordering::Acquire) == 0 {
             // An error means that the group stops, which is noticed elsewhere.
             self.raft.trigger().elect(true).await.ok();
         }
@@ -102,8 +109,7 @@ impl Replica {
         if timeout(ANSWER_MAX, self.heard.notified()).await.is_err() {
             // It votes for itself.
             tokio::time::sleep_until(self.votes_from).await;
-            // An error means that the group stops, which is noticed elsewhere.
-            self.raft.trigger().elect(true).await.ok();
+            self.campaign_after_start().await;
         }
     }
 
