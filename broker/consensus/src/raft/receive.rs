@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Shared;
+use openraft::raft::AppendEntriesRequest;
 use openraft::storage::Snapshot;
 use openraft::vote::RaftVote;
 use parking_lot::Mutex;
@@ -182,12 +183,26 @@ impl Replica {
             last_log_id: seal.applied,
             last_membership: seal.membership,
         };
+        // The entries can arrive while their acknowledgements are lost. Declaring them committed makes openraft skip
+        // the snapshot; installing it would move the submitted log position backwards.
+        let is_in_log = seal.applied.is_some_and(|it| it.index < self.next_index());
+        let commit = is_in_log.then_some(AppendEntriesRequest {
+            vote: transfer.vote,
+            prev_log_id: seal.applied,
+            entries: Vec::new(),
+            leader_commit: seal.applied,
+        });
         let snapshot = Snapshot {
             meta,
             snapshot: SnapshotData::In(transfer.writer),
         };
         let (raft, vote, id) = (self.raft().clone(), transfer.vote, transfer.id);
         let install = async move {
+            if let Some(commit) = commit
+                && raft.append_entries(commit).await.is_err()
+            {
+                return refuse(Refused::Stopped);
+            }
             match raft.install_full_snapshot(vote, snapshot).await {
                 Ok(response) => snapshot_answer(&SnapshotProgress::Done(response.vote)),
                 Err(_) => refuse(Refused::Stopped),

@@ -93,6 +93,11 @@ impl Replica {
         self.options.blocking
     }
 
+    /// The index after the last entry of the log.
+    pub(super) fn next_index(&self) -> u64 {
+        self.log.next_index()
+    }
+
     /// The vote in force here.
     pub(super) fn vote(&self) -> Vote {
         self.raft.server_metrics().borrow_watched().vote

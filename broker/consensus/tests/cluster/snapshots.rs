@@ -15,6 +15,12 @@ async fn with_a_replica_far_behind(seed: u64) -> (Cluster, u64, u64) {
     let behind = (1..=3).find(|id| *id != leader).expect("a follower");
     cluster.crash(behind).await;
     cluster.commit(leader, 200).await;
+    purge_without(&cluster, leader, behind).await;
+    (cluster, leader, behind)
+}
+
+/// Waits until the leader has given `behind` up, then purges the logs of the others.
+async fn purge_without(cluster: &Cluster, leader: u64, behind: u64) {
     let out_of_touch = Duration::from_secs(2).as_nanos() as u64;
     let group = cluster.server(leader).group().clone();
     let lost = || {
@@ -30,7 +36,38 @@ async fn with_a_replica_far_behind(seed: u64) -> (Cluster, u64, u64) {
         let log = cluster.server(id).wal().log(GROUP);
         until("the log was purged", || log.first_index() > 100).await;
     }
-    (cluster, leader, behind)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_is_not_installed_over_a_log_that_has_its_entries() {
+    let mut cluster = Cluster::start(3, 11).await;
+    let leader = cluster.leader().await;
+    cluster.commit(leader, 10).await;
+    cluster.agree().await;
+    let behind = (1..=3).find(|id| *id != leader).expect("a follower");
+    // Both followers store the entries, but the leader hears of neither, so none is committed.
+    for id in (1..=3).filter(|id| *id != leader) {
+        cluster.network.cut_way(node(id), node(leader));
+    }
+    let log = cluster.server(behind).wal().log(GROUP);
+    let end = log.next_index() + 200;
+    for _ in 0..200 {
+        let command = cluster.fresh_command();
+        cluster.server(leader).group().propose(command).unwrap();
+    }
+    until("the follower has the entries", || log.next_index() == end).await;
+    cluster.network.heal();
+    cluster.network.isolate(node(behind));
+    purge_without(&cluster, leader, behind).await;
+    assert_eq!(cluster.server(behind).ledger().commands().len(), 10);
+    cluster.network.lose_entries(true);
+    cluster.network.heal();
+    let ledger = cluster.server(behind).ledger();
+    until("a snapshot arrives", || ledger.state().received == 1).await;
+    cluster.agree().await;
+    assert_eq!(ledger.commands().len(), 210);
+    let state = ledger.state();
+    assert_eq!((state.received, state.installed), (1, 0));
 }
 
 #[tokio::test(start_paused = true)]
