@@ -156,6 +156,7 @@ impl Schedule<'_> {
                 return Some(());
             }
             Action::Create => self.create(),
+            Action::CancelMove => stream = self.move_and_cancel().await?,
             Action::SilenceAndScaleDown => return self.silence_and_scale_down().await,
             Action::ReplaceStore => {
                 let (_, successor) = self.replace_store().await?;
@@ -182,6 +183,18 @@ impl Schedule<'_> {
             self.crash_a_leader(&stream).await;
         }
         Some(())
+    }
+
+    /// Returns the stream. Few moves last long enough for an independent request to meet one.
+    async fn move_and_cancel(&mut self) -> Option<String> {
+        let operation = self.operation(Action::Move)?;
+        let stream = operation.stream()?.to_owned();
+        let answered = tokio::time::timeout(STEP_MAX, self.administrator.submit(operation));
+        answered.await.ok()?.ok()?;
+        self.administrator.submit(Operation::CancelMove {
+            stream: stream.clone(),
+        });
+        Some(stream)
     }
 
     /// The follower may never return, if its groups could do without it when it went silent.
@@ -246,7 +259,6 @@ impl Schedule<'_> {
                     from: holder?,
                 });
             }
-            Action::CancelMove => return Some(Operation::CancelMove { stream }),
             Action::RemovePeer => {
                 return Some(Operation::RemovePeer {
                     stream,
