@@ -13,7 +13,7 @@ use consensus::{Machine, OpenError};
 use crate::cluster::meta_group::MetaGroup;
 use crate::env::Env;
 use crate::identity::store_identity;
-use crate::meta::{Assignment, META_GROUP};
+use crate::meta::{Assignment, META_GROUP, Streams};
 use crate::peer::Lineage;
 use crate::replica::Replica;
 
@@ -73,6 +73,7 @@ pub(crate) async fn finish(
         }
     }
     meta.rewrite(|meta| meta.keep_only(env.node(), kept.values()))?;
+    meta.read(|meta| report_shared_subjects(meta.streams()));
     env.consensus.admit_others(META_GROUP, meta.clone()).await?;
     env.consensus.sync_kind(META_GROUP).await?;
     identity.is_recovering = false;
@@ -83,6 +84,25 @@ pub(crate) async fn finish(
         "forced recovery finished; streams regain their replicas as servers join"
     );
     Ok(())
+}
+
+/// The survivor's logs end at different times, so it may have only half of a subject's move between two streams.
+fn report_shared_subjects(streams: &Streams) {
+    for stream in streams.iter() {
+        let (account, name) = stream.key();
+        for subject in &stream.config.subjects {
+            let others = streams.overlapping(&account, subject);
+            for other in others.into_iter().filter(|other| **other > name) {
+                tracing::error!(
+                    account,
+                    stream = name,
+                    other,
+                    subject,
+                    "forced recovery: two streams capture the same subject; remove it from one"
+                );
+            }
+        }
+    }
 }
 
 /// The assignment with the configuration in the stream's log, if that is newer: the survivor's meta log may have lagged.
