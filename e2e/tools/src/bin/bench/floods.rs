@@ -17,6 +17,16 @@ accounts {
   FLOOD { jetstream: enabled, users: [ { user: flood, password: flood } ] }
 }";
 
+/// The same with a rate limit on the account that floods.
+pub const LIMITED_ACCOUNTS: &str = "no_auth_user: quiet
+accounts {
+  QUIET { jetstream: enabled, users: [ { user: quiet, password: quiet } ] }
+  FLOOD {
+    jetstream: enabled, users: [ { user: flood, password: flood } ]
+    rate_limits { messages: 1000, api_requests: 20 }
+  }
+}";
+
 const PUBLISHES: usize = 3000;
 /// Requests without an answer, at most.
 const WINDOW: usize = 500;

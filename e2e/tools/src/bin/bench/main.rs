@@ -47,6 +47,8 @@ struct Scenario {
 enum Work {
     /// Measured on a fresh server.
     Server(Setup, fn(&mut Server) -> Outcome<Figures>),
+    /// Measured on the second server alone, because nats-server refuses the configuration.
+    Second(Setup, fn(&mut Server) -> Outcome<Figures>),
     /// What the machine allows at most.
     Floor(fn() -> Outcome<Figures>),
 }
@@ -85,6 +87,17 @@ const fn flooded(name: &'static str, run: fn(&mut Server) -> Outcome<Figures>) -
     Scenario {
         name,
         work: Work::Server(setup, run),
+    }
+}
+
+const fn limited(name: &'static str, run: fn(&mut Server) -> Outcome<Figures>) -> Scenario {
+    let setup = Setup {
+        rest: floods::LIMITED_ACCOUNTS,
+        ..Setup::of(Access::Plain, "sync_interval: always")
+    };
+    Scenario {
+        name,
+        work: Work::Second(setup, run),
     }
 }
 
@@ -158,6 +171,18 @@ const SCENARIOS: &[Scenario] = &[
     flooded("flood of streams", |server| {
         publish_during(server, Flood::Streams)
     }),
+    limited("limited flood of publishes", |server| {
+        publish_during(server, Flood::Publishes)
+    }),
+    limited("limited flood of pulls", |server| {
+        publish_during(server, Flood::Pulls)
+    }),
+    limited("limited flood of consumers", |server| {
+        publish_during(server, Flood::Consumers)
+    }),
+    limited("limited flood of streams", |server| {
+        publish_during(server, Flood::Streams)
+    }),
     stream("restart, 100,000", "", |server| restart(server, 100_000)),
     stream("restart, 1,000,000", "", |server| {
         restart(server, 1_000_000)
@@ -187,6 +212,7 @@ fn main() -> Outcome<()> {
         for _ in 0..rounds {
             match &scenario.work {
                 Work::Floor(run) => row.add(0, run()?),
+                Work::Second(setup, run) => row.add(1, run(&mut Server::start(second, setup)?)?),
                 Work::Server(setup, run) => {
                     for (at, program) in [first, second].into_iter().enumerate() {
                         let mut server = Server::start(program, setup)?;
