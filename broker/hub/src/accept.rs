@@ -1,4 +1,4 @@
-//! What all listeners share: the accept loop, the TLS handshake, and the making of a client connection.
+//! Code common to all listeners: the accept loop, the TLS handshake, and client connection setup.
 
 use routing::{
     connection::{Connection, NewConnection, traits},
@@ -27,7 +27,7 @@ use crate::{
     websocket::Upgraded,
 };
 
-/// Pauses after a failed accept: descriptors may be free again by then.
+/// Backoff after a failed accept, which gives file descriptors time to be freed.
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(10);
 
 const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ pub(crate) enum Io {
 }
 
 impl Io {
-    /// Makes a client connection of it, which is in no table yet.
+    /// Creates a client connection that is not registered in any table yet.
     pub fn into_endpoint(
         self,
         shared: &Shared,
@@ -57,10 +57,10 @@ impl Io {
                 tls = Some(Box::new(stream.peer()));
                 transport = Some(Transport::Tls(stream));
             }
-            Io::WebSocket(greeted) => {
-                tls = greeted.tls;
-                cookies = Some(greeted.cookies);
-                transport = Some(Transport::WebSocket(greeted.websocket));
+            Io::WebSocket(upgraded) => {
+                tls = upgraded.tls;
+                cookies = Some(upgraded.cookies);
+                transport = Some(Transport::WebSocket(upgraded.websocket));
             }
         }
         let limits = shared.limits();
@@ -83,14 +83,14 @@ impl Io {
     }
 }
 
-/// Tells somebody who does not become a client why.
+/// Writes the error line for a rejected connection and closes it.
 pub(crate) async fn write_and_close(stream: &mut TcpStream, line: &[u8]) {
     if stream.write_all(line).await.is_ok() {
-        linger::hang_up(stream).await;
+        linger::close_gracefully(stream).await;
     }
 }
 
-/// Why a handshake failed, in the words of who judged the certificate if that has its own.
+/// Describes a handshake failure, with the certificate verifier's own message if there is one.
 fn reason(error: &std::io::Error) -> String {
     use rustls::{CertificateError, Error::InvalidCertificate};
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
@@ -108,7 +108,7 @@ pub(crate) async fn speaks_tls(stream: &TcpStream) -> bool {
 }
 
 /// Sets a port that was configured as 0 to the one the system chose.
-pub(crate) fn learn_port(port: &AtomicU64, listener: &TcpListener) {
+pub(crate) fn record_bound_port(port: &AtomicU64, listener: &TcpListener) {
     if let (Ok(address), 0) = (listener.local_addr(), port.load(Ordering::Relaxed)) {
         port.store(u64::from(address.port()), Ordering::Relaxed);
     }
@@ -131,7 +131,7 @@ impl Shared {
             match accepted {
                 Ok((stream, peer)) => {
                     pause = ACCEPT_PAUSE_MIN;
-                    // A listener for both families sees IPv4 addresses in their mapped form.
+                    // A dual-stack listener reports IPv4 addresses in their IPv4-mapped form.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     self.panics.contain(|| on_accept(stream, peer));
                 }
@@ -144,7 +144,7 @@ impl Shared {
         }
     }
 
-    /// The TLS handshake of a client. Logs why it failed.
+    /// Performs the TLS handshake with a client and logs a failure.
     pub(crate) async fn accept_tls(
         &self,
         stream: TcpStream,
@@ -154,7 +154,7 @@ impl Shared {
     ) -> Option<Io> {
         match timeout(tls.timeout, Encrypted::accept(stream, &tls.config)).await {
             Ok(Ok(stream)) => return Some(Io::Tls(Box::new(stream))),
-            // Whoever only looks whether the port is open makes no mistake.
+            // A port probe is not an error.
             Ok(Err(error))
                 if matches!(
                     error.kind(),
@@ -169,7 +169,7 @@ impl Shared {
         None
     }
 
-    /// Remembers somebody who did not get as far as to be a client.
+    /// Records a connection that was rejected before it was registered as a client.
     pub(crate) fn record_rejected(&self, cid: u64, peer: SocketAddr, reason: CloseReason) {
         let connection = Connection::new(NewConnection {
             pool: self.outbound.clone(),

@@ -1,4 +1,4 @@
-//! `host:port` texts, and the addresses at which a listener can be reached.
+//! `host:port` parsing and formatting, and the addresses at which a listener can be reached.
 
 use std::net::IpAddr;
 
@@ -11,7 +11,7 @@ pub fn host_and_port(host: &str, port: u16) -> String {
     }
 }
 
-/// Host and port of an advertised address, which has the listener's port if it names none.
+/// Splits an advertised address into host and port. The port defaults to the listener's.
 pub(crate) fn split(address: &str, port: u16) -> (String, u16) {
     let named = address.rsplit_once(':').and_then(|(host, port)| {
         let is_host = !host.contains(':') || host.ends_with(']');
@@ -27,7 +27,7 @@ pub(crate) fn with_port(address: &str, port: u16) -> String {
     host_and_port(&host, port)
 }
 
-/// Where a listener can be reached: as it is advertised, or else at the addresses that it listens on.
+/// The addresses of a listener: the advertised one, or else those that it listens on.
 pub(crate) fn addresses_of(advertise: Option<&str>, host: &str, port: u16) -> Vec<String> {
     if let Some(advertise) = advertise {
         return vec![with_port(advertise, port)];
@@ -41,7 +41,7 @@ pub(crate) fn addresses_of(advertise: Option<&str>, host: &str, port: u16) -> Ve
     }
 }
 
-/// The addresses of this host at which others may reach it.
+/// The interface addresses at which other hosts may reach this one.
 fn own_addresses() -> Vec<IpAddr> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot list network interfaces; their addresses are not advertised to clients");
@@ -58,7 +58,7 @@ fn own_addresses() -> Vec<IpAddr> {
     found
 }
 
-/// Whether an address means this host to others, too.
+/// Whether other hosts can use this address to reach this one.
 fn is_reachable(ip: &IpAddr) -> bool {
     let is_link_local = match ip {
         IpAddr::V4(ip) => ip.is_link_local(),
@@ -81,10 +81,15 @@ mod tests {
     }
 
     #[test]
-    fn addresses_only_this_host_understands_are_kept_back() {
-        let told = |ip: &str| is_reachable(&ip.parse().unwrap());
-        assert!(told("10.1.2.3") && told("fd00::1") && told("2001:db8::1"));
-        assert!(!told("127.0.0.1") && !told("::1") && !told("169.254.1.1") && !told("fe80::1"));
+    fn host_local_addresses_are_not_advertised() {
+        let reachable = |ip: &str| is_reachable(&ip.parse().unwrap());
+        assert!(reachable("10.1.2.3") && reachable("fd00::1") && reachable("2001:db8::1"));
+        assert!(
+            !reachable("127.0.0.1")
+                && !reachable("::1")
+                && !reachable("169.254.1.1")
+                && !reachable("fe80::1")
+        );
         assert!(own_addresses().iter().all(is_reachable));
     }
 }

@@ -1,4 +1,4 @@
-//! The seam to whoever knows users: the hub asks, an [`Authenticator`] answers.
+//! The authentication interface: the hub delegates every login to an [`Authenticator`].
 
 use std::net::SocketAddr;
 
@@ -7,44 +7,44 @@ use identity::{Login, authenticator::ConnectionKind};
 use routing::connection::PeerTls;
 use wire::ConnectOptions;
 
-/// Decides who a connection is. Called once per CONNECT, never per message.
+/// Authenticates connections. Called once per CONNECT, never per message.
 pub trait Authenticator: Send + Sync + 'static {
     /// Clients must identify themselves (`auth_required` in INFO, auth timeout armed).
     fn auth_required(&self) -> bool;
 
-    /// The same for clients of one kind, where kinds differ.
+    /// Like `auth_required`, for one kind of connection.
     fn auth_required_of(&self, _: ConnectionKind) -> bool {
         self.auth_required()
     }
 
-    /// Whether there are users, even if one of them stands for clients that present nothing. The time to log in is limited then.
+    /// Whether users are configured, even if one is the default for clients without credentials. If so, the
+    /// authentication timeout applies.
     fn has_users(&self, kind: ConnectionKind) -> bool {
         self.auth_required_of(kind)
     }
     /// INFO carries a nonce for nkey and JWT signatures.
     fn nonce_required(&self) -> bool;
 
-    /// Makes an account known that no user has logged in to, for a leafnode remote. Returns whether it exists.
+    /// Loads the account of a leafnode remote, to which no user may have logged in. Returns whether it exists.
     fn load_account<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, bool> {
         Box::pin(async { true })
     }
 
-    /// The permissions of a user whom the configuration names.
+    /// The permissions of a user defined in the configuration.
     fn configured_permissions(&self, _user: &str) -> Option<identity::Permissions> {
         None
     }
 
-    /// Whether this server can keep streams for the account, and so MQTT sessions.
+    /// Whether this server can store streams, and therefore MQTT sessions, for the account.
     fn has_jetstream(&self, _account: &str) -> bool {
         true
     }
 
-    /// May take its time (a password hash, a lookup): the connection waits, the thread does not
-    /// unless the future blocks it.
+    /// May be slow (a password hash, a lookup). The connection waits; the thread does not, unless the future blocks it.
     fn authenticate(&self, request: ConnectRequest) -> BoxFuture<'_, Result<Login, AuthFailure>>;
 }
 
-/// What a client said about itself, and how it said it.
+/// The CONNECT options of a client and the properties of its connection.
 #[derive(Clone, Debug)]
 pub struct ConnectRequest {
     /// The connection's id.
@@ -57,30 +57,26 @@ pub struct ConnectRequest {
     pub mqtt_client: String,
     pub peer: SocketAddr,
     pub tls: Option<PeerTls>,
-    /// Who the connection is already, when its rights are looked at again.
+    /// The connection's current login, if this is a reauthentication.
     pub login: Option<Login>,
 }
 
-/// Why a login was refused. The client is told the error line and nothing more.
+/// The reason a login was rejected. The client receives only the error line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthFailure {
     /// `Authorization Violation`.
     Violation,
-    /// `Authorization Violation`, and no word to a connection that is there already: its user is
-    /// gone.
+    /// The user no longer exists: `Authorization Violation`. An established connection is closed without an error line.
     UnknownUser,
-    /// `Authorization Violation`, and `User Authentication Revoked` to a connection that is there
-    /// already.
+    /// `Authorization Violation`, or `User Authentication Revoked` on an established connection.
     UserRevoked,
-    /// `Authorization Violation`, and `User Authentication Expired` to a connection that is there
-    /// already.
+    /// `Authorization Violation`, or `User Authentication Expired` on an established connection.
     UserExpired,
-    /// `Authorization Violation`, and `Account Authentication Expired` to a connection that is there
-    /// already.
+    /// `Authorization Violation`, or `Account Authentication Expired` on an established connection.
     AccountExpired,
     /// `maximum account active connections exceeded`.
     AccountConnections,
-    /// `Authentication Timeout`: nobody answered in time.
+    /// `Authentication Timeout`: no decision arrived in time.
     Timeout,
 }
 
@@ -98,7 +94,7 @@ impl From<AuthFailure> for wire::Error {
     }
 }
 
-/// Admits everybody to the global account.
+/// Admits every client to the global account.
 pub struct AllowAll;
 
 impl Authenticator for AllowAll {

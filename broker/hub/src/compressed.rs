@@ -16,15 +16,15 @@ use wire::route::{block, compression::Level, s2};
 
 use crate::stream::AsyncStream;
 
-/// Room made for one read, in bytes.
+/// Buffer space reserved for one read, in bytes.
 const READ_BYTES: usize = 64 * 1024;
 
-/// The largest block before a login: room for the longest `CONNECT` and `INFO`.
+/// The largest block before authentication. It fits the longest `CONNECT` and `INFO`.
 const ANONYMOUS_BLOCK_BYTES: usize = 128 * 1024;
 
-/// What a session may change of its compression while the stream is in use.
+/// Compression settings that a session may change while the stream is in use.
 pub(crate) struct CurrentLevel {
-    /// How much this side compresses. Changes with the round trip and the configuration.
+    /// This side's compression level. Changes with the round-trip time and the configuration.
     level: AtomicU8,
     is_anonymous: AtomicBool,
 }
@@ -37,7 +37,7 @@ impl CurrentLevel {
         })
     }
 
-    /// A peer that has not logged in may send only small blocks: a few bytes can stand for megabytes.
+    /// An unauthenticated peer may send only small blocks, because a few bytes can decompress to megabytes.
     pub fn set_anonymous(&self, is_anonymous: bool) {
         self.is_anonymous.store(is_anonymous, Ordering::Relaxed);
     }
@@ -54,50 +54,50 @@ impl CurrentLevel {
 
 #[derive(Clone, Copy)]
 enum Framing {
-    /// Of routes.
+    /// Used by routes.
     Blocks,
-    /// Of leafnodes.
+    /// Used by leafnodes.
     S2,
 }
 
-/// Compresses what is written and unpacks what is read. Holds one block of each direction at most.
+/// Compresses writes and decompresses reads. Holds at most one block per direction.
 pub(crate) struct Compressed {
     stream: Box<dyn AsyncStream>,
     level: Arc<CurrentLevel>,
     framing: Framing,
-    /// Blocks that arrived, the last one perhaps in part.
-    arrived: BytesMut,
-    /// Bytes arrived since [`Packed::take_progress`].
+    /// Received blocks, the last of which may be incomplete.
+    input: BytesMut,
+    /// Bytes have arrived since [`Compressed::take_progress`].
     has_progress: bool,
     /// Content of the last block, and how much of it was read.
     content: Vec<u8>,
     read: usize,
-    /// The block that leaves, and how much of it is written.
-    leaving: Vec<u8>,
+    /// The outgoing block, and how much of it has been written.
+    output: Vec<u8>,
     written: usize,
 }
 
 impl Compressed {
-    /// `early` is what was read of the stream before.
+    /// `early` holds the bytes already read from the stream.
     pub fn new(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Compressed {
         Compressed {
             stream,
             level,
             framing: Framing::Blocks,
-            arrived: BytesMut::from(early),
+            input: BytesMut::from(early),
             has_progress: false,
             content: Vec::new(),
             read: 0,
-            leaving: Vec::new(),
+            output: Vec::new(),
             written: 0,
         }
     }
 
-    /// The same in the S2 stream format.
+    /// Like [`Compressed::new`], in the S2 stream format.
     pub fn s2(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Compressed {
         Compressed {
             framing: Framing::S2,
-            leaving: s2::IDENTIFIER.to_vec(),
+            output: s2::IDENTIFIER.to_vec(),
             ..Compressed::new(stream, early, level)
         }
     }
@@ -107,17 +107,17 @@ impl Compressed {
         std::mem::take(&mut self.has_progress)
     }
 
-    /// Writes what is left of the block that leaves.
-    fn poll_leave(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.written < self.leaving.len() {
-            let rest = &self.leaving[self.written..];
+    /// Writes the rest of the outgoing block.
+    fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.written < self.output.len() {
+            let rest = &self.output[self.written..];
             match ready!(Pin::new(&mut self.stream).poll_write(cx, rest))? {
                 0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
                 written => self.written += written,
             }
         }
         // An idle route owns no buffer.
-        self.leaving = Vec::new();
+        self.output = Vec::new();
         self.written = 0;
         Poll::Ready(Ok(()))
     }
@@ -127,15 +127,15 @@ impl AsyncRead for Compressed {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        room: &mut ReadBuf<'_>,
+        buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         loop {
             let rest = &this.content[this.read..];
             if !rest.is_empty() {
-                let now = rest.len().min(room.remaining());
-                room.put_slice(&rest[..now]);
-                this.read += now;
+                let count = rest.len().min(buf.remaining());
+                buf.put_slice(&rest[..count]);
+                this.read += count;
                 return Poll::Ready(Ok(()));
             }
             this.content.clear();
@@ -144,24 +144,24 @@ impl AsyncRead for Compressed {
                 true => ANONYMOUS_BLOCK_BYTES,
                 false => usize::MAX,
             };
-            let unpacked = match this.framing {
-                Framing::Blocks => block::unpack(&this.arrived, content_max, &mut this.content),
-                Framing::S2 => s2::unpack(&this.arrived, content_max, &mut this.content),
+            let decoded = match this.framing {
+                Framing::Blocks => block::unpack(&this.input, content_max, &mut this.content),
+                Framing::S2 => s2::unpack(&this.input, content_max, &mut this.content),
             };
             if let Some(length) =
-                unpacked.map_err(|damaged| io::Error::new(ErrorKind::InvalidData, damaged))?
+                decoded.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?
             {
-                this.arrived.advance(length);
+                this.input.advance(length);
                 continue;
             }
-            if this.arrived.is_empty() {
+            if this.input.is_empty() {
                 this.content = Vec::new();
             }
-            this.arrived.reserve(READ_BYTES);
-            let read = pin!(this.stream.read_buf(&mut this.arrived)).poll(cx);
-            if this.arrived.is_empty() {
+            this.input.reserve(READ_BYTES);
+            let read = pin!(this.stream.read_buf(&mut this.input)).poll(cx);
+            if this.input.is_empty() {
                 // An idle link owns no buffer.
-                this.arrived = BytesMut::new();
+                this.input = BytesMut::new();
             }
             if ready!(read)? == 0 {
                 return Poll::Ready(Ok(()));
@@ -178,13 +178,13 @@ impl AsyncWrite for Compressed {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        ready!(this.poll_leave(cx))?;
+        ready!(this.poll_drain(cx))?;
         let taken = match this.framing {
-            Framing::Blocks => block::pack(bytes, this.level.get(), &mut this.leaving),
-            Framing::S2 => s2::pack(bytes, this.level.get(), &mut this.leaving),
+            Framing::Blocks => block::pack(bytes, this.level.get(), &mut this.output),
+            Framing::S2 => s2::pack(bytes, this.level.get(), &mut this.output),
         };
-        // As far as it goes now; the rest leaves before the next block or with a flush.
-        match this.poll_leave(cx) {
+        // Write as much as possible now; the rest is written before the next block or on flush.
+        match this.poll_drain(cx) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             _ => Poll::Ready(Ok(taken)),
         }
@@ -192,13 +192,13 @@ impl AsyncWrite for Compressed {
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        ready!(this.poll_leave(cx))?;
+        ready!(this.poll_drain(cx))?;
         Pin::new(&mut this.stream).poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        ready!(this.poll_leave(cx))?;
+        ready!(this.poll_drain(cx))?;
         Pin::new(&mut this.stream).poll_shutdown(cx)
     }
 }
@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn everything_arrives_whatever_the_level_and_however_little_fits() {
+    async fn round_trips_at_every_level_through_a_small_pipe() {
         let (near, far) = tokio::io::duplex(1000);
         let level = CurrentLevel::new(Level::Fast);
         let mut writer = Compressed::new(Box::new(near), b"", level.clone());
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_no_block_ends_the_stream() {
+    async fn an_invalid_block_fails_the_stream() {
         let (mut near, far) = tokio::io::duplex(1000);
         near.write_all(b"PING\r\nPING\r\nPING\r\n").await.unwrap();
         let mut reader = Compressed::new(Box::new(far), b"", CurrentLevel::new(Level::Fast));

@@ -1,7 +1,7 @@
-//! The task of one connection: waits for its socket, reads, and writes what others could not.
+//! The task of one connection: polls its socket, reads, and writes the output that publishers could not write directly.
 //!
-//! An idle connection owns no buffer: every thread reads into one of its own, and only an operation
-//! cut in two at the end of a read is kept until the rest arrives.
+//! An idle connection owns no buffer. Each thread reads into a scratch buffer, and only an incomplete operation at the
+//! end of a read is kept until the rest arrives.
 
 use std::{
     cell::RefCell,
@@ -40,40 +40,40 @@ use crate::{
 /// Bytes read at once. Every read and write of a socket may wake its peer, which costs as much as
 /// copying tens of kilobytes; what one read sends to one target should still fit in a core's cache.
 const READ_BYTES: usize = 256 * 1024;
-/// The same before a login, under a rate limit, and while memory is short. The rest of a longer operation is read only once
-/// it has been charged to the account.
+/// The read size before a login, under a rate limit, and while memory is short. The rest of a longer operation is read
+/// only once it has been charged to the account.
 const SMALL_READ_BYTES: usize = 4 * 1024;
-/// Time between two attempts to get that memory.
+/// Time between two attempts to reserve that memory.
 const MEMORY_RETRY: Duration = Duration::from_millis(20);
-/// A peer that is silent for so long in the middle of an operation is closed if its account is short of that memory.
+/// A peer that is silent for this long in the middle of an operation is closed if its account is short of that memory.
 const STALL_MAX: Duration = Duration::from_secs(10);
-/// A longer wait is interrupted, to show the sweeper that the peer is not silent.
+/// A longer wait is interrupted to record activity, so that the sweeper does not consider the peer silent.
 const WAIT_MAX: Duration = Duration::from_millis(500);
-/// A login that has taken so long ends if its peer has hung up. A quicker one is answered, since a script may close only
-/// its sending side.
+/// A login that has taken this long is cancelled if its peer has closed the socket. A quicker one is answered, since a
+/// script may close only its sending side.
 const ABANDONED_LOGIN: Duration = Duration::from_secs(1);
-/// The account that peers are charged to before their login. No real one has this name.
+/// The account that peers are charged to before their login. No real account has this name.
 const ANONYMOUS: &str = "";
 /// Operations longer than this are gathered in a buffer of their own size.
 const GATHER_BYTES: usize = 16 * 1024;
-/// A read of less has emptied its socket, and more is not on its way yet: after a larger one the next
-/// often follows while it is acted on.
+/// A shorter read has drained the socket, and no more data is on its way yet. After a larger read, more data often
+/// arrives while it is processed.
 const SHORT_READ_BYTES: usize = 4 * 1024;
-/// Reads of one turn; then other connections have theirs.
+/// Reads per turn, before the task yields to other connections.
 const READS_PER_TURN: usize = 2;
-/// How long a publisher waits when a reader of its messages falls behind: long enough for the
-/// reader to catch up while its backlog is still small.
+/// How long a publisher waits when a subscriber falls behind: long enough for the subscriber to catch up while its
+/// backlog is still small.
 const PAUSE: Duration = Duration::from_millis(1);
-/// A publisher of less than this at a time asks or answers rather than that it floods anybody.
+/// A publisher that sends less than this at a time is assumed to do request-reply, not bulk publishing.
 const FLOOD_BYTES: usize = 16 * 1024;
-/// How long it waits when the reader is about to be cut off.
+/// How long a publisher waits when a subscriber is about to be closed as a slow consumer.
 const STALL: Duration = Duration::from_millis(4);
 
 thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// What a session needs before it goes on.
+/// The driver's next action, as requested by a session.
 pub(crate) enum Next {
     /// More bytes: the buffer must hold at least this many.
     Read { needed: usize },
@@ -81,71 +81,71 @@ pub(crate) enum Next {
     Login(Box<ConnectOptions>),
     /// A login without CONNECT; then the rest of the buffer.
     ImplicitLogin,
-    /// Nothing is read until [`Protocol::events`] says otherwise; then the rest of the buffer.
+    /// Nothing is read until [`Protocol::events`] resumes reading; then the rest of the buffer.
     Pause,
-    /// So much time, in which the connection is written but not read; then the rest of the buffer.
+    /// A delay, during which the connection is written but not read; then the rest of the buffer.
     Wait(Duration),
-    /// Nothing: the connection ends.
+    /// The connection closes.
     Close,
 }
 
-/// Who pays for what a connection has sent and this server has not acted on yet.
-pub(crate) enum Payer<'a> {
-    /// It has not logged in.
+/// The memory budget that is charged for a connection's unprocessed input.
+pub(crate) enum InboundBudget<'a> {
+    /// The peer has not logged in.
     Anonymous,
     Account {
         memory: &'a Arc<Share>,
         is_rate_limited: bool,
     },
-    /// A trusted server, whose connection carries the messages of many and is never paused.
-    Nobody,
+    /// A trusted server, whose connection carries the messages of many clients and is never paused.
+    Unmetered,
 }
 
 /// The protocol of one kind of connection.
 pub(crate) trait Protocol: Send {
-    fn payer(&self) -> Payer<'_>;
-    /// Acts on every complete operation of `buf`. Returns how many bytes are done with.
+    fn inbound_budget(&self) -> InboundBudget<'_>;
+    /// Processes every complete operation in `buf`. Returns the number of bytes consumed.
     fn process(&mut self, buf: &[u8]) -> (usize, Next);
-    /// Without options: the client was not asked to identify itself, and did not.
+    /// `options` is `None` if the client sent no CONNECT and was not required to.
     fn login(
         &mut self,
         options: Option<Box<ConnectOptions>>,
     ) -> impl Future<Output = Result<(), Next>> + Send;
-    fn login_again(&mut self) -> impl Future<Output = Result<(), Next>> + Send;
-    /// The server's limits may have changed.
+    fn reauthenticate(&mut self) -> impl Future<Output = Result<(), Next>> + Send;
+    /// Called when the server's limits may have changed.
     fn refresh_limits(&mut self);
     fn end(&mut self);
-    /// Whether this connection waits when its targets are far behind.
-    fn stalls(&self) -> bool;
-    /// Acts on events from elsewhere than the socket; see [`wish::EVENTS`]. Returns whether reading is paused.
+    /// Whether this connection is stalled when its subscribers are far behind.
+    fn stalls_on_slow_consumers(&self) -> bool;
+    /// Handles events that do not come from the socket; see [`wish::EVENTS`]. Returns whether reading is paused.
     fn events(&mut self) -> bool {
         false
     }
-    /// Whether events that were left for a full socket can be acted on now.
+    /// Whether events that were deferred because the socket was full can be handled now.
     fn has_events(&self) -> bool {
         false
     }
-    /// The connection is closed: appends what its peer is told about that.
-    fn last_words(&mut self) {}
+    /// Called once the connection is closed, to append the final output for its peer.
+    fn write_final_output(&mut self) {}
 }
 
-impl<'a> Payer<'a> {
-    pub fn of(account: &'a Account, throttle: &Throttle) -> Payer<'a> {
-        Payer::Account {
+impl<'a> InboundBudget<'a> {
+    pub fn of(account: &'a Account, throttle: &Throttle) -> InboundBudget<'a> {
+        InboundBudget::Account {
             memory: &account.inbound,
             is_rate_limited: throttle.is_limited(),
         }
     }
 }
 
-/// Why a turn ended without waiting for the socket.
+/// The reason a turn ended without waiting for the socket.
 enum Turn {
     Login(Option<Box<ConnectOptions>>),
-    LoginAgain,
+    Reauthenticate,
     End,
 }
 
-/// A socket without a transport, which publishers write to themselves.
+/// A socket without a transport, to which publishers write directly.
 struct Plain(TcpStream);
 
 impl Socket for Plain {
@@ -154,7 +154,7 @@ impl Socket for Plain {
     }
 }
 
-/// A new connection with what its task reads from: the plain socket or a transport.
+/// A new connection and the source that its task reads from: the plain socket or a transport.
 pub(crate) struct Endpoint {
     pub connection: Arc<Connection>,
     socket: Option<Arc<Plain>>,
@@ -186,12 +186,12 @@ pub(crate) struct Driver<P> {
     leftover: Vec<u8>,
     /// Bytes `leftover` must grow to before parsing it again makes sense.
     needed: usize,
-    /// `leftover` was put aside complete or not: look at it before reading.
+    /// `leftover` may hold complete operations, and must be processed before the next read.
     unread: bool,
     is_paused: bool,
     /// Nothing is read until it has elapsed.
     waiting: Option<Pin<Box<Sleep>>>,
-    /// For `leftover`, if it is long or will be.
+    /// The memory reserved for `leftover`, if it is or will be large.
     memory: Option<Box<Holding>>,
     stall_check: Option<Pin<Box<Sleep>>>,
     anonymous: Arc<Share>,
@@ -230,22 +230,22 @@ impl<P: Protocol> Driver<P> {
         self
     }
 
-    /// Runs the connection to its end, which is a panic at worst.
+    /// Runs the connection until it closes. A panic closes only this connection.
     pub async fn run(mut self) {
         let panics = self.panics.clone();
         if panics.contain_task(self.turns()).await.is_none() {
             tracing::error!(cid = self.connection.id, "connection closed after a panic");
             self.connection.close(CloseReason::InternalError);
         }
-        panics.contain_task(self.say_goodbye()).await;
+        panics.contain_task(self.flush_on_close()).await;
         panics.contain(|| batch::run(|| self.protocol.end()));
-        // Everything is written. The system goes on with it, even if this process ends now.
+        // All output is written. The kernel delivers it even if this process exits now.
         drop(self.open);
         self.connection.release_socket();
         let socket = self.socket.and_then(Arc::into_inner).map(|plain| plain.0);
-        if !is_gone(self.connection.close_reason()) {
-            // Apart, so that a connection that lives needs no room for it.
-            let end = Box::pin(hang_up(socket, self.transport));
+        if !is_peer_unreachable(self.connection.close_reason()) {
+            // Boxed, to keep the future of a live connection small.
+            let end = Box::pin(close_gracefully(socket, self.transport));
             panics.contain_task(end).await;
         }
     }
@@ -253,42 +253,42 @@ impl<P: Protocol> Driver<P> {
     async fn turns(&mut self) {
         loop {
             let turn = poll_fn(|cx| self.turn(cx)).await;
-            let goes_on = match turn {
+            let outcome = match turn {
                 Turn::Login(options) => {
                     let login = self.protocol.login(options);
                     let has_more = !matches!(&self.leftover[..], b"" | b"PING\r\n");
                     let socket = self.socket.as_deref().filter(|_| !has_more);
                     Box::pin(unless_closed(&self.connection, socket, login)).await
                 }
-                Turn::LoginAgain => {
-                    let login = self.protocol.login_again();
+                Turn::Reauthenticate => {
+                    let login = self.protocol.reauthenticate();
                     Box::pin(unless_closed(&self.connection, None, login)).await
                 }
                 Turn::End => break,
             };
             self.connection.flush();
-            if goes_on.is_err() {
+            if outcome.is_err() {
                 break;
             }
         }
     }
 
-    /// The last words of a connection. A peer that does not read them is not waited for, unless it is the server that
-    /// ends: then what is on its way gets a moment to arrive.
-    async fn say_goodbye(&mut self) {
-        batch::run(|| self.protocol.last_words());
+    /// Writes the final output of a connection. It does not wait for a peer that is not reading, except at server
+    /// shutdown, when pending output gets a short time to drain.
+    async fn flush_on_close(&mut self) {
+        batch::run(|| self.protocol.write_final_output());
         let reason = self.connection.close_reason();
         self.connection.flush();
         if reason == CloseReason::ServerShutdown {
-            // Apart, so that a connection that lives needs no room for it.
-            Box::pin(timeout(linger::PATIENCE, self.write_all()))
+            // Boxed, to keep the future of a live connection small.
+            Box::pin(timeout(linger::TIMEOUT, self.write_all()))
                 .await
                 .ok();
         }
         if let Some(transport) = &mut self.transport {
             let _ = poll_fn(|cx| {
                 let written = write_through(&self.connection, transport, cx);
-                transport.say_goodbye(reason);
+                transport.queue_close(reason);
                 let _ = pin!(&mut *transport).poll_flush(cx);
                 Poll::Ready(written)
             })
@@ -296,7 +296,7 @@ impl<P: Protocol> Driver<P> {
         }
     }
 
-    /// Writes all that waits, however long that takes, unless the other side is gone.
+    /// Writes all pending output, without a timeout, unless the peer is gone.
     async fn write_all(&mut self) {
         poll_fn(|cx| {
             self.connection.register(cx.waker());
@@ -309,7 +309,7 @@ impl<P: Protocol> Driver<P> {
                     None => Poll::Ready(()),
                 };
             }
-            // Somebody else who writes at this moment tells nobody when it is done.
+            // A concurrent writer does not wake this task when it is done.
             if !self.connection.is_blocked() {
                 cx.waker().wake_by_ref();
             }
@@ -331,10 +331,10 @@ impl<P: Protocol> Driver<P> {
             if wishes & wish::EVENTS != 0 {
                 self.connection.wish(wish::EVENTS);
             }
-            return Poll::Ready(Turn::LoginAgain);
+            return Poll::Ready(Turn::Reauthenticate);
         }
         if let Err(error) = self.write(cx) {
-            self.lost(CloseReason::WriteError, &error);
+            self.close_on_io_error(CloseReason::WriteError, &error);
             return Poll::Ready(Turn::End);
         }
         if wishes & wish::EVENTS != 0 || self.protocol.has_events() {
@@ -355,10 +355,10 @@ impl<P: Protocol> Driver<P> {
                 self.process_leftover()
             } else {
                 let read = self.read(cx);
-                if let Some(Transport::Compressed(packed)) = &mut self.transport
-                    && packed.take_progress()
+                if let Some(Transport::Compressed(compressed)) = &mut self.transport
+                    && compressed.take_progress()
                 {
-                    self.note_activity();
+                    self.record_activity();
                 }
                 if read.is_pending() && self.is_stalled(cx) {
                     self.connection.close(CloseReason::StaleConnection);
@@ -368,9 +368,9 @@ impl<P: Protocol> Driver<P> {
             };
             match step {
                 Ok(Step::Done) => {}
-                Ok(Step::Leave(turn)) => return Poll::Ready(turn),
+                Ok(Step::EndTurn(turn)) => return Poll::Ready(turn),
                 Err(error) => {
-                    self.lost(CloseReason::ReadError, &error);
+                    self.close_on_io_error(CloseReason::ReadError, &error);
                     return Poll::Ready(Turn::End);
                 }
             }
@@ -379,7 +379,7 @@ impl<P: Protocol> Driver<P> {
         Poll::Pending
     }
 
-    fn lost(&self, reason: CloseReason, error: &io::Error) {
+    fn close_on_io_error(&self, reason: CloseReason, error: &io::Error) {
         let reason = match error.kind() {
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => CloseReason::ClientClosed,
             _ => reason,
@@ -414,35 +414,35 @@ impl<P: Protocol> Driver<P> {
         if self.needed > GATHER_BYTES {
             return self.read_long(cx);
         }
-        let read_bytes = match self.protocol.payer() {
-            Payer::Account {
+        let read_bytes = match self.protocol.inbound_budget() {
+            InboundBudget::Account {
                 memory,
                 is_rate_limited,
             } if is_rate_limited || memory.is_short() => SMALL_READ_BYTES,
-            Payer::Anonymous => SMALL_READ_BYTES,
-            Payer::Account { .. } | Payer::Nobody => READ_BYTES,
+            InboundBudget::Anonymous => SMALL_READ_BYTES,
+            InboundBudget::Account { .. } | InboundBudget::Unmetered => READ_BYTES,
         };
         SCRATCH.with_borrow_mut(|scratch| {
             scratch.clear();
             scratch.extend_from_slice(&self.leftover);
             scratch.reserve(READ_BYTES);
-            let mut room = scratch.limit(read_bytes);
+            let mut buf = scratch.limit(read_bytes);
             ready!(read_some(
                 self.socket.as_deref(),
                 &mut self.transport,
-                &mut room,
+                &mut buf,
                 cx
             ))?;
             Poll::Ready(Ok(self.process(scratch)))
         })
     }
 
-    /// The holding for `leftover`; `None` if nobody pays.
+    /// The memory reservation for `leftover`; `None` if the connection is unmetered.
     fn memory(&mut self) -> Option<&Holding> {
-        let share = match self.protocol.payer() {
-            Payer::Anonymous => &self.anonymous,
-            Payer::Account { memory, .. } => memory,
-            Payer::Nobody => return None,
+        let share = match self.protocol.inbound_budget() {
+            InboundBudget::Anonymous => &self.anonymous,
+            InboundBudget::Account { memory, .. } => memory,
+            InboundBudget::Unmetered => return None,
         };
         Some(
             self.memory
@@ -450,29 +450,30 @@ impl<P: Protocol> Driver<P> {
         )
     }
 
-    /// Whether the operation that has begun may be read to its end.
+    /// Reserves memory for the rest of the current operation. Returns whether it may be read.
     fn reserve(&mut self) -> bool {
         let needed = self.needed as u64;
         let is_throttled = matches!(
-            self.protocol.payer(),
-            Payer::Account {
+            self.protocol.inbound_budget(),
+            InboundBudget::Account {
                 is_rate_limited: true,
                 ..
             }
         );
         self.memory().is_none_or(|memory| {
             let missing = needed.saturating_sub(memory.amount());
-            // A throttled message holds its memory while it waits, so those leave half to the account's other users.
-            let kept = if is_throttled {
+            // A throttled message holds its memory while it waits, so it must leave half of the budget to the account's
+            // other users.
+            let headroom = if is_throttled {
                 memory.share().limit() / 2
             } else {
                 0
             };
-            missing == 0 || memory.try_add_whole(missing, kept)
+            missing == 0 || memory.try_add_whole(missing, headroom)
         })
     }
 
-    /// Whether the peer has stopped in the middle of an operation whose memory others of its account lack.
+    /// Whether the peer has stopped in the middle of an operation and holds memory that its account is short of.
     fn is_stalled(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(memory) = self.memory.as_ref().filter(|_| self.needed > 0) else {
             self.stall_check = None;
@@ -493,26 +494,26 @@ impl<P: Protocol> Driver<P> {
         false
     }
 
-    /// The peer's pongs wait too, which must not count against it.
+    /// Suspends reading. That also delays the peer's pongs, which must not count against it.
     fn wait(&mut self, pause: Duration) {
-        self.note_activity();
+        self.record_activity();
         self.connection.pings_out.store(0, Ordering::Relaxed);
         self.waiting = Some(Box::pin(tokio::time::sleep(pause.min(WAIT_MAX))));
     }
 
-    /// Reads the rest of one long operation, and nothing behind it, into its own buffer.
+    /// Reads the rest of one long operation, and nothing after it, into its own buffer.
     fn read_long(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Step>> {
         let missing = self.needed - self.leftover.len();
         self.leftover.reserve_exact(missing);
-        let mut room = (&mut self.leftover).limit(missing);
+        let mut buf = (&mut self.leftover).limit(missing);
         ready!(read_some(
             self.socket.as_deref(),
             &mut self.transport,
-            &mut room,
+            &mut buf,
             cx
         ))?;
         if self.leftover.len() < self.needed {
-            self.note_activity();
+            self.record_activity();
             return Poll::Ready(Ok(Step::Done));
         }
         Poll::Ready(Ok(self.process_leftover()?))
@@ -524,9 +525,9 @@ impl<P: Protocol> Driver<P> {
         Ok(self.process(&whole))
     }
 
-    /// Lets the protocol act on `buf`, writes what came of it, and keeps the unfinished end.
+    /// Passes `buf` to the protocol, writes the resulting output, and keeps the unprocessed tail.
     fn process(&mut self, buf: &[u8]) -> Step {
-        self.note_activity();
+        self.record_activity();
         let ((done, next), lag) = batch::run_watching_lag(|| self.protocol.process(buf));
         let rest = &buf[done..];
         self.leftover.clear();
@@ -541,7 +542,9 @@ impl<P: Protocol> Driver<P> {
                 if done > 0 {
                     self.memory = None;
                 }
-                if let Some(pause) = pause(lag, buf.len()).filter(|_| self.protocol.stalls()) {
+                if let Some(pause) =
+                    pause(lag, buf.len()).filter(|_| self.protocol.stalls_on_slow_consumers())
+                {
                     if lag == Lag::Critical {
                         self.connection.stalls.fetch_add(1, Ordering::Relaxed);
                     }
@@ -549,8 +552,8 @@ impl<P: Protocol> Driver<P> {
                 }
                 return Step::Done;
             }
-            Next::Login(options) => Step::Leave(Turn::Login(Some(options))),
-            Next::ImplicitLogin => Step::Leave(Turn::Login(None)),
+            Next::Login(options) => Step::EndTurn(Turn::Login(Some(options))),
+            Next::ImplicitLogin => Step::EndTurn(Turn::Login(None)),
             Next::Pause => {
                 self.is_paused = true;
                 Step::Done
@@ -559,7 +562,7 @@ impl<P: Protocol> Driver<P> {
                 self.wait(pause);
                 Step::Done
             }
-            Next::Close => Step::Leave(Turn::End),
+            Next::Close => Step::EndTurn(Turn::End),
         };
         self.unread = !self.leftover.is_empty();
         self.memory = None;
@@ -572,15 +575,15 @@ impl<P: Protocol> Driver<P> {
         step
     }
 
-    fn note_activity(&self) {
+    fn record_activity(&self) {
         self.connection
             .last_in_ms
             .store(self.connection.age_ms(), Ordering::Relaxed);
     }
 }
 
-/// Whether nobody at the other side can hear why the connection ends.
-fn is_gone(reason: CloseReason) -> bool {
+/// Whether the close reason implies that the peer cannot receive any more output.
+fn is_peer_unreachable(reason: CloseReason) -> bool {
     use CloseReason::*;
     matches!(
         reason,
@@ -592,16 +595,16 @@ fn is_gone(reason: CloseReason) -> bool {
     )
 }
 
-async fn hang_up(socket: Option<TcpStream>, transport: Option<Transport>) {
+async fn close_gracefully(socket: Option<TcpStream>, transport: Option<Transport>) {
     if let Some(mut socket) = socket {
-        linger::hang_up(&mut socket).await;
+        linger::close_gracefully(&mut socket).await;
     }
     if let Some(mut transport) = transport {
-        linger::hang_up(&mut transport).await;
+        linger::close_gracefully(&mut transport).await;
     }
 }
 
-/// How long a publisher waits that sent so many bytes at once to readers that lag.
+/// The delay for a publisher that sent `sent` bytes at once to lagging subscribers.
 fn pause(lag: Lag, sent: usize) -> Option<Duration> {
     match lag {
         Lag::Behind if sent >= FLOOD_BYTES => Some(PAUSE),
@@ -612,11 +615,11 @@ fn pause(lag: Lag, sent: usize) -> Option<Duration> {
 
 enum Step {
     Done,
-    Leave(Turn),
+    EndTurn(Turn),
 }
 
-/// A login may wait long for somebody else; a connection that is closed meanwhile does not, and neither does a peer that hangs
-/// up on `socket`.
+/// Runs a login, which may wait long for another service. Cancels it if the connection is closed or the peer closes
+/// `socket`.
 async fn unless_closed(
     connection: &Connection,
     socket: Option<&Plain>,
@@ -651,11 +654,11 @@ async fn unless_closed(
 fn read_some(
     socket: Option<&Plain>,
     transport: &mut Option<Transport>,
-    room: &mut impl BufMut,
+    buf: &mut impl BufMut,
     cx: &mut Context<'_>,
 ) -> Poll<io::Result<()>> {
     if let Some(transport) = transport {
-        let read = ready!(pin!(transport.read_buf(room)).poll(cx))?;
+        let read = ready!(pin!(transport.read_buf(buf)).poll(cx))?;
         return Poll::Ready(if read == 0 {
             Err(ErrorKind::UnexpectedEof.into())
         } else {
@@ -665,7 +668,7 @@ fn read_some(
     loop {
         let outcome = socket.map(|Plain(socket)| {
             ready!(socket.poll_read_ready(cx))?;
-            Poll::Ready(read_ready(socket, room))
+            Poll::Ready(read_ready(socket, buf))
         });
         match outcome {
             None | Some(Poll::Ready(Ok(0))) => {
@@ -680,14 +683,14 @@ fn read_some(
     }
 }
 
-/// Reads a socket that may have something. After a short read it has nothing more: tokio is told so at
-/// once, as its own streams do, which saves the read that would only find that out.
-fn read_ready(socket: &TcpStream, room: &mut impl BufMut) -> io::Result<usize> {
+/// Reads a socket that may be readable. A short read has drained it, so tokio's readiness is cleared at once, as
+/// tokio's own streams do. That saves a read that would only return `WouldBlock`.
+fn read_ready(socket: &TcpStream, buf: &mut impl BufMut) -> io::Result<usize> {
     let mut outcome = Ok(0);
-    let short = 1..SHORT_READ_BYTES.min(room.remaining_mut());
-    // What arrives during the read is an event of its own, which this does not take back.
+    let short = 1..SHORT_READ_BYTES.min(buf.remaining_mut());
+    // Data that arrives during the read raises a new readiness event, which this does not clear.
     let _ = socket.try_io(Interest::READABLE, || {
-        outcome = socket.try_read_buf(room);
+        outcome = socket.try_read_buf(buf);
         match &outcome {
             Ok(read) if short.contains(read) => Err(ErrorKind::WouldBlock.into()),
             _ => Ok(()),
@@ -696,8 +699,7 @@ fn read_ready(socket: &TcpStream, room: &mut impl BufMut) -> io::Result<usize> {
     outcome
 }
 
-/// Writes what waits through a transport, as far as it goes without waiting; wakes the task for the
-/// rest.
+/// Writes pending output through a transport until it would block. The task is woken for the rest.
 fn write_through(
     connection: &Connection,
     transport: &mut Transport,
@@ -738,7 +740,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_sends_little_waits_only_for_readers_about_to_be_cut_off() {
+    fn small_publishers_stall_only_at_critical_lag() {
         let pauses = |sent| [Lag::None, Lag::Behind, Lag::Critical].map(|lag| pause(lag, sent));
         assert_eq!(pauses(100), [None, None, Some(STALL)]);
         assert_eq!(pauses(FLOOD_BYTES), [None, Some(PAUSE), Some(STALL)]);

@@ -1,7 +1,7 @@
 //! Encrypted connections.
 //!
-//! rustls reads a socket 4 KiB at a time, and each read costs as much as copying tens of kilobytes. So it is
-//! given what one large read brought.
+//! rustls reads a socket 4 KiB at a time, and each read costs as much as copying tens of kilobytes. So it is fed from
+//! one large read instead.
 
 use std::{
     cell::RefCell,
@@ -30,39 +30,40 @@ use crate::linger;
 const READ_BYTES: usize = 128 * 1024;
 /// Bytes that are encrypted before they are written at once.
 const WRITE_BYTES: usize = 128 * 1024;
-/// What arrived of a message that is read in pieces may be this much more than the next piece.
+/// A read from the socket may exceed the caller's buffer by this much, which limits buffering when a message is read in
+/// pieces.
 const RECORD_BYTES: usize = 16 * 1024;
 
 thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
 }
 
-/// A socket on which both sides have agreed on keys.
+/// A socket with a completed TLS handshake.
 pub(crate) struct Encrypted {
     socket: TcpStream,
     session: Connection,
-    /// What arrived and found no room when it was to be decrypted.
+    /// Received ciphertext whose plaintext did not fit into the caller's buffer.
     unread: Vec<u8>,
 }
 
 impl Encrypted {
-    /// Shakes hands with who connected to this server.
+    /// Performs the server side of the handshake.
     pub async fn accept(socket: TcpStream, config: &Arc<ServerConfig>) -> io::Result<Encrypted> {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), socket).await?;
-        let config = suited(config, hello.client_hello().cipher_suites());
+        let config = config_for_client(config, hello.client_hello().cipher_suites());
         match hello.into_stream(config).into_fallible().await {
             Ok(stream) => {
                 let (socket, session) = stream.into_inner();
                 Ok(Encrypted::new(socket, Connection::Server(session)))
             }
             Err((error, mut socket)) => {
-                linger::hang_up(&mut socket).await;
+                linger::close_gracefully(&mut socket).await;
                 Err(error)
             }
         }
     }
 
-    /// Shakes hands with a server whose certificate has to be for `name`.
+    /// Performs the client side of the handshake. The server's certificate must be valid for `name`.
     pub async fn connect(
         socket: TcpStream,
         config: &Arc<ClientConfig>,
@@ -82,67 +83,63 @@ impl Encrypted {
         }
     }
 
-    /// What was agreed on, and what the other side showed.
+    /// The negotiated parameters and the peer's certificates.
     pub fn peer(&self) -> PeerTls {
         peer_of(&self.session)
     }
 
-    /// Says that nothing follows, so that the other side knows that nothing was cut off.
-    pub fn say_goodbye(&mut self) {
+    /// Queues `close_notify`, so that the peer knows that the stream was not truncated.
+    pub fn queue_close(&mut self) {
         self.session.send_close_notify();
     }
 
-    /// Moves what is decrypted into `room`. Returns whether nothing can follow.
-    fn take_decrypted(&mut self, room: &mut ReadBuf<'_>) -> io::Result<bool> {
+    /// Moves plaintext into `buf`. Returns whether the stream has ended.
+    fn take_decrypted(&mut self, buf: &mut ReadBuf<'_>) -> io::Result<bool> {
         let mut reader = self.session.reader();
-        while room.remaining() > 0 {
+        while buf.remaining() > 0 {
             let bytes = match reader.fill_buf() {
                 Ok([]) => return Ok(true),
                 Ok(bytes) => bytes,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
                 Err(error) => return Err(error),
             };
-            let taken = bytes.len().min(room.remaining());
-            room.put_slice(&bytes[..taken]);
+            let taken = bytes.len().min(buf.remaining());
+            buf.put_slice(&bytes[..taken]);
             reader.consume(taken);
         }
         Ok(false)
     }
 
-    /// Decrypts into `room`; what does not fit is kept for the next call.
-    fn decrypt(&mut self, mut arrived: &[u8], room: &mut ReadBuf<'_>) -> io::Result<()> {
-        while !arrived.is_empty() && room.remaining() > 0 {
-            if self.session.read_tls(&mut arrived)? == 0 {
-                // It came behind the other side's goodbye.
+    /// Decrypts into `buf`. Input that does not fit is kept for the next call.
+    fn decrypt(&mut self, mut ciphertext: &[u8], buf: &mut ReadBuf<'_>) -> io::Result<()> {
+        while !ciphertext.is_empty() && buf.remaining() > 0 {
+            if self.session.read_tls(&mut ciphertext)? == 0 {
+                // These bytes followed the peer's `close_notify`.
                 return Ok(());
             }
             if let Err(error) = self.session.process_new_packets() {
-                // The other side is told, if it can be told at once.
+                // Send the alert if that is possible without blocking.
                 let _ = self.session.write_tls(&mut Sink(&self.socket));
                 return Err(io::Error::new(ErrorKind::InvalidData, error));
             }
-            self.take_decrypted(room)?;
+            self.take_decrypted(buf)?;
         }
-        self.unread = arrived.to_vec();
+        self.unread = ciphertext.to_vec();
         Ok(())
     }
 
-    /// Reads from the socket and decrypts. Returns whether the other side is gone.
-    fn poll_arrived(
-        &mut self,
-        cx: &mut Context<'_>,
-        room: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<bool>> {
+    /// Reads from the socket and decrypts. Returns whether the socket is at EOF.
+    fn poll_fill(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<bool>> {
         SCRATCH.with_borrow_mut(|scratch| {
-            let wanted = (room.remaining() + RECORD_BYTES).min(READ_BYTES);
-            let mut arrived = ReadBuf::new(&mut scratch[..wanted]);
-            ready!(Pin::new(&mut self.socket).poll_read(cx, &mut arrived))?;
-            self.decrypt(arrived.filled(), room)?;
-            Poll::Ready(Ok(arrived.filled().is_empty()))
+            let wanted = (buf.remaining() + RECORD_BYTES).min(READ_BYTES);
+            let mut ciphertext = ReadBuf::new(&mut scratch[..wanted]);
+            ready!(Pin::new(&mut self.socket).poll_read(cx, &mut ciphertext))?;
+            self.decrypt(ciphertext.filled(), buf)?;
+            Poll::Ready(Ok(ciphertext.filled().is_empty()))
         })
     }
 
-    /// Writes what is encrypted.
+    /// Writes the buffered ciphertext.
     fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.wants_write() {
             ready!(self.socket.poll_write_ready(cx))?;
@@ -162,19 +159,19 @@ impl AsyncRead for Encrypted {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        room: &mut ReadBuf<'_>,
+        buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        let before = room.filled().len();
+        let before = buf.filled().len();
         loop {
-            let is_over = this.take_decrypted(room)?;
-            if is_over || room.remaining() == 0 || room.filled().len() > before {
+            let is_eof = this.take_decrypted(buf)?;
+            if is_eof || buf.remaining() == 0 || buf.filled().len() > before {
                 return Poll::Ready(Ok(()));
             }
             let unread = std::mem::take(&mut this.unread);
             if !unread.is_empty() {
-                this.decrypt(&unread, room)?;
-            } else if ready!(this.poll_arrived(cx, room))? {
+                this.decrypt(&unread, buf)?;
+            } else if ready!(this.poll_fill(cx, buf))? {
                 return Poll::Ready(Ok(()));
             }
         }
@@ -190,7 +187,7 @@ impl AsyncWrite for Encrypted {
         let this = self.get_mut();
         ready!(this.poll_drain(cx))?;
         let taken = this.session.writer().write(bytes)?;
-        // As far as it goes now; the rest leaves before the next bytes or with a flush.
+        // Write as much as possible now; the rest is written before the next bytes or on flush.
         match this.poll_drain(cx) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             _ => Poll::Ready(Ok(taken)),
@@ -203,7 +200,7 @@ impl AsyncWrite for Encrypted {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        this.say_goodbye();
+        this.queue_close();
         ready!(this.poll_drain(cx))?;
         Pin::new(&mut this.socket).poll_shutdown(cx)
     }
@@ -243,9 +240,9 @@ impl Write for Sink<'_> {
     }
 }
 
-/// The server's order of ciphers counts, as in nats-server, but not for a client that prefers ChaCha20:
-/// it has no hardware for AES.
-fn suited(config: &Arc<ServerConfig>, offered: &[CipherSuite]) -> Arc<ServerConfig> {
+/// The server's cipher order applies, as in nats-server, except for a client that prefers ChaCha20: it has no AES
+/// hardware.
+fn config_for_client(config: &Arc<ServerConfig>, offered: &[CipherSuite]) -> Arc<ServerConfig> {
     let names = offered.iter().filter_map(|suite| suite.as_str());
     let mut ciphers = names.filter(|name| name.contains("GCM") || name.contains("CHACHA20"));
     if !ciphers
@@ -267,18 +264,22 @@ mod tests {
 
     #[test]
     fn a_client_without_hardware_for_aes_chooses_the_cipher() {
-        let nobody = Arc::new(ResolvesServerCertUsingSni::new());
+        let no_certificates = Arc::new(ResolvesServerCertUsingSni::new());
         let config = ServerConfig::builder().with_no_client_auth();
-        let mut config = config.with_cert_resolver(nobody);
+        let mut config = config.with_cert_resolver(no_certificates);
         config.ignore_client_order = true;
         let config = Arc::new(config);
-        // What browsers begin with means nothing.
+        // Browsers begin with a GREASE value.
         let unknown = CipherSuite::Unknown(0x0a0a);
         let (aes, chacha) = (
             CipherSuite::TLS13_AES_256_GCM_SHA384,
             CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
         );
-        let is_ours = |offered: &[CipherSuite]| suited(&config, offered).ignore_client_order;
-        assert!(is_ours(&[unknown, aes, chacha]) && !is_ours(&[unknown, chacha, aes]));
+        let uses_server_order =
+            |offered: &[CipherSuite]| config_for_client(&config, offered).ignore_client_order;
+        assert!(
+            uses_server_order(&[unknown, aes, chacha])
+                && !uses_server_order(&[unknown, chacha, aes])
+        );
     }
 }

@@ -29,7 +29,7 @@ use tokio::{net::TcpListener, sync::watch};
 use wire::{CloseReason, ServerInfo, encode};
 
 use crate::{
-    accept::learn_port,
+    accept::record_bound_port,
     address::{addresses_of, host_and_port, split},
     link::{self, GatewayLink, GatewaySnapshot, Handshake, PROTOCOL, RemoteServer},
     options::{GatewayOptions, GatewayRemote},
@@ -141,7 +141,7 @@ impl Gateways {
 
     /// Dials the other clusters and accepts their servers until shutdown.
     pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
-        learn_port(&self.port, &listener);
+        record_bound_port(&self.port, &listener);
         self.table.lock().is_serving = true;
         self.dial_configured();
         self.discover_from_peers();

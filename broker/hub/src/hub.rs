@@ -34,7 +34,7 @@ use crate::{
     websocket_listener::WebSockets,
 };
 
-/// The parts, each of which uses only those before it. Its own methods concern several of them.
+/// The components, each of which uses only those before it. The hub's own methods span several of them.
 pub struct Hub {
     pub router: Arc<Router>,
     pub shared: Arc<Shared>,
@@ -47,8 +47,8 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// A hub without connections. Must be called inside a tokio runtime: it starts the task that
-    /// watches over pings and deadlines.
+    /// Creates a hub without connections. Must be called inside a tokio runtime: it starts the task that sends pings
+    /// and enforces deadlines.
     pub fn new(options: Options, authenticator: Arc<dyn Authenticator>) -> Arc<Hub> {
         let cluster = options.cluster.as_ref();
         let gateway_name = options.gateway.as_ref().map(|gateway| &gateway.name);
@@ -96,8 +96,8 @@ impl Hub {
         hub
     }
 
-    /// Ends the account's connections and hides it until somebody asks for it by name again. Clients
-    /// are only told when it has expired.
+    /// Closes the account's connections and hides it until it is looked up by name again. Clients receive an error only
+    /// if it has expired.
     pub fn remove_account(self: &Arc<Self>, name: &str, reason: CloseReason) -> bool {
         let Some(account) = self.router.existing_account(name) else {
             return false;
@@ -108,13 +108,13 @@ impl Hub {
         true
     }
 
-    /// Sets an account's limits. Connections beyond a lowered `max_connections` are ended, the
-    /// youngest first; payload limits reach a connection when it is re-authenticated.
+    /// Sets an account's limits. Connections beyond a lowered `max_connections` are closed, newest first; payload
+    /// limits apply to a connection once it is reauthenticated.
     pub fn update_account(&self, name: &str, limits: &AccountLimits) {
         let account = self.router.account(name);
         account.set_limits(limits);
         if let Ok(max) = usize::try_from(limits.max_connections) {
-            self.keep_oldest(&account, max);
+            self.enforce_connection_limit(&account, max);
         }
         let max = usize::try_from(limits.max_leafnodes).unwrap_or(usize::MAX);
         for link in account.leaves().iter().skip(max) {
@@ -138,7 +138,7 @@ impl Hub {
         }
     }
 
-    /// Ends one client or leafnode connection. Returns whether it existed.
+    /// Closes one client or leafnode connection. Returns whether it existed.
     pub fn kick(&self, cid: u64, reason: CloseReason) -> bool {
         let client = self.router.clients.lock().get(&cid).cloned();
         let connection = client.or_else(|| self.router.leaf_connections.lock().get(&cid).cloned());
@@ -149,19 +149,19 @@ impl Hub {
         true
     }
 
-    /// Closes the clients' listener; who is connected stays. The first step of [`Hub::lame_duck`].
+    /// Closes the client listener and keeps existing connections. The first step of [`Hub::lame_duck`].
     pub fn stop_accepting(&self) {
         self.shared.advance(Phase::LameDuck);
     }
 
-    /// Closes the listeners, asks clients to leave, and after the grace period makes them. Resolves
-    /// when the last one is gone. See [`Limits::lame_duck_duration`].
+    /// Closes the listeners, asks clients to leave, and disconnects them after the grace period. Resolves when the last
+    /// one is gone. See [`crate::Limits::lame_duck_duration`].
     pub async fn lame_duck(self: &Arc<Self>) {
         self.stop_accepting();
         sweeper::drain_clients(self).await;
     }
 
-    /// Ends every connection and listener.
+    /// Closes every connection and listener.
     pub fn shutdown(&self) {
         self.shared.advance(Phase::Stopped);
         for connection in self.router.clients.lock().values() {
@@ -173,8 +173,8 @@ impl Hub {
         }
     }
 
-    /// Resolves when every connection has ended and got what was on its way to it. Who ends the server should wait for that
-    /// a moment.
+    /// Resolves when every connection has closed and its pending output is written. A server that shuts down should
+    /// wait briefly for this.
     pub async fn emptied(&self) {
         self.shared.open.all_closed().await;
     }

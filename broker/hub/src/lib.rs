@@ -1,7 +1,7 @@
 //! Live connections: the listeners and sessions of clients, routes, leafnodes and gateways.
 //!
-//! The hub owns the sockets and speaks the protocols; [`routing`] decides where messages go. It must not know what
-//! JetStream is, read configuration, or decide who a user is (an [`Authenticator`] does).
+//! The hub owns the sockets and speaks the protocols; [`routing`] decides where messages go. The hub must not know what
+//! JetStream is, read configuration, or authenticate users (an [`Authenticator`] does).
 //!
 //! Start with [`Hub`], then `drive` (the task of one connection) and `client` (the protocol of one client).
 

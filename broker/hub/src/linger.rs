@@ -1,8 +1,7 @@
-//! The end of a connection whose other side is still there.
+//! Lingering close of a connection whose peer is still there.
 //!
-//! Where a socket is closed with input that nobody has read, the system tells the other side that the connection broke, and
-//! what was written last may be lost: why a client is refused, for example. So writing ends first, and what still
-//! comes is read and dropped until the other side has heard enough.
+//! Closing a socket with unread input resets the connection, and the last output may be lost, such as the error for a
+//! rejected client. So the write side is shut down first, and further input is discarded until the peer closes too.
 
 use std::time::Duration;
 
@@ -12,20 +11,20 @@ use tokio::{
     time::timeout,
 };
 
-/// Time for the other side to read the last words, and to end the connection, too.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
-/// Bytes that it may still send.
-const REST_MAX_BYTES: u64 = 16 * 1024 * 1024;
-/// Connections of this process that wait for it at the same time. Any more are closed at once.
-const PLACES_MAX: usize = 1024;
+/// Time for the peer to read the final output and close its side.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of bytes of input that are discarded meanwhile.
+const DISCARD_MAX_BYTES: u64 = 16 * 1024 * 1024;
+/// Maximum number of connections of this process that linger at the same time. Any more are closed at once.
+const LINGERING_MAX: usize = 1024;
 
-/// Knows when nothing is left to be written to the connections of a server that ends.
+/// Tracks the connections that may still have output to write, for shutdown.
 #[derive(Default)]
 pub(crate) struct OpenConnections(watch::Sender<()>);
 
-/// Held by each connection until its last words are written.
+/// Held by each connection until its final output is written.
 pub(crate) struct OpenConnection(
-    #[expect(dead_code, reason = "what counts is that it exists")] watch::Receiver<()>,
+    #[expect(dead_code, reason = "held only to be dropped")] watch::Receiver<()>,
 );
 
 impl OpenConnections {
@@ -33,23 +32,23 @@ impl OpenConnections {
         OpenConnection(self.0.subscribe())
     }
 
-    /// Resolves when no connection is left that has something to write.
+    /// Resolves when no connection has output left to write.
     pub async fn all_closed(&self) {
         self.0.closed().await;
     }
 }
 
-static PLACES: Semaphore = Semaphore::const_new(PLACES_MAX);
+static PERMITS: Semaphore = Semaphore::const_new(LINGERING_MAX);
 
-/// Says that nothing follows, and waits a moment until the other side has read everything.
-pub(crate) async fn hang_up(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
-    let Ok(_place) = PLACES.try_acquire() else {
+/// Shuts down the write side, and waits briefly for the peer to read everything and close.
+pub(crate) async fn close_gracefully(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
+    let Ok(_permit) = PERMITS.try_acquire() else {
         return;
     };
-    let rest = async {
+    let drain = async {
         stream.shutdown().await?;
-        tokio::io::copy(&mut stream.take(REST_MAX_BYTES), &mut tokio::io::sink()).await
+        tokio::io::copy(&mut stream.take(DISCARD_MAX_BYTES), &mut tokio::io::sink()).await
     };
-    // Who is gone, or does not stop, is not waited for.
-    let _ = timeout(PATIENCE, rest).await;
+    // Errors are ignored, and a peer that keeps sending is not waited for.
+    let _ = timeout(TIMEOUT, drain).await;
 }

@@ -1,8 +1,8 @@
-//! What leafnode and gateway connections have in common.
+//! Code common to leafnode and gateway connections.
 //!
 //! - [`handshake`]: a connection before its session starts; [`proxy`]: through an HTTP proxy.
-//! - [`jetstream`]: which JetStream subjects stay on their side.
-//! - [`status`]: what monitoring sees.
+//! - [`jetstream`]: the JetStream subjects that do not cross a link.
+//! - [`status`]: snapshots for monitoring.
 
 mod handshake;
 pub(crate) mod jetstream;
@@ -22,7 +22,7 @@ use wire::{
     route::{Message, Op, Parsed},
 };
 
-pub(crate) use self::handshake::{Handshake, within};
+pub(crate) use self::handshake::{Handshake, with_timeout};
 pub use self::status::{
     GatewayLink, GatewaySnapshot, LeafRemoteStatus, LeafSnapshot, RemoteServer,
 };
@@ -33,7 +33,7 @@ use crate::{address::split, drive::Next};
 pub(crate) const PROTOCOL: i32 = 3;
 /// See [`ServerInfo::weir_link`].
 pub(crate) const VERSION: u64 = 1;
-/// Addresses of one remote that are learnt from it.
+/// Maximum number of discovered addresses that are kept for one remote.
 pub(crate) const DISCOVERED_MAX: usize = 256;
 /// Characters of a peer's error that are kept.
 const ERROR_CHARS_MAX: usize = 512;
@@ -42,16 +42,16 @@ const ERROR_CHARS_MAX: usize = 512;
 pub(crate) trait LinkSession {
     fn connection(&self) -> &Arc<Connection>;
     fn parse<'a>(&self, buf: &'a [u8]) -> Result<Parsed<'a>, Error>;
-    /// Acts on any operation but pings and pongs.
-    fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error>;
+    /// Handles any operation except pings and pongs.
+    fn handle_op(&mut self, op: Op<'_>) -> Result<Option<Next>, Error>;
     /// How long a message has to wait for a rate limit.
     fn delay(&mut self, _: &Message<'_>) -> Option<Duration> {
         None
     }
-    /// Notes why the link ends.
-    fn note_error(&mut self, text: String);
+    /// Records the error that ends the link.
+    fn record_error(&mut self, text: String);
 
-    /// Acts on every complete operation of `buf`. Returns how many bytes are done with.
+    /// Processes every complete operation in `buf`. Returns the number of bytes consumed.
     fn process_operations(&mut self, buf: &[u8]) -> (usize, Next) {
         let connection = self.connection().clone();
         let (mut done, mut messages, mut bytes) = (0, 0, 0);
@@ -79,7 +79,7 @@ pub(crate) trait LinkSession {
                     connection.send_first(encode::pong);
                 }
                 Op::Pong => connection.note_pong(),
-                op => match self.operate(op) {
+                op => match self.handle_op(op) {
                     Ok(None) => {}
                     Ok(Some(next)) => break next,
                     Err(error) => break self.fail(&error),
@@ -97,13 +97,13 @@ pub(crate) trait LinkSession {
         (done, next)
     }
 
-    /// Tells the peer why the link ends, and ends it.
+    /// Sends the error to the peer and closes the link.
     fn fail(&mut self, error: &Error) -> Next {
         let text = error.text().unwrap_or_else(|| error.to_string());
         let connection = self.connection();
         connection.send(text.len(), |out| encode::err(out, &text));
         connection.close(error.close_reason());
-        self.note_error(text);
+        self.record_error(text);
         Next::Close
     }
 }
@@ -112,12 +112,12 @@ pub(crate) fn parse_info(json: &[u8]) -> Result<ServerInfo, Error> {
     ServerInfo::parse(json).map_err(|_| Error::Malformed { verb: "INFO" })
 }
 
-/// The text of a peer's `-ERR`, fit for a log line and a status.
+/// The text of a peer's `-ERR`, sanitized for logs and status reports.
 pub(crate) fn peer_error(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
-    let letters = text.trim().trim_matches('\'').chars();
-    letters
-        .filter(|letter| !letter.is_control())
+    let chars = text.trim().trim_matches('\'').chars();
+    chars
+        .filter(|ch| !ch.is_control())
         .take(ERROR_CHARS_MAX)
         .collect()
 }
@@ -130,15 +130,15 @@ pub(crate) fn refused(text: impl Into<String>) -> io::Error {
 pub(crate) fn discovered(addresses: &[String]) -> impl Iterator<Item = (String, u16)> {
     let addresses = addresses.iter().map(|address| split(address, 0));
     let is_host = |host: &str| {
-        let is_name = |letter: char| letter.is_ascii_alphanumeric() || ".-_:%".contains(letter);
+        let is_name = |ch: char| ch.is_ascii_alphanumeric() || ".-_:%".contains(ch);
         (1..=253).contains(&host.len()) && host.chars().all(is_name)
     };
     let usable = addresses.filter(move |(host, port)| *port != 0 && is_host(host));
     usable.take(DISCOVERED_MAX)
 }
 
-/// Whose certificate a server must show. Advertised addresses are often IP addresses, which certificates seldom name,
-/// so attempts alternate between the address and the first configured name.
+/// The name to verify in a server's certificate. Advertised addresses are often IP addresses, which certificates seldom
+/// name, so attempts alternate between the address and the first configured name.
 pub(crate) fn tls_name<'a>(
     host: &'a str,
     mut configured: impl Iterator<Item = &'a str> + Clone,
@@ -152,8 +152,8 @@ pub(crate) fn tls_name<'a>(
 }
 
 /// Whether the failure of this attempt, counted from 1, is logged.
-pub(crate) fn is_reported(attempt: u64, one_of: u64) -> bool {
-    attempt == 1 || attempt.is_multiple_of(one_of)
+pub(crate) fn should_log(attempt: u64, log_every: u64) -> bool {
+    attempt == 1 || attempt.is_multiple_of(log_every)
 }
 
 #[cfg(test)]
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn advertised_addresses_that_are_no_host_and_port_are_ignored() {
+    fn malformed_advertised_addresses_are_ignored() {
         let addresses = ["a:1", "[::1]:2", "a", "a b:3", "a\r\nb:4", ":5"].map(str::to_owned);
         let found: Vec<_> = discovered(&addresses).collect();
         assert_eq!(found, [("a".to_owned(), 1), ("::1".to_owned(), 2)]);

@@ -17,8 +17,8 @@ use crate::{
     shared::Shared,
 };
 
-/// Notes what the client says about itself, true or not.
-pub(crate) fn introduce(connection: &Connection, options: &ConnectOptions) {
+/// Records the client's self-reported details, which are not verified.
+pub(crate) fn record_connect_options(connection: &Connection, options: &ConnectOptions) {
     let mut facts = connection.facts.lock();
     facts.name = options.name.as_str().into();
     facts.lang = options.lang.as_str().into();
@@ -28,8 +28,8 @@ pub(crate) fn introduce(connection: &Connection, options: &ConnectOptions) {
     facts.is_logging_in = true;
 }
 
-/// Asks the authenticator. `login` is who the connection is already.
-pub(crate) async fn ask(
+/// Calls the authenticator. `login` is the connection's current login, if this is a reauthentication.
+pub(crate) async fn authenticate(
     shared: &Shared,
     connection: &Connection,
     options: &ConnectOptions,
@@ -55,15 +55,15 @@ pub(crate) async fn ask(
     shared.authenticator().authenticate(request).await
 }
 
-/// A known user is not let in: the disconnect event tells where it would have been.
-pub(crate) fn note_refused(shared: &Shared, connection: &Connection, login: Login) {
+/// Records an authenticated user that was rejected, so that the disconnect event names its account.
+pub(crate) fn record_rejected_login(shared: &Shared, connection: &Connection, login: Login) {
     let mut facts = connection.facts.lock();
     facts.account = Some(shared.router.account(&login.account));
     facts.login = Some(Box::new(login));
 }
 
-/// The client is in its account.
-pub(crate) fn remember(
+/// Records a successful login, after the client has joined its account.
+pub(crate) fn record_login(
     connection: &Connection,
     account: Option<Arc<Account>>,
     options: Box<ConnectOptions>,
@@ -77,27 +77,29 @@ pub(crate) fn remember(
     facts.options = has_credentials(&options).then_some(options);
 }
 
-/// Checks the credentials of a client of `account` again, and remembers its new login.
-pub(crate) async fn check_again(
+/// Checks the credentials of a client of `account` again, and stores its new login.
+pub(crate) async fn reauthenticate(
     shared: &Shared,
     connection: &Connection,
     account: &Arc<Account>,
-) -> Result<Login, Refusal> {
+) -> Result<Login, ReauthFailure> {
     let (options, login) = {
         let facts = connection.facts.lock();
         let login = facts.login.as_deref().cloned();
         (facts.options.clone().unwrap_or_default(), login)
     };
-    let login = match ask(shared, connection, &options, login).await {
+    let login = match authenticate(shared, connection, &options, login).await {
         Ok(login) => login,
-        Err(AuthFailure::UnknownUser) => return Err(Refusal::Silent),
-        Err(AuthFailure::UserRevoked) => return Err(Refusal::Told(Error::UserRevoked)),
-        Err(AuthFailure::UserExpired) => return Err(Refusal::Told(Error::UserExpired)),
-        Err(AuthFailure::AccountExpired) => return Err(Refusal::Told(Error::AccountExpired)),
-        Err(failure) => return Err(Refusal::Told(failure.into())),
+        Err(AuthFailure::UnknownUser) => return Err(ReauthFailure::Silent),
+        Err(AuthFailure::UserRevoked) => return Err(ReauthFailure::WithError(Error::UserRevoked)),
+        Err(AuthFailure::UserExpired) => return Err(ReauthFailure::WithError(Error::UserExpired)),
+        Err(AuthFailure::AccountExpired) => {
+            return Err(ReauthFailure::WithError(Error::AccountExpired));
+        }
+        Err(failure) => return Err(ReauthFailure::WithError(failure.into())),
     };
     if login.account != account.name() || account.is_removed() {
-        return Err(Refusal::Silent);
+        return Err(ReauthFailure::Silent);
     }
     let mut facts = connection.facts.lock();
     facts.account = Some(account.clone());
@@ -105,29 +107,33 @@ pub(crate) async fn check_again(
     Ok(login)
 }
 
-/// Subscriptions that a user and the server both allow.
+/// The lower of the user's and the server's subscription limits.
 pub(crate) fn max_subscriptions(login: &Login, server: &Limits) -> usize {
-    let of_server = (server.max_subscriptions > 0).then_some(server.max_subscriptions as u64);
-    let limits = login.limits.max_subscriptions.into_iter().chain(of_server);
+    let server_limit = (server.max_subscriptions > 0).then_some(server.max_subscriptions as u64);
+    let limits = login
+        .limits
+        .max_subscriptions
+        .into_iter()
+        .chain(server_limit);
     limits.min().map_or(usize::MAX, |max| max as usize)
 }
 
-/// Bytes of a message that a user, its account and the server all allow.
+/// The lowest of the user's, the account's and the server's payload limits.
 pub(crate) fn max_payload(login: &Login, account: Option<&Account>, server: &Limits) -> usize {
-    let of_account = account.map(|account| account.limits().max_payload);
-    let of_account = of_account.and_then(|max| u64::try_from(max).ok());
-    let limits = login.limits.max_payload.into_iter().chain(of_account);
+    let account_limit = account.map(|account| account.limits().max_payload);
+    let account_limit = account_limit.and_then(|max| u64::try_from(max).ok());
+    let limits = login.limits.max_payload.into_iter().chain(account_limit);
     let limits = limits.map(|max| usize::try_from(max).unwrap_or(usize::MAX));
     limits.fold(server.max_payload, usize::min)
 }
 
-/// Why a login that was good is not any more.
-pub(crate) enum Refusal {
-    Told(Error),
+/// A failed reauthentication. The client is closed with an error line or silently.
+pub(crate) enum ReauthFailure {
+    WithError(Error),
     Silent,
 }
 
-/// Makes a connection end when its login does.
+/// Sets the connection's deadline to the expiry of its login.
 pub(crate) fn set_expiry(connection: &Connection, login: &Login) {
     let deadline_ms = login.ends_at_s().map_or(u64::MAX, |at_s| {
         let at_ms = u64::try_from(at_s).unwrap_or(0).saturating_mul(1000);
@@ -161,7 +167,7 @@ fn has_credentials(options: &ConnectOptions) -> bool {
     .any(|credential| !credential.is_empty())
 }
 
-/// Through which listener a client came. It is told where others of this kind are.
+/// The listener that accepted a client. The client is sent the URLs of listeners of the same kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ListenerKind {
     Clients,
@@ -169,7 +175,7 @@ pub(crate) enum ListenerKind {
 }
 
 impl ListenerKind {
-    /// The door that a connection came through.
+    /// The listener that accepted `connection`.
     pub fn of(connection: &Connection) -> ListenerKind {
         match connection.has_trait(traits::WEBSOCKET) {
             true => ListenerKind::WebSockets,
@@ -185,7 +191,7 @@ impl ListenerKind {
     }
 }
 
-/// What a client connection is to permissions and authentication.
+/// The connection type of a client, for permissions and authentication.
 pub(crate) fn kind_of(connection: &Connection) -> ConnectionKind {
     match (connection.is_mqtt(), ListenerKind::of(connection)) {
         (true, ListenerKind::Clients) => ConnectionKind::Mqtt,

@@ -1,4 +1,4 @@
-//! What the hub is told when it starts: who the server is, what it allows, how it is reached.
+//! The hub's options: the server's identity, limits and listeners.
 
 mod gateway;
 mod leaf;
@@ -31,19 +31,19 @@ pub struct Options {
     pub limits: Limits,
     /// TLS on the client port; `None` = plain text only.
     pub tls: Option<TlsOptions>,
-    /// Routes to the other servers of the cluster; `None` = a lone server.
+    /// Routes to the other servers of the cluster; `None` = a standalone server.
     pub cluster: Option<ClusterOptions>,
     /// The listener for WebSocket clients; `None` = there is none.
     pub websocket: Option<WebSocketOptions>,
     /// `None` = MQTT is not served, over WebSocket either.
     pub mqtt: Option<MqttOptions>,
-    /// Its remotes are dialled once [`crate::Hub::set_leafnodes`] is called.
+    /// Its remotes are dialled once [`crate::Leaves::set_options`] is called.
     pub leafnodes: LeafOptions,
-    /// `None` = not part of a super-cluster. Its remotes are dialled once [`crate::Hub::serve_gateways`] is called.
+    /// `None` = not part of a super-cluster. Its remotes are dialled once [`crate::Gateways::serve`] is called.
     pub gateway: Option<GatewayOptions>,
-    /// The account whose users see the servers themselves, `$SYS` unless configured.
+    /// The account whose users can monitor the servers, `$SYS` unless configured.
     pub system_account: String,
-    /// Publishers do not remember who got their last messages.
+    /// Disables the publishers' caches of recent subscription matches.
     pub no_match_cache: bool,
     pub memory: routing::memory::Memory,
 }
@@ -72,23 +72,23 @@ impl Default for Options {
 pub struct ServerFacts {
     /// Public nkey of the server (`N…`), new at each start.
     pub server_id: String,
-    /// Stable name; the same as `server_id` when nobody chose one.
+    /// Stable name; the same as `server_id` if none is configured.
     pub server_name: String,
     /// The nats-server version whose behaviour is matched.
     pub version: String,
     pub git_commit: Option<String>,
-    /// What nats-server says about its compiler. Some clients parse it.
+    /// The Go version that nats-server reports. Some clients parse it.
     pub go: String,
-    /// Host clients were told to use, as configured.
+    /// The host sent to clients, as configured.
     pub host: String,
-    /// Client port; `serve_clients` replaces it with the listener's own when it is 0.
+    /// Client port; if it is 0, [`crate::Clients::serve`] uses the listener's.
     pub port: u16,
     /// Public curve key (`X…`) for encrypted requests to this server.
     pub xkey: Option<String>,
     pub api_level: u32,
 }
 
-/// What clients are told of JetStream on this server. Can change while the hub runs.
+/// The JetStream fields of this server's INFO. Can change while the hub runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JetStreamInfo {
     pub is_on: bool,
@@ -96,12 +96,12 @@ pub struct JetStreamInfo {
     pub domain: String,
 }
 
-/// The addresses of servers that clients are told. Can change while the hub runs.
+/// The server addresses advertised to clients. Can change while the hub runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Advertised {
     /// `host:port` put into `connect_urls` in place of the listen addresses.
     pub address: Option<String>,
-    /// Never tell clients about servers.
+    /// Advertise no server addresses to clients.
     pub nothing: bool,
 }
 
@@ -128,9 +128,10 @@ pub struct Limits {
     pub max_connections: usize,
     /// Largest header plus payload of one message, bytes.
     pub max_payload: usize,
-    /// Bytes that may wait for one slow reader before it is cut off.
+    /// Pending bytes for one connection before it is closed as a slow consumer.
     pub max_pending: usize,
-    /// The same for all connections together; beyond it the clients with the largest backlogs are cut. Fixed at the start.
+    /// The same for all connections together; beyond it the clients with the largest backlogs are closed. Fixed at
+    /// startup.
     pub max_pending_total: usize,
     /// Longest protocol line, bytes.
     pub max_control_line: usize,
@@ -149,9 +150,9 @@ pub struct Limits {
     pub auth_timeout: Duration,
     /// Closed connections remembered for monitoring.
     pub max_closed_clients: usize,
-    /// Drop messages for a slow reader at once where a publisher would be slowed down first.
+    /// Drop messages for a slow consumer at once instead of stalling the publisher first.
     pub no_fast_producer_stall: bool,
-    /// Clients may come through a proxy that says whose connections it passes on.
+    /// Clients may connect through a proxy that sends a PROXY protocol header.
     pub proxy_protocol: bool,
     /// Clients may not use headers at all.
     pub no_header_support: bool,
@@ -190,7 +191,7 @@ impl Default for Limits {
 /// TLS on the client port.
 #[derive(Clone)]
 pub struct TlsOptions {
-    /// Certificates, client verification and versions are all decided in here.
+    /// Determines the certificates, client verification and protocol versions.
     pub config: Arc<tokio_rustls::rustls::ServerConfig>,
     /// The configuration asks for client certificates (`tls_verify` in INFO).
     pub verify: bool,
@@ -198,21 +199,21 @@ pub struct TlsOptions {
     pub handshake_first: HandshakeFirst,
     /// Clients may stay on plain text (`tls_available` instead of `tls_required` in INFO).
     pub allow_non_tls: bool,
-    /// Handshakes that may begin in one second; `None` = any number.
+    /// Handshakes that may begin in one second; `None` = unlimited.
     pub connection_rate_limit: Option<u64>,
 }
 
 /// Whether the TLS handshake comes before the INFO line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HandshakeFirst {
-    /// INFO in plain text, then the handshake: what every client understands.
+    /// INFO in plain text, then the handshake. Every client supports this.
     No,
     Yes,
     /// Wait this long for a handshake, then fall back to INFO first.
     Auto(Duration),
 }
 
-/// How long a leafnode or gateway link may be silent or stuck. What is `None` is the same as for clients.
+/// Ping and write timeouts of a leafnode or gateway link. `None` = the same as for clients.
 #[derive(Clone, Copy, Debug)]
 pub struct LinkTimeouts {
     pub ping_interval: Option<Duration>,
@@ -232,14 +233,14 @@ impl Default for LinkTimeouts {
     }
 }
 
-/// Judges a server by the certificates that it showed, in DER.
+/// Decides whether a server is admitted, given its certificate chain in DER.
 pub type Admission = Arc<dyn Fn(&[Vec<u8>]) -> bool + Send + Sync>;
 
-/// Finds the addresses that a `host:port` has now.
+/// Resolves a `host:port` to its current addresses.
 pub type Lookup =
     Arc<dyn Fn(&str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> + Send + Sync>;
 
-/// What the machine says about names.
+/// Resolves with the system's resolver.
 fn system_lookup(address: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
     let address = address.to_owned();
     Box::pin(async move { Ok(lookup_host(address).await?.collect()) })
@@ -250,35 +251,33 @@ fn system_lookup(address: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>
 pub struct ClusterOptions {
     /// Peers with another cluster name are refused.
     pub name: String,
-    /// Nobody chose the name: the one of the first peer that has one takes its place.
+    /// No name is configured: the server adopts that of the first peer that has one.
     pub is_name_open: bool,
     pub host: String,
-    /// Cluster port; `serve_routes` replaces it with the listener's own when it is 0.
+    /// Cluster port; if it is 0, [`crate::Routes::serve`] uses the listener's.
     pub port: u16,
-    /// `host:port` told to the other servers in place of the listen address.
+    /// `host:port` advertised to the other servers in place of the listen address.
     pub advertise: Option<String>,
-    /// User and password a peer must give, and which this server gives when it dials, unless the
-    /// password is a hash by bcrypt.
+    /// User and password that a peer must present. This server presents them when it dials, unless the password is a
+    /// bcrypt hash.
     pub user: Option<(String, String)>,
     pub tls: Option<RouteTls>,
-    /// Tells by their certificates, the own one first, which servers may dial this one. In place of
-    /// user and password.
+    /// Authorizes inbound servers by their certificate chain, leaf first, in place of user and password.
     pub admits: Option<Admission>,
     pub lookup: Lookup,
-    /// First and longest pause between two attempts to reach a peer.
+    /// Initial and maximum backoff between attempts to reach a peer.
     pub retry_min: Duration,
     pub retry_max: Duration,
-    /// Failed attempts in a row after which a peer that is not configured is given up.
+    /// Consecutive failed attempts after which a discovered peer is abandoned.
     pub attempts_max: u32,
-    /// The first failed attempt is logged, and then one of so many: before there was a route to the
-    /// peer, and after there was one.
+    /// The first failed attempt is logged, and then every nth: before the first route to the peer, and after it.
     pub connect_error_reports: u64,
     pub reconnect_error_reports: u64,
     /// With neither this nor `ping_max`, a dead path is detected within seconds.
     pub ping_interval: Option<Duration>,
-    /// Unanswered pings before a route is given up; `None` = as many as for clients.
+    /// Unanswered pings before a route is closed; `None` = as many as for clients.
     pub ping_max: Option<u32>,
-    /// Bytes that may wait for a peer before the route is cut.
+    /// Pending bytes for a peer before the route is closed.
     pub max_pending: usize,
     /// `None` = the same as for clients.
     pub write_deadline: Option<Duration>,
@@ -289,8 +288,7 @@ pub struct ClusterOptions {
     /// Accounts with a connection of their own, if there is a pool. The system account always has one.
     pub accounts: Vec<String>,
     pub compression: Compression,
-    /// Interest of this server that others are told (publish), and interest of theirs that is served
-    /// (subscribe).
+    /// `publish` filters the local interest that is sent to peers, and `subscribe` the peers' interest that is served.
     pub permissions: Permissions,
 }
 
@@ -330,12 +328,12 @@ impl Default for ClusterOptions {
 pub struct RouteTls {
     pub server: Arc<tokio_rustls::rustls::ServerConfig>,
     pub client: Arc<tokio_rustls::rustls::ClientConfig>,
-    /// Tells by their certificates which servers that are connected may stay so.
+    /// Decides by their certificates whether connected servers may stay connected.
     pub accepts: Admission,
     pub timeout: Duration,
 }
 
-/// Where a peer listens for routes: `host:port`, with the user its URL names.
+/// The address of a peer's route listener, with the credentials from its URL.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RouteUrl {
     pub host: String,

@@ -1,4 +1,4 @@
-//! What becomes of a panic: it ends the connection it happened in, is counted, and nothing else.
+//! Panic isolation: a panic is counted, and closes only the connection in which it happened.
 
 use std::{
     future::Future,
@@ -8,7 +8,7 @@ use std::{
 
 use futures::FutureExt;
 
-/// Panics that were survived since the start.
+/// Counts the panics caught since startup.
 #[derive(Debug, Default)]
 pub(crate) struct PanicCounter(AtomicU64);
 
@@ -19,16 +19,16 @@ impl PanicCounter {
 
     /// Runs `f`; `None` if it panicked.
     pub fn contain<R>(&self, f: impl FnOnce() -> R) -> Option<R> {
-        // What a panic leaves half done belongs to one connection, which is given up.
-        self.note(catch_unwind(AssertUnwindSafe(f)).ok())
+        // Any state that a panic leaves inconsistent belongs to one connection, which is closed.
+        self.record(catch_unwind(AssertUnwindSafe(f)).ok())
     }
 
-    /// Runs `f` to its end; `None` if it panicked.
+    /// Runs `f` to completion; `None` if it panicked.
     pub async fn contain_task<R>(&self, f: impl Future<Output = R>) -> Option<R> {
-        self.note(AssertUnwindSafe(f).catch_unwind().await.ok())
+        self.record(AssertUnwindSafe(f).catch_unwind().await.ok())
     }
 
-    fn note<R>(&self, outcome: Option<R>) -> Option<R> {
+    fn record<R>(&self, outcome: Option<R>) -> Option<R> {
         if outcome.is_none() {
             self.0.fetch_add(1, Ordering::Relaxed);
         }

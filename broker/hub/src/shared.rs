@@ -1,4 +1,4 @@
-//! What the connections of every protocol have in common. It knows none of them.
+//! State shared by the connections of every protocol. It depends on none of the protocols.
 
 mod error_log;
 mod history;
@@ -30,11 +30,11 @@ use crate::{
 };
 use routing::snapshot::ConnectionSnapshot;
 
-/// Where the hub is in its life.
+/// The lifecycle phase of the hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     Running,
-    /// No new clients; the ones that are here are asked to leave, then made to.
+    /// No new clients are accepted; existing ones are asked to leave, then disconnected.
     LameDuck,
     Stopped,
 }
@@ -54,7 +54,7 @@ pub struct Shared {
     pub(crate) closed_totals: ClosedTotals,
     pub(crate) panics: Arc<PanicCounter>,
     pub(crate) open: OpenConnections,
-    /// Of the log lines about peers' errors.
+    /// Rate limiter for the log lines about peers' errors.
     pub(crate) error_rate: Rate,
     client_watcher: ArcSwapOption<ClientWatcher>,
     link_changes: Sender<u64>,
@@ -100,12 +100,12 @@ impl Shared {
         self.authenticator.auth_required()
     }
 
-    /// What the hub was told when it started.
+    /// The options that the hub was started with.
     pub fn options(&self) -> &Options {
         &self.options
     }
 
-    /// When the hub was made.
+    /// The time at which the hub was created.
     pub fn started(&self) -> SystemTime {
         self.started
     }
@@ -121,7 +121,11 @@ impl Shared {
     /// Resolves when the phase is at least `phase`.
     pub async fn reached(&self, phase: Phase) {
         // The sender lives as long as the hub, so waiting cannot fail.
-        let _ = self.phase.subscribe().wait_for(|now| *now >= phase).await;
+        let _ = self
+            .phase
+            .subscribe()
+            .wait_for(|current| *current >= phase)
+            .await;
     }
 
     pub fn phase(&self) -> Phase {
@@ -129,30 +133,29 @@ impl Shared {
     }
 
     pub(crate) fn advance(&self, phase: Phase) {
-        self.phase.send_if_modified(|now| {
-            let later = phase > *now;
-            *now = phase.max(*now);
+        self.phase.send_if_modified(|current| {
+            let later = phase > *current;
+            *current = phase.max(*current);
             later
         });
     }
 
-    /// The WebSocket listener, as new clients meet it.
+    /// The WebSocket options for new connections.
     pub fn websocket(&self) -> Option<Arc<WebSocketOptions>> {
         self.websocket.load_full()
     }
 
-    /// Replaces everything about the WebSocket listener but where it listens. Live connections keep
-    /// what they have.
+    /// Replaces the WebSocket options, except for the listen address. Live connections are not affected.
     pub fn set_websocket(&self, websocket: Option<WebSocketOptions>) {
         self.websocket.store(websocket.map(Arc::new));
     }
 
-    /// What clients are told of JetStream on this server.
+    /// The JetStream fields of this server's INFO.
     pub fn jetstream(&self) -> Arc<JetStreamInfo> {
         self.jetstream.load_full()
     }
 
-    /// Says something else of JetStream to the clients that connect from now on, as nats-server does.
+    /// Replaces the JetStream fields of INFO. As in nats-server, this affects only clients that connect afterwards.
     pub fn set_jetstream(&self, jetstream: JetStreamInfo) {
         self.jetstream.store(Arc::new(jetstream));
     }
@@ -162,7 +165,7 @@ impl Shared {
         self.link_changes.subscribe()
     }
 
-    pub(crate) fn note_link_change(&self) {
+    pub(crate) fn notify_link_change(&self) {
         self.link_changes.send_modify(|count| *count += 1);
     }
 }

@@ -1,4 +1,4 @@
-//! What is between a connection and its socket, if it is not the bare socket.
+//! The layers between a connection and its socket: TLS, WebSocket and compression.
 
 use std::{
     io,
@@ -13,8 +13,8 @@ use crate::{
     compressed::Compressed, encrypted::Encrypted, stream::AsyncStream, websocket::WebSocket,
 };
 
-/// A transport with a state of its own, which only the connection's task may touch. Plain sockets
-/// are in [`routing::connection::Connection`], where everybody can write to them.
+/// A stateful transport, which only the connection's task may access. Plain sockets are in
+/// [`routing::connection::Connection`], where any task can write to them.
 pub(crate) enum Transport {
     Tls(Box<Encrypted>),
     WebSocket(Box<WebSocket>),
@@ -25,12 +25,12 @@ pub(crate) enum Transport {
 }
 
 impl Transport {
-    /// Adds what the transport itself says at the end.
-    pub fn say_goodbye(&mut self, reason: CloseReason) {
+    /// Queues the transport's own close message, if it has one.
+    pub fn queue_close(&mut self, reason: CloseReason) {
         match self {
-            Transport::Tls(tls) => tls.say_goodbye(),
+            Transport::Tls(tls) => tls.queue_close(),
             Transport::Compressed(_) | Transport::Tunnelled(_) => {}
-            Transport::WebSocket(websocket) => websocket.say_goodbye(reason),
+            Transport::WebSocket(websocket) => websocket.queue_close(reason),
         }
     }
 }
@@ -39,13 +39,13 @@ impl AsyncRead for Transport {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        room: &mut ReadBuf<'_>,
+        buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Transport::Tls(tls) => Pin::new(tls).poll_read(cx, room),
-            Transport::WebSocket(websocket) => Pin::new(websocket).poll_read(cx, room),
-            Transport::Compressed(packed) => Pin::new(packed).poll_read(cx, room),
-            Transport::Tunnelled(stream) => Pin::new(stream).poll_read(cx, room),
+            Transport::Tls(tls) => Pin::new(tls).poll_read(cx, buf),
+            Transport::WebSocket(websocket) => Pin::new(websocket).poll_read(cx, buf),
+            Transport::Compressed(compressed) => Pin::new(compressed).poll_read(cx, buf),
+            Transport::Tunnelled(stream) => Pin::new(stream).poll_read(cx, buf),
         }
     }
 }
@@ -59,7 +59,7 @@ impl AsyncWrite for Transport {
         match self.get_mut() {
             Transport::Tls(tls) => Pin::new(tls).poll_write(cx, bytes),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_write(cx, bytes),
-            Transport::Compressed(packed) => Pin::new(packed).poll_write(cx, bytes),
+            Transport::Compressed(compressed) => Pin::new(compressed).poll_write(cx, bytes),
             Transport::Tunnelled(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
     }
@@ -68,7 +68,7 @@ impl AsyncWrite for Transport {
         match self.get_mut() {
             Transport::Tls(tls) => Pin::new(tls).poll_flush(cx),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_flush(cx),
-            Transport::Compressed(packed) => Pin::new(packed).poll_flush(cx),
+            Transport::Compressed(compressed) => Pin::new(compressed).poll_flush(cx),
             Transport::Tunnelled(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
@@ -77,7 +77,7 @@ impl AsyncWrite for Transport {
         match self.get_mut() {
             Transport::Tls(tls) => Pin::new(tls).poll_shutdown(cx),
             Transport::WebSocket(websocket) => Pin::new(websocket).poll_shutdown(cx),
-            Transport::Compressed(packed) => Pin::new(packed).poll_shutdown(cx),
+            Transport::Compressed(compressed) => Pin::new(compressed).poll_shutdown(cx),
             Transport::Tunnelled(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }

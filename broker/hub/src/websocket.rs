@@ -19,9 +19,10 @@ use crate::stream::AsyncStream;
 
 /// Bytes read from the socket at once.
 const READ_BYTES: usize = 16 * 1024;
-/// Bytes that become one message at most.
+/// Maximum number of payload bytes in one outgoing message.
 const MESSAGE_BYTES: usize = 64 * 1024;
-/// Pongs and the like that wait for a peer that does not read; more and it is cut off.
+/// Maximum number of bytes of pongs and other control frames that are queued for a peer that does not read. Beyond it
+/// the peer is closed.
 const MAX_UNREAD_CONTROL_BYTES: usize = 256 * 1024;
 
 thread_local! {
@@ -32,28 +33,28 @@ thread_local! {
 const PAYLOADS_PER_MESSAGE: u64 = 8;
 const MAX_MESSAGE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Whose frames are masked: those of the side that dialled, unless two servers agree to save the work.
+/// The direction in which frames are masked. The dialling side masks, unless two servers negotiate to skip it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Masking {
-    Theirs,
-    Own,
+    Inbound,
+    Outbound,
     None,
 }
 
-/// What was agreed with the peer.
+/// The parameters negotiated with the peer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Agreement {
+pub(crate) struct Parameters {
     pub compression: bool,
     pub masking: Masking,
     pub max_frame: usize,
     pub refuses_text: bool,
-    /// Bytes of one message from the client at most.
+    /// Maximum number of bytes in one incoming message.
     pub max_message: u64,
 }
 
-impl Agreement {
-    pub fn new(compression: bool, masking: Masking, max_payload: usize) -> Agreement {
-        Agreement {
+impl Parameters {
+    pub fn new(compression: bool, masking: Masking, max_payload: usize) -> Parameters {
+        Parameters {
             compression,
             masking,
             max_frame: usize::MAX,
@@ -71,27 +72,27 @@ pub(crate) struct WebSocket {
     stream: Box<dyn AsyncStream>,
     reader: Reader,
     writer: Writer,
-    /// Bytes of the client that did not fit into what was asked for.
+    /// Received bytes that did not fit into the caller's buffer.
     unread: Vec<u8>,
-    /// Frames the socket did not take yet, and how much of their beginning it did.
+    /// Outgoing frames, and how many of their bytes have been written.
     frames: Vec<u8>,
     written: usize,
-    /// Either side has said that this is the end.
+    /// Either side has sent a close frame.
     is_closing: bool,
-    /// The client has sent its last.
-    is_ended: bool,
+    /// No more input follows.
+    is_eof: bool,
 }
 
 impl WebSocket {
-    /// Starts with bytes that came behind the request.
-    pub fn new(stream: Box<dyn AsyncStream>, agreement: Agreement, unread: Vec<u8>) -> WebSocket {
-        let Agreement {
+    /// `unread` holds the bytes that followed the HTTP head.
+    pub fn new(stream: Box<dyn AsyncStream>, parameters: Parameters, unread: Vec<u8>) -> WebSocket {
+        let Parameters {
             compression,
             masking,
             max_frame,
             max_message,
             refuses_text,
-        } = agreement;
+        } = parameters;
         WebSocket {
             is_compressed: compression,
             stream,
@@ -99,23 +100,23 @@ impl WebSocket {
                 compression,
                 max_message,
             })
-            .requiring_masks(masking == Masking::Theirs)
+            .requiring_masks(masking == Masking::Inbound)
             .refusing_text(refuses_text),
             writer: Writer::new(WriterOptions {
                 compression,
                 max_frame,
             })
-            .masking(masking == Masking::Own),
+            .masking(masking == Masking::Outbound),
             unread,
             frames: Vec::new(),
             written: 0,
             is_closing: false,
-            is_ended: false,
+            is_eof: false,
         }
     }
 
-    /// Puts a layer between the frames and what has carried them so far.
-    pub fn over(
+    /// Inserts a layer between the framing and the underlying stream.
+    pub fn wrap_stream(
         self,
         layer: impl FnOnce(Box<dyn AsyncStream>) -> Box<dyn AsyncStream>,
     ) -> WebSocket {
@@ -129,7 +130,7 @@ impl WebSocket {
         self.is_compressed
     }
 
-    pub fn say_goodbye(&mut self, reason: CloseReason) {
+    pub fn queue_close(&mut self, reason: CloseReason) {
         if !self.is_closing {
             let code = close_code(reason).number();
             self.close(Some(code), reason.name());
@@ -141,15 +142,15 @@ impl WebSocket {
         self.is_closing = true;
     }
 
-    /// Decodes bytes of the client as far as `room` goes. Returns how many are done with.
-    fn decode(&mut self, bytes: &mut [u8], room: &mut ReadBuf<'_>) -> io::Result<usize> {
+    /// Decodes received bytes until `buf` is full. Returns the number of bytes consumed.
+    fn decode(&mut self, bytes: &mut [u8], buf: &mut ReadBuf<'_>) -> io::Result<usize> {
         let mut done = 0;
         loop {
             let rest = &mut bytes[done..];
-            let progress = self.reader.read(rest, room.initialize_unfilled());
+            let progress = self.reader.read(rest, buf.initialize_unfilled());
             let progress = progress.map_err(|failure| self.fail(failure))?;
             done += progress.consumed;
-            room.advance(progress.filled);
+            buf.advance(progress.filled);
             match progress.event {
                 None => return Ok(done),
                 Some(Event::Ping(payload)) => self.pong(&payload)?,
@@ -157,7 +158,7 @@ impl WebSocket {
                     if !self.is_closing {
                         self.close(code, "");
                     }
-                    self.is_ended = true;
+                    self.is_eof = true;
                     return Ok(bytes.len());
                 }
             }
@@ -182,7 +183,7 @@ impl WebSocket {
         io::Error::new(ErrorKind::InvalidData, failure)
     }
 
-    /// Writes the frames that wait.
+    /// Writes the queued frames.
     fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest) = self
             .frames
@@ -200,17 +201,17 @@ impl WebSocket {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads from the socket and decodes; what does not fit is kept for the next call.
-    fn poll_fill(&mut self, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    /// Reads from the socket and decodes. Input that does not fit is kept for the next call.
+    fn poll_fill(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         SCRATCH.with_borrow_mut(|scratch| {
             let mut raw = ReadBuf::new(scratch);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut raw))?;
             let bytes = raw.filled_mut();
             if bytes.is_empty() {
-                self.is_ended = true;
+                self.is_eof = true;
                 return Poll::Ready(Ok(()));
             }
-            let done = self.decode(bytes, room)?;
+            let done = self.decode(bytes, buf)?;
             self.unread.extend_from_slice(&bytes[done..]);
             Poll::Ready(Ok(()))
         })
@@ -221,26 +222,26 @@ impl AsyncRead for WebSocket {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        room: &mut ReadBuf<'_>,
+        buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        let before = room.filled().len();
+        let before = buf.filled().len();
         loop {
             if !this.unread.is_empty() || this.reader.has_more() {
                 let mut unread = std::mem::take(&mut this.unread);
-                let done = this.decode(&mut unread, room)?;
+                let done = this.decode(&mut unread, buf)?;
                 unread.drain(..done);
                 if !unread.is_empty() {
                     this.unread = unread;
                 }
-            } else if !this.is_ended
-                && let Poll::Pending = this.poll_fill(cx, room)?
+            } else if !this.is_eof
+                && let Poll::Pending = this.poll_fill(cx, buf)?
             {
-                // Answers to pings have to go, too, while nothing else is written.
+                // Pongs must be sent even while nothing else is written.
                 let _ = this.poll_drain(cx)?;
                 return Poll::Pending;
             }
-            if this.is_ended || room.filled().len() > before {
+            if this.is_eof || buf.filled().len() > before {
                 let _ = this.poll_drain(cx)?;
                 return Poll::Ready(Ok(()));
             }
@@ -279,7 +280,7 @@ impl AsyncWrite for WebSocket {
     }
 }
 
-/// What a client is told by number when its connection ends for this reason.
+/// The WebSocket close code for a close reason.
 fn close_code(reason: CloseReason) -> CloseCode {
     use CloseReason::*;
     match reason {
@@ -302,7 +303,7 @@ fn close_code(reason: CloseReason) -> CloseCode {
     }
 }
 
-/// What is known of a WebSocket client before its first operation.
+/// A connection after the WebSocket upgrade and before its first operation.
 pub(crate) struct Upgraded {
     pub websocket: Box<WebSocket>,
     pub tls: Option<Box<PeerTls>>,

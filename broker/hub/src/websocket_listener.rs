@@ -14,7 +14,7 @@ use websocket::{
 };
 
 use crate::{
-    accept::{Io, learn_port},
+    accept::{Io, record_bound_port},
     client::{Clients, Greeting},
     drive::Driver,
     encrypted::Encrypted,
@@ -25,15 +25,15 @@ use crate::{
     options::{Cookies, WebSocketOptions},
     shared::{Phase, Shared},
     stream::AsyncStream,
-    websocket::{Agreement, Masking, Upgraded, WebSocket},
+    websocket::{Masking, Parameters, Upgraded, WebSocket},
 };
 use routing::{Router, rate::Rate};
 
-/// Payload of a frame for a browser at most: they do better with short ones.
+/// Largest frame payload for browsers, which perform better with short frames.
 const BROWSER_FRAME_BYTES: usize = 4096;
-/// How the path ends that leafnodes ask for.
+/// The path suffix that leafnodes request.
 const LEAFNODE_PATH: &str = "/leafnode";
-/// How the path ends that MQTT clients ask for.
+/// The path suffix that MQTT clients request.
 const MQTT_PATH: &str = "/mqtt";
 const MQTT_SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 /// Bytes of a request that are read at once.
@@ -62,7 +62,7 @@ pub struct WebSockets {
     pub(crate) handshakes: Rate,
 }
 
-/// What a request asks for, by its path.
+/// The protocol that a request selects by its path.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Service {
     Client,
@@ -80,7 +80,7 @@ impl Service {
     }
 }
 
-/// Why a connection did not become a WebSocket connection.
+/// A failed WebSocket upgrade.
 #[derive(Debug, thiserror::Error)]
 enum HandshakeError {
     #[error("{0}")]
@@ -92,7 +92,7 @@ enum HandshakeError {
 impl WebSockets {
     /// Accepts WebSocket clients until lame duck mode or shutdown closes the listener.
     pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
-        learn_port(&self.shared.websocket_port, &listener);
+        record_bound_port(&self.shared.websocket_port, &listener);
         let websockets = self.clone();
         self.shared
             .accept_until(Phase::LameDuck, listener, move |stream, peer| {
@@ -112,18 +112,18 @@ impl WebSockets {
         if limit.is_some_and(|limit| !self.handshakes.allows(limit)) {
             return;
         }
-        // Small messages must not wait for each other; a socket that refuses the option works too.
+        // Small messages must not be delayed. A socket that rejects the option still works.
         let _ = stream.set_nodelay(true);
-        let shake = shake_hands(&self, &options, stream);
-        let outcome = match timeout(options.handshake_timeout, Box::pin(shake)).await {
+        let handshake = perform_handshake(&self, &options, stream);
+        let outcome = match timeout(options.handshake_timeout, Box::pin(handshake)).await {
             Ok(outcome) => outcome,
             Err(_) => {
                 tracing::debug!(%peer, "websocket handshake timed out");
                 return;
             }
         };
-        let (service, greeted) = match outcome {
-            Ok(greeted) => greeted,
+        let (service, upgraded) = match outcome {
+            Ok(upgraded) => upgraded,
             Err(error) => {
                 tracing::error!(%peer, %error, "websocket handshake error");
                 return;
@@ -131,25 +131,25 @@ impl WebSockets {
         };
         if service == Service::Mqtt {
             let cid = self.router.next_id();
-            mqtt::serve(self.mqtt.clone(), Io::WebSocket(greeted), cid, peer);
+            mqtt::serve(self.mqtt.clone(), Io::WebSocket(upgraded), cid, peer);
             return;
         }
         if service == Service::Leafnode {
             return Box::pin(
                 self.leaves
                     .clone()
-                    .accept(Handshake::over_websocket(greeted, peer)),
+                    .accept(Handshake::over_websocket(upgraded, peer)),
             )
             .await;
         }
         let greeting = Greeting::for_websocket(&self.clients, peer);
-        let driver = self.clients.start(Io::WebSocket(greeted), greeting, true);
+        let driver = self.clients.start(Io::WebSocket(upgraded), greeting, true);
         Box::pin(Driver::run(driver)).await;
     }
 }
 
-/// TLS if it is configured, the request, and the answer. Returns what the client is from now on.
-async fn shake_hands(
+/// Performs the TLS handshake, if configured, and the HTTP upgrade. Returns the selected protocol and the connection.
+async fn perform_handshake(
     websockets: &WebSockets,
     options: &WebSocketOptions,
     stream: TcpStream,
@@ -158,8 +158,8 @@ async fn shake_hands(
         None => (Box::new(stream), None),
         Some(tls) => {
             let stream = Encrypted::accept(stream, &tls.config).await?;
-            let facts = Box::new(stream.peer());
-            (Box::new(stream), Some(facts))
+            let peer_tls = Box::new(stream.peer());
+            (Box::new(stream), Some(peer_tls))
         }
     };
     let (upgrade, rest) = match read_request(websockets, &mut stream, options).await {
@@ -169,7 +169,7 @@ async fn shake_hands(
                 stream
                     .write_all(upgrade::refuse(*refusal).as_bytes())
                     .await?;
-                linger::hang_up(&mut stream).await;
+                linger::close_gracefully(&mut stream).await;
             }
             return Err(error);
         }
@@ -183,36 +183,36 @@ async fn shake_hands(
         compression: options.compression && upgrade.compression,
         headers: &options.headers,
     };
-    let answer = upgrade::accept(&upgrade, &granted);
-    stream.write_all(answer.as_bytes()).await?;
+    let response = upgrade::accept(&upgrade, &granted);
+    stream.write_all(response.as_bytes()).await?;
     stream.flush().await?;
     let is_browser = upgrade.origin.is_some();
     let masking = if granted.no_masking {
         Masking::None
     } else {
-        Masking::Theirs
+        Masking::Inbound
     };
-    let mut agreement = Agreement::new(
+    let mut parameters = Parameters::new(
         granted.compression,
         masking,
         websockets.shared.limits().max_payload,
     );
     // MQTT-6.0.0-1.
-    agreement.refuses_text = service == Service::Mqtt;
+    parameters.refuses_text = service == Service::Mqtt;
     if is_browser {
-        agreement.max_frame = BROWSER_FRAME_BYTES;
+        parameters.max_frame = BROWSER_FRAME_BYTES;
     }
     Ok((
         service,
         Upgraded {
-            websocket: Box::new(WebSocket::new(stream, agreement, rest)),
+            websocket: Box::new(WebSocket::new(stream, parameters, rest)),
             tls,
             cookies: Box::new(cookie_login(&options.cookies, &upgrade)),
         },
     ))
 }
 
-/// Reads the request, and what came behind it.
+/// Reads the upgrade request. Also returns the bytes that followed it.
 async fn read_request(
     websockets: &WebSockets,
     stream: &mut Box<dyn AsyncStream>,

@@ -17,7 +17,7 @@ use wire::{CloseReason, Error, ServerInfo, encode};
 
 use super::Clients;
 use crate::{
-    accept::{Io, learn_port, speaks_tls, write_and_close},
+    accept::{Io, record_bound_port, speaks_tls, write_and_close},
     close,
     drive::Driver,
     login::{self, ListenerKind},
@@ -28,7 +28,7 @@ use crate::{
 impl Clients {
     /// Accepts clients until lame duck mode or shutdown closes the listener.
     pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
-        learn_port(&self.shared.client_port, &listener);
+        record_bound_port(&self.shared.client_port, &listener);
         let clients = self.clone();
         self.shared
             .accept_until(Phase::LameDuck, listener, move |stream, peer| {

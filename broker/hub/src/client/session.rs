@@ -27,8 +27,8 @@ use wire::{
 
 use super::Clients;
 use crate::{
-    drive::{Next, Payer, Protocol},
-    login::{Refusal, kind_of},
+    drive::{InboundBudget, Next, Protocol},
+    login::{ReauthFailure, kind_of},
     shared::ClientEvent,
 };
 use routing::snapshot::{Remains, snapshot};
@@ -55,9 +55,11 @@ pub(crate) struct Session {
 }
 
 impl Protocol for Session {
-    fn payer(&self) -> Payer<'_> {
+    fn inbound_budget(&self) -> InboundBudget<'_> {
         let sender = self.sender.as_ref();
-        sender.map_or(Payer::Anonymous, |it| Payer::of(it.account(), &it.throttle))
+        sender.map_or(InboundBudget::Anonymous, |it| {
+            InboundBudget::of(it.account(), &it.throttle)
+        })
     }
 
     /// Acts on every complete operation of `buf`. Returns how many bytes are done with.
@@ -84,7 +86,7 @@ impl Protocol for Session {
                         break Next::Wait(pause);
                     }
                     done += consumed;
-                    match self.operate(op) {
+                    match self.handle_op(op) {
                         Ok(None) => {}
                         Ok(Some(next)) => break next,
                         Err(error) => break self.fail(error),
@@ -122,11 +124,11 @@ impl Protocol for Session {
         Ok(())
     }
 
-    async fn login_again(&mut self) -> Result<(), Next> {
-        match self.try_login_again().await {
+    async fn reauthenticate(&mut self) -> Result<(), Next> {
+        match self.try_reauthenticate().await {
             Ok(()) => Ok(()),
-            Err(Refusal::Told(error)) => Err(self.fail(error)),
-            Err(Refusal::Silent) => {
+            Err(ReauthFailure::WithError(error)) => Err(self.fail(error)),
+            Err(ReauthFailure::Silent) => {
                 self.connection.close(CloseReason::ClientClosed);
                 Err(Next::Close)
             }
@@ -137,7 +139,7 @@ impl Protocol for Session {
         Session::refresh_limits(self);
     }
 
-    fn stalls(&self) -> bool {
+    fn stalls_on_slow_consumers(&self) -> bool {
         !self.clients.shared.limits().no_fast_producer_stall
     }
 
@@ -236,7 +238,7 @@ impl Session {
         (logs_in && input.len() > 1).then_some(Next::ImplicitLogin)
     }
 
-    fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
+    fn handle_op(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
         match op {
             Op::Pub(publish) => self.publish(&publish)?,
             Op::InvalidPub => self.complain(&Error::InvalidPublishSubject),

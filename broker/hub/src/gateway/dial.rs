@@ -44,18 +44,18 @@ pub(super) async fn keep_connected(
             let Some((_, error)) = &failure else {
                 break;
             };
-            gateways.note_error(&name, error.to_string());
+            gateways.record_error(&name, error.to_string());
         }
         match failure {
             None => (failures, was_connected) = (0, true),
             Some((address, error)) => {
                 failures += 1;
-                let one_of = if was_connected {
+                let log_every = if was_connected {
                     options.reconnect_error_reports
                 } else {
                     options.connect_error_reports
                 };
-                if link::is_reported(failures, one_of) {
+                if link::should_log(failures, log_every) {
                     tracing::error!(
                         "Error connecting to gateway {name:?} at {address} (attempt {failures}): {error}"
                     );
@@ -84,7 +84,7 @@ pub(super) async fn keep_connected(
 }
 
 impl Gateways {
-    pub(super) fn note_error(&self, name: &str, error: String) {
+    pub(super) fn record_error(&self, name: &str, error: String) {
         if let Some(cluster) = self.table.lock().clusters.get_mut(name) {
             cluster.error = error;
         }

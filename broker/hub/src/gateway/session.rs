@@ -22,7 +22,7 @@ use super::{Entry, GatewayOptions};
 
 use super::Gateways;
 use crate::{
-    drive::{Driver, Next, Payer, Protocol},
+    drive::{Driver, InboundBudget, Next, Protocol},
     link::{self, Handshake, LinkSession, RemoteServer, jetstream},
     shared::Phase,
 };
@@ -101,16 +101,16 @@ impl GatewaySession {
             gateways.router.mesh().add_outbound_gateway(link.clone());
             session.state = State::Outbound(RemoteSubscriptions::new(link));
             session.learn_addresses(info);
-            gateways.note_error(&info.gateway, String::new());
-            let who = protocol_log::name(&session.connection);
+            gateways.record_error(&info.gateway, String::new());
+            let label = protocol_log::name(&session.connection);
             tracing::info!(
-                "{who} - Outbound gateway connection to {:?} ({:?}) registered",
+                "{label} - Outbound gateway connection to {:?} ({:?}) registered",
                 info.gateway,
                 info.server_id
             );
             gateways.routes.announce();
             gateways.announce();
-            gateways.shared.note_link_change();
+            gateways.shared.notify_link_change();
         })
     }
 
@@ -232,9 +232,9 @@ impl GatewaySession {
     fn register_inbound(&mut self, options: Box<ConnectOptions>, info: &ServerInfo) {
         let link = self.establish(info);
         let gateways = &self.gateways;
-        let who = protocol_log::name(&self.connection);
+        let label = protocol_log::name(&self.connection);
         tracing::info!(
-            "{who} - Inbound gateway connection from {:?} ({:?}) registered",
+            "{label} - Inbound gateway connection from {:?} ({:?}) registered",
             info.gateway,
             info.server_id
         );
@@ -248,7 +248,7 @@ impl GatewaySession {
         let entry = table.connections.get(&self.connection.id).cloned();
         drop(table);
         gateways.announce_to(entry.as_slice());
-        gateways.shared.note_link_change();
+        gateways.shared.notify_link_change();
         self.state = State::Inbound {
             options,
             link,
@@ -323,7 +323,7 @@ impl LinkSession for GatewaySession {
     }
 
     #[inline]
-    fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
+    fn handle_op(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
         match (op, &mut self.state) {
             (Op::Msg(message), State::Inbound { link, messages, .. })
                 if message.origin.is_none() =>
@@ -331,7 +331,7 @@ impl LinkSession for GatewaySession {
                 messages.receive(&self.gateways.router, link, &message);
             }
             (Op::Err(text), _) => {
-                self.note_error(link::peer_error(text));
+                self.record_error(link::peer_error(text));
                 self.connection.close(CloseReason::ClientClosed);
             }
             (Op::Connect(json), State::Stranger) => {
@@ -360,16 +360,16 @@ impl LinkSession for GatewaySession {
         Ok(None)
     }
 
-    fn note_error(&mut self, text: String) {
+    fn record_error(&mut self, text: String) {
         self.error.get_or_insert(text);
     }
 }
 
 impl Protocol for GatewaySession {
-    fn payer(&self) -> Payer<'_> {
+    fn inbound_budget(&self) -> InboundBudget<'_> {
         match self.state {
-            State::Stranger => Payer::Anonymous,
-            _ => Payer::Nobody,
+            State::Stranger => InboundBudget::Anonymous,
+            _ => InboundBudget::Unmetered,
         }
     }
 
@@ -387,7 +387,7 @@ impl Protocol for GatewaySession {
     }
 
     /// Passwords, pinned certificates and the known clusters may be others now.
-    async fn login_again(&mut self) -> Result<(), Next> {
+    async fn reauthenticate(&mut self) -> Result<(), Next> {
         let (State::Authorized(options) | State::Inbound { options, .. }) = &self.state else {
             return Ok(());
         };
@@ -399,7 +399,7 @@ impl Protocol for GatewaySession {
     // A gateway has no limits of a client.
     fn refresh_limits(&mut self) {}
 
-    fn stalls(&self) -> bool {
+    fn stalls_on_slow_consumers(&self) -> bool {
         // One slow client must not hold up every other client's messages.
         false
     }
@@ -409,16 +409,16 @@ impl Protocol for GatewaySession {
         connection.close(CloseReason::ClientClosed);
         gateways.router.mesh().forget(connection);
         gateways.table.lock().connections.remove(&connection.id);
-        let (who, reason) = (protocol_log::name(connection), connection.close_reason());
+        let (label, reason) = (protocol_log::name(connection), connection.close_reason());
         if let Some(error) = &self.error {
             gateways
                 .shared
-                .log_link_error(format_args!("{who} - Gateway Error '{error}'"));
+                .log_link_error(format_args!("{label} - Gateway Error '{error}'"));
         }
         gateways.shared.add_to_totals(connection, reason);
         if let State::Outbound(subscriptions) = &mut self.state {
             subscriptions.clear();
-            gateways.note_error(
+            gateways.record_error(
                 &self.cluster,
                 self.error
                     .take()
@@ -427,8 +427,8 @@ impl Protocol for GatewaySession {
             gateways.routes.announce();
         }
         if connection.has_trait(traits::INTRODUCED) {
-            tracing::info!(gateway = ?self.cluster, "{who} - Gateway connection closed: {}", reason.name());
-            gateways.shared.note_link_change();
+            tracing::info!(gateway = ?self.cluster, "{label} - Gateway connection closed: {}", reason.name());
+            gateways.shared.notify_link_change();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! How many clients accounts have on the other servers of the cluster: an account's limit counts all.
+//! Connection counts of accounts on the other servers of the cluster. An account's limit applies to the total.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -9,26 +9,27 @@ use super::Hub;
 use crate::close::disconnect;
 
 impl Hub {
-    /// Another server of the cluster has so many clients of an account. If they are too many together,
-    /// the youngest ones here are ended.
+    /// Records an account's client count on another server. If the total exceeds the limit, the newest local clients
+    /// are closed.
     pub fn note_clients_elsewhere(&self, account: &str, server_id: &str, count: usize) {
         let Some(account) = self.router.existing_account(account) else {
             return;
         };
         account.elsewhere.set(server_id, count);
         if let Ok(max) = usize::try_from(account.limits().max_connections) {
-            self.keep_oldest(&account, max.saturating_sub(account.elsewhere.total()));
+            self.enforce_connection_limit(&account, max.saturating_sub(account.elsewhere.total()));
         }
     }
 
-    /// Another server has so many leafnode links of an account. They count when a further one connects here.
+    /// Records an account's leafnode count on another server. It counts toward the limit when another leafnode connects
+    /// here.
     pub fn note_leafnodes_elsewhere(&self, account: &str, server_id: &str, count: usize) {
         if let Some(account) = self.router.existing_account(account) {
             account.leaves_elsewhere.set(server_id, count);
         }
     }
 
-    /// Another server is gone, and its clients with it.
+    /// Clears the client and leafnode counts of a server that is gone.
     pub fn forget_clients_of(&self, server_id: &str) {
         for account in self.router.accounts() {
             account.elsewhere.set(server_id, 0);
@@ -36,8 +37,8 @@ impl Hub {
         }
     }
 
-    /// Ends the clients of an account that are more than it may have here.
-    pub(crate) fn keep_oldest(&self, account: &Arc<Account>, max: usize) {
+    /// Closes the account's newest local clients beyond `max`.
+    pub(crate) fn enforce_connection_limit(&self, account: &Arc<Account>, max: usize) {
         if account.connections.load(Ordering::Relaxed) <= max {
             return;
         }

@@ -1,4 +1,4 @@
-//! What may change while connections live, and how they come to know.
+//! Configuration reloads, and their propagation to live connections.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use crate::{
 };
 
 impl Hub {
-    /// Replaces the limits. Connections see the new ones at their next operation; of more clients
-    /// than are allowed now the youngest are ended.
+    /// Replaces the limits. Connections apply them at their next operation; the newest clients beyond `max_connections`
+    /// are closed.
     pub fn set_limits(&self, limits: Limits) {
         let max = limits.max_connections;
         self.shared.limits.store(Arc::new(limits));
@@ -34,7 +34,7 @@ impl Hub {
         }
     }
 
-    /// Replaces the addresses that clients are told, and tells the cluster and the clients.
+    /// Replaces the advertised client addresses, and announces them to the cluster and the clients.
     pub fn set_advertised(self: &Arc<Self>, advertised: Advertised) {
         if **self.shared.advertised.load() == advertised {
             return;
@@ -46,7 +46,7 @@ impl Hub {
 
     /// Checks the credentials of one account's clients again; see [`Hub::reauthenticate_all`].
     pub fn reauthenticate(&self, account: &str) {
-        for connection in self.with_logins() {
+        for connection in self.clients_and_leafnodes() {
             let facts = connection.facts.lock();
             // A login in progress has no account yet, but may have been verified against the old claims.
             let is_affected = facts.is_logging_in
@@ -61,16 +61,16 @@ impl Hub {
         }
     }
 
-    /// Checks every client's credentials again, after users, permissions or account claims have
-    /// changed. Who is refused is disconnected; subscriptions no longer allowed end.
+    /// Checks every client's credentials again, after users, permissions or account claims have changed. Rejected
+    /// clients are disconnected, and subscriptions that are no longer allowed are removed.
     pub fn reauthenticate_all(&self) {
-        for connection in self.with_logins() {
+        for connection in self.clients_and_leafnodes() {
             connection.wish(wish::REAUTHENTICATE);
         }
     }
 
-    /// Clients and leafnodes.
-    fn with_logins(&self) -> Vec<Arc<Connection>> {
+    /// The connections that have a login.
+    fn clients_and_leafnodes(&self) -> Vec<Arc<Connection>> {
         let mut all: Vec<_> = self.router.clients.lock().values().cloned().collect();
         all.extend(self.router.leaf_connections.lock().values().cloned());
         all

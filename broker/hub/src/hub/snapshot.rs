@@ -1,4 +1,4 @@
-//! What monitoring sees: plain data, copied while nothing is held up for long.
+//! Snapshots for monitoring: plain data, copied without holding any lock for long.
 
 use std::{
     collections::HashMap,
@@ -21,20 +21,20 @@ use routing::snapshot::SubscriptionSnapshot;
 #[derive(Clone, Debug, Default)]
 pub struct AccountSnapshot {
     pub name: String,
-    /// What people call it.
+    /// The display name.
     pub tag: String,
     pub connections: usize,
     /// Those of `connections` that are MQTT clients.
     pub mqtt_connections: usize,
-    /// With what other servers have told of theirs.
+    /// Includes the subscriptions that other servers have announced.
     pub subscriptions: usize,
     pub in_messages: u64,
     pub in_bytes: u64,
     pub out_messages: u64,
     pub out_bytes: u64,
-    /// What other servers sent.
+    /// Traffic received over routes.
     pub routed_in: Traffic,
-    /// What they were sent.
+    /// Traffic sent over routes.
     pub routed_out: Traffic,
     pub leafnodes: usize,
     pub leaf_in: Traffic,
@@ -42,7 +42,7 @@ pub struct AccountSnapshot {
     pub gateway_in: Traffic,
     pub gateway_out: Traffic,
     pub slow_consumers: u64,
-    /// How long its connections have waited for rate limits, together.
+    /// The total time that its connections have waited for rate limits.
     pub throttled: std::time::Duration,
 }
 
@@ -60,15 +60,15 @@ pub struct Totals {
     pub out_bytes: u64,
     pub slow_consumers: ByKind,
     pub stale_connections: ByKind,
-    /// How often clients had to wait for readers of their messages.
+    /// How often clients were stalled by slow subscribers.
     pub stalls: u64,
     /// Panics, each of which ended one connection at most.
     pub panics: u64,
 }
 
 impl Hub {
-    /// What the servers at the other ends of routes want to hear, by the connection over which they
-    /// said so. `sid` is what it is in nats-server: the account, the subject and the queue.
+    /// The subscriptions of route peers, by the ID of the connection on which they were announced. As in nats-server,
+    /// `sid` consists of the account, the subject and the queue.
     pub fn route_subscriptions(&self) -> HashMap<u64, Vec<SubscriptionSnapshot>> {
         let mut by_route: HashMap<u64, Vec<SubscriptionSnapshot>> = HashMap::new();
         for account in self.router.accounts() {
@@ -81,12 +81,12 @@ impl Hub {
                         }
                         _ => return,
                     };
-                    let mut shown = sub_snapshot((account.name(), &tag), sub);
-                    shown.sid = format!("R {} {}", shown.account, shown.subject);
-                    if let Some(queue) = &shown.queue {
-                        shown.sid = format!("{} {queue}", shown.sid);
+                    let mut snapshot = sub_snapshot((account.name(), &tag), sub);
+                    snapshot.sid = format!("R {} {}", snapshot.account, snapshot.subject);
+                    if let Some(queue) = &snapshot.queue {
+                        snapshot.sid = format!("{} {queue}", snapshot.sid);
                     }
-                    by_route.entry(route.id).or_default().push(shown);
+                    by_route.entry(route.id).or_default().push(snapshot);
                 });
             });
         }
@@ -118,17 +118,17 @@ impl Hub {
     }
 
     pub fn totals(&self) -> Totals {
-        let past = &self.shared.closed_totals;
+        let closed = &self.shared.closed_totals;
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let mut totals = Totals {
-            total_connections: load(&past.connections),
-            in_messages: load(&past.in_messages),
-            in_bytes: load(&past.in_bytes),
-            out_messages: load(&past.out_messages),
-            out_bytes: load(&past.out_bytes),
-            slow_consumers: past.slow_consumers.load(),
-            stale_connections: past.stale_connections.load(),
-            stalls: load(&past.stalls),
+            total_connections: load(&closed.connections),
+            in_messages: load(&closed.in_messages),
+            in_bytes: load(&closed.in_bytes),
+            out_messages: load(&closed.out_messages),
+            out_bytes: load(&closed.out_bytes),
+            slow_consumers: closed.slow_consumers.load(),
+            stale_connections: closed.stale_connections.load(),
+            stalls: load(&closed.stalls),
             panics: self.shared.panics.count(),
             ..Totals::default()
         };
@@ -158,11 +158,11 @@ impl Hub {
 
 fn account_snapshot(account: &Account, members: &[Arc<Connection>]) -> AccountSnapshot {
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-    let past = (
+    let closed = (
         load(&account.past_out_messages),
         load(&account.past_out_bytes),
     );
-    let (out_messages, out_bytes) = members.iter().fold(past, |(messages, bytes), member| {
+    let (out_messages, out_bytes) = members.iter().fold(closed, |(messages, bytes), member| {
         let out = member.out.lock();
         (messages + out.messages, bytes + out.bytes)
     });

@@ -1,4 +1,4 @@
-//! Everything that happens because time passes: one task for all connections, no timer of their own.
+//! Periodic work such as pings and deadlines. One task serves all connections, which have no timers of their own.
 
 use std::{
     sync::{
@@ -25,11 +25,11 @@ use crate::{
     shared::Phase,
 };
 
-/// How often connections are looked at; deadlines are as exact as this.
+/// The polling interval, and so the resolution of deadlines.
 const TICK: Duration = Duration::from_millis(250);
-/// Ticks between two looks at imports that are allowed for a time only.
+/// Ticks between two checks for expired import activations.
 const ACTIVATION_TICKS: u32 = 8;
-/// Ticks between two reports of what happens often.
+/// Ticks between two summaries of rate-limited events.
 const REPORT_TICKS: u32 = 4;
 /// The first ping comes early: it measures the round trip.
 const FIRST_PING_CLIENT_MS: u64 = 2000;
@@ -42,7 +42,7 @@ const ROUTE_PING_INTERVAL: Duration = Duration::from_secs(30);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// A busy connection is not pinged, unless its round trip was measured longer ago than this.
 const RTT_STALE_US: u64 = 3_600_000_000;
-/// Longest pause between two clients that are sent away.
+/// Longest pause between two client disconnects in lame duck mode.
 const DRAIN_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) fn start(hub: &Arc<Hub>) {
@@ -79,21 +79,21 @@ async fn run(hub: Weak<Hub>) {
     }
 }
 
-/// What is demanded of the other ends of one kind of connections.
+/// The ping and write timeout settings for one kind of connection.
 #[derive(Clone)]
 struct Policy {
     write_deadline: Duration,
     write_timeout: WriteTimeout,
     ping_interval: Duration,
     ping_max: u32,
-    /// Busy connections are pinged too, because their round trip decides something.
+    /// Busy connections are pinged too, because their round-trip time is used.
     always_pinged: bool,
     /// Connections between brokers are probed for a dead path, unless their own ping options say how long to wait.
     is_probed: bool,
 }
 
 impl Policy {
-    fn of_clients(limits: &Limits) -> Policy {
+    fn for_clients(limits: &Limits) -> Policy {
         Policy {
             write_deadline: limits.write_deadline,
             write_timeout: limits.write_timeout,
@@ -104,7 +104,7 @@ impl Policy {
         }
     }
 
-    fn of_links(limits: &Limits, own: &LinkTimeouts, interval_max: Duration) -> Policy {
+    fn for_links(limits: &Limits, own: &LinkTimeouts, interval_max: Duration) -> Policy {
         Policy {
             write_deadline: own.write_deadline.unwrap_or(limits.write_deadline),
             write_timeout: own.write_timeout,
@@ -117,7 +117,7 @@ impl Policy {
         }
     }
 
-    fn of_routes(limits: &Limits, cluster: &ClusterOptions) -> Policy {
+    fn for_routes(limits: &Limits, cluster: &ClusterOptions) -> Policy {
         Policy {
             write_deadline: cluster.write_deadline.unwrap_or(limits.write_deadline),
             write_timeout: cluster.write_timeout,
@@ -128,7 +128,7 @@ impl Policy {
         }
     }
 
-    /// `None` if the ordinary pings decide, which includes their being more frequent than probes.
+    /// The probe timeouts. `None` if ordinary pings apply, as they do when they are more frequent than probes.
     fn probing(&self) -> Option<Timeouts> {
         let intervals = self.ping_max.saturating_add(1);
         (self.is_probed && self.ping_interval > PROBE_INTERVAL).then(|| Timeouts {
@@ -141,44 +141,44 @@ impl Policy {
 
 fn sweep(hub: &Hub) {
     let limits = hub.shared.limits();
-    let of_clients = Policy::of_clients(&limits);
+    let client_policy = Policy::for_clients(&limits);
     let websocket_interval = hub
         .shared
         .websocket()
         .and_then(|websocket| websocket.ping_interval);
-    let of_websockets = Policy {
+    let websocket_policy = Policy {
         ping_interval: websocket_interval.unwrap_or(limits.ping_interval),
-        ..of_clients.clone()
+        ..client_policy.clone()
     };
     let clients: Vec<_> = hub.router.clients.lock().values().cloned().collect();
     batch::run(|| {
         for client in &clients {
             match client.has_trait(traits::WEBSOCKET) {
-                true => check(client, &of_websockets),
-                false => check(client, &of_clients),
+                true => check(client, &websocket_policy),
+                false => check(client, &client_policy),
             }
         }
         if let Some(cluster) = hub.routes.options() {
-            let of_routes = Policy::of_routes(&limits, &cluster);
+            let route_policy = Policy::for_routes(&limits, &cluster);
             for route in &hub.routes.connections() {
-                check(route, &of_routes);
+                check(route, &route_policy);
             }
         }
-        let of_leaves =
-            Policy::of_links(&limits, &hub.leaves.options().timeouts, LEAF_PING_INTERVAL);
+        let leaf_policy =
+            Policy::for_links(&limits, &hub.leaves.options().timeouts, LEAF_PING_INTERVAL);
         let timeouts = hub
             .gateways
             .options()
             .map(|gateway| gateway.timeouts)
             .unwrap_or_default();
-        let of_gateways = Policy::of_links(&limits, &timeouts, GATEWAY_PING_INTERVAL);
+        let gateway_policy = Policy::for_links(&limits, &timeouts, GATEWAY_PING_INTERVAL);
         for link in &hub.link_connections() {
             check(
                 link,
                 if link.kind == OriginKind::Leaf {
-                    &of_leaves
+                    &leaf_policy
                 } else {
-                    &of_gateways
+                    &gateway_policy
                 },
             );
         }
@@ -198,11 +198,11 @@ fn check(connection: &Arc<Connection>, policy: &Policy) {
     }
     let age_ms = connection.age_ms();
     if age_ms >= connection.deadline_ms.load(Ordering::Relaxed) {
-        let of_account = {
+        let expires_with_account = {
             let facts = connection.facts.lock();
             facts.login.as_ref().map(|login| login.ends_with_account())
         };
-        let reason = match of_account {
+        let reason = match expires_with_account {
             None => Error::AuthenticationTimeout,
             Some(true) => Error::AccountExpired,
             Some(false) => Error::UserExpired,
@@ -221,7 +221,7 @@ fn check(connection: &Arc<Connection>, policy: &Policy) {
 
 /// Pings another broker whether or not it is busy, and closes it if its path is dead.
 fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, mut timeouts: Timeouts) {
-    // How slow a leafnode's link is shows only with its first pong.
+    // The latency of a leafnode link is unknown until its first pong.
     if connection.kind == OriginKind::Leaf && !liveness.lock().has_answered() {
         timeouts.silence = timeouts.silence_max;
     }
@@ -254,7 +254,7 @@ fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, mut timeouts:
     }
 }
 
-/// MQTT clients ping by themselves.
+/// Enforces the keep-alive of an MQTT client, which sends its own pings.
 fn check_keep_alive(connection: &Connection, age_ms: u64) {
     let limit_ms = u64::from(connection.silence_limit_ms.load(Ordering::Acquire));
     let silent_ms = age_ms.saturating_sub(connection.last_in_ms.load(Ordering::Relaxed));
@@ -291,8 +291,8 @@ fn ping_when_due(connection: &Arc<Connection>, age_ms: u64, policy: &Policy) {
         return;
     }
     if crosses_wan(connection) && connection.pings_out.load(Ordering::Relaxed) > 0 {
-        // A pong may wait behind messages on a slow link. Any byte proves life, and while the socket is full the write
-        // deadline judges it.
+        // A pong may be queued behind messages on a slow link. Any received byte proves liveness, and while the socket
+        // is full the write deadline applies instead.
         if silent_ms * 1000 < interval_us || connection.is_blocked() {
             connection.pings_out.store(0, Ordering::Relaxed);
         }
@@ -321,8 +321,8 @@ fn store_now(to: &AtomicU64, connection: &Connection) {
     to.store(connection.age_us(), Ordering::Relaxed);
 }
 
-/// Lame duck mode: tells clients to leave, waits, then ends the ones that stayed, a few at a time,
-/// so that the other servers are not stormed.
+/// Lame duck mode: asks clients to leave, waits, then closes the remaining ones gradually, to avoid a reconnect storm
+/// on the other servers.
 pub(crate) async fn drain_clients(hub: &Arc<Hub>) {
     let started = Instant::now();
     hub.clients.announce();
@@ -332,22 +332,22 @@ pub(crate) async fn drain_clients(hub: &Arc<Hub>) {
     let clients: Vec<_> = hub.router.clients.lock().values().cloned().collect();
     let left = limits.lame_duck_duration.saturating_sub(started.elapsed());
     let begun = Instant::now();
-    for (client, next) in clients.iter().zip(pauses(clients.len(), left)) {
+    for (client, next) in clients.iter().zip(drain_schedule(clients.len(), left)) {
         client.close(CloseReason::ServerShutdown);
         if hub.router.clients.lock().is_empty() {
             break;
         }
-        // Where many are due within the shortest sleep there is, they go together.
+        // Clients that are due within the timer's resolution are closed together.
         sleep_until(begun + next).await;
     }
 }
 
-/// When to go on after each of so many clients that are sent away within the time that is left.
-fn pauses(count: usize, left: Duration) -> impl Iterator<Item = Duration> {
+/// The offsets at which to continue after each of `count` disconnects, so that all fit within `left`.
+fn drain_schedule(count: usize, left: Duration) -> impl Iterator<Item = Duration> {
     let pause = left.div_f64(count.max(1) as f64).min(DRAIN_PAUSE_MAX);
     let mut next = Duration::ZERO;
     std::iter::repeat_with(move || {
-        // Anything between half of the pause and the whole of it.
+        // Jitter: between half the pause and the whole pause.
         next += pause.mul_f64(0.5 + 0.5 * rand::random::<f64>());
         next
     })
@@ -358,10 +358,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everybody_leaves_in_time_and_nobody_waits_long_for_the_next() {
+    fn drain_finishes_in_time_with_bounded_pauses() {
         let left = Duration::from_secs(110);
         for count in [1, 3, 100, 1_000_000] {
-            let next: Vec<Duration> = pauses(count, left).take(count).collect();
+            let next: Vec<Duration> = drain_schedule(count, left).take(count).collect();
             assert!(next.is_sorted() && next[count - 1] <= left);
             let longest = next.windows(2).map(|pair| pair[1] - pair[0]).max();
             assert!(longest.unwrap_or_default() <= DRAIN_PAUSE_MAX);

@@ -16,8 +16,8 @@ use super::{
 
 use super::Leaves;
 use crate::{
-    accept::learn_port,
-    link::{Handshake, refused, within},
+    accept::record_bound_port,
+    link::{Handshake, refused, with_timeout},
     login,
     options::HandshakeFirst,
     options::LeafListener,
@@ -27,7 +27,7 @@ use crate::{
 impl Leaves {
     /// Accepts leafnodes until lame duck mode or shutdown closes the listener.
     pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
-        learn_port(&self.port, &listener);
+        record_bound_port(&self.port, &listener);
         self.routes.announce();
         self.shared
             .accept_until(Phase::LameDuck, listener, |socket, peer| {
@@ -84,7 +84,7 @@ impl Leaves {
         let is_tls_first = match tls.map(|tls| tls.handshake_first) {
             None | Some(HandshakeFirst::No) => false,
             Some(HandshakeFirst::Yes) => true,
-            Some(HandshakeFirst::Auto(pause)) => handshake.speaks_within(pause).await,
+            Some(HandshakeFirst::Auto(pause)) => handshake.has_input_within(pause).await,
         };
         if !is_tls_first {
             handshake.write_info(&info).await?;
@@ -97,7 +97,7 @@ impl Leaves {
         }
         let asked = Instant::now();
         // A leafnode that wants compression says so in an INFO before its CONNECT.
-        let theirs = within(
+        let theirs = with_timeout(
             listener.auth_timeout,
             "authentication",
             handshake.read_info_if_next(),

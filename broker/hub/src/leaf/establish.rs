@@ -70,7 +70,7 @@ impl LeafSession {
             (facts.introduced, facts.is_logging_in) = (true, true);
         }
         let login = self.ask(&options, None).await.inspect_err(|_| {
-            self.note_error(format!("authentication error - {}", Claimed::new(&options)));
+            self.record_error(format!("authentication error - {}", Claimed::new(&options)));
         })?;
         self.check_server(&options)?;
         if let Some(level) = &self.compression.level {

@@ -166,7 +166,7 @@ async fn keep_connected(leaves: Arc<Leaves>, remote: Arc<Remote>) {
                 (failures, reported) = (0, options.reconnect_error_reports);
             } else {
                 failures += 1;
-                if link::is_reported(failures, reported) {
+                if link::should_log(failures, reported) {
                     let address = host_and_port(&url.host, url.port);
                     tracing::error!(
                         "Error trying to connect as leafnode to remote server {address:?} (attempt {failures}): {error}"

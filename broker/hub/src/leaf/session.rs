@@ -27,7 +27,7 @@ use super::{
 
 use super::Leaves;
 use crate::{
-    drive::{Driver, Next, Payer, Protocol},
+    drive::{Driver, InboundBudget, Next, Protocol},
     link::{self, Handshake, LinkSession},
     login::max_payload,
     shared::{ClientEvent, Phase},
@@ -190,7 +190,7 @@ impl LinkSession for LeafSession {
     }
 
     #[inline]
-    fn operate(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
+    fn handle_op(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
         match op {
             Op::Msg(message) => self.receive(&message)?,
             Op::Sub(interest) => self.subscribe(&interest)?,
@@ -214,7 +214,7 @@ impl LinkSession for LeafSession {
                         protocol_log::name(&self.connection)
                     ));
                 } else {
-                    self.note_error(text);
+                    self.record_error(text);
                     self.connection.close(CloseReason::ClientClosed);
                 }
             }
@@ -234,15 +234,15 @@ impl LinkSession for LeafSession {
         throttle.delay(&message.subject, message.message.len())
     }
 
-    fn note_error(&mut self, text: String) {
+    fn record_error(&mut self, text: String) {
         self.error.get_or_insert(text);
     }
 }
 
 impl Protocol for LeafSession {
-    fn payer(&self) -> Payer<'_> {
+    fn inbound_budget(&self) -> InboundBudget<'_> {
         match (&self.role, self.bound.as_deref()) {
-            (Role::Solicited { .. }, _) => Payer::Nobody,
+            (Role::Solicited { .. }, _) => InboundBudget::Unmetered,
             (
                 _,
                 Some(Bound {
@@ -250,8 +250,8 @@ impl Protocol for LeafSession {
                     throttle: Some(throttle),
                     ..
                 }),
-            ) => Payer::of(account, throttle),
-            _ => Payer::Anonymous,
+            ) => InboundBudget::of(account, throttle),
+            _ => InboundBudget::Anonymous,
         }
     }
 
@@ -268,7 +268,7 @@ impl Protocol for LeafSession {
         outcome.map_err(|error| self.fail(&error))
     }
 
-    async fn login_again(&mut self) -> Result<(), Next> {
+    async fn reauthenticate(&mut self) -> Result<(), Next> {
         self.check_again().await.map_err(|error| self.fail(&error))
     }
 
@@ -307,7 +307,7 @@ impl Protocol for LeafSession {
             .unwrap_or(SUBSCRIPTIONS_MAX);
     }
 
-    fn stalls(&self) -> bool {
+    fn stalls_on_slow_consumers(&self) -> bool {
         // One slow client must not hold up every other client's messages.
         false
     }
@@ -316,12 +316,12 @@ impl Protocol for LeafSession {
         let (leaves, connection) = (&self.leaves, &self.connection);
         connection.close(CloseReason::ClientClosed);
         leaves.router.leaf_connections.lock().remove(&connection.id);
-        let (who, reason) = (protocol_log::name(connection), connection.close_reason());
+        let (label, reason) = (protocol_log::name(connection), connection.close_reason());
         let remains = Remains::of(connection);
         if let Some(error) = &self.error {
             leaves
                 .shared
-                .log_link_error(format_args!("{who} - Leafnode Error '{error}'"));
+                .log_link_error(format_args!("{label} - Leafnode Error '{error}'"));
         }
         if let Role::Solicited { remote, .. } = &self.role {
             remote.note_end(
@@ -346,10 +346,10 @@ impl Protocol for LeafSession {
             tracing::info!(
                 account,
                 ?server,
-                "{who} - Leafnode connection closed: {}",
+                "{label} - Leafnode connection closed: {}",
                 reason.name()
             );
-            leaves.shared.note_link_change();
+            leaves.shared.notify_link_change();
         }
         leaves.shared.record_closed_leaf(connection, remains);
     }
@@ -372,6 +372,6 @@ impl LeafSession {
         self.leaves
             .shared
             .notify_watcher(|| ClientEvent::Connected(connected));
-        self.leaves.shared.note_link_change();
+        self.leaves.shared.notify_link_change();
     }
 }

@@ -11,7 +11,7 @@ use super::Leaves;
 use crate::{
     address::host_and_port,
     link::PROTOCOL,
-    link::{self, Handshake, refused, within},
+    link::{self, Handshake, refused, with_timeout},
     options::{LeafRemote, LeafUrl, Proof},
 };
 
@@ -59,7 +59,7 @@ pub(super) async fn solicit(
             no_masking: terms.websocket_no_masking,
         };
         let upgrade = handshake.upgrade_to_websocket(&request, leaves.shared.limits().max_payload);
-        handshake = within(terms.first_info_timeout, "WebSocket handshake", upgrade).await?;
+        handshake = with_timeout(terms.first_info_timeout, "WebSocket handshake", upgrade).await?;
     }
     let mut info = handshake.read_info(terms.first_info_timeout).await?;
     if info.client_id == 0 || info.leafnode_urls.is_empty() && !info.info_on_connect {

@@ -35,7 +35,7 @@ use crate::{
     shared::Shared,
     stream::AsyncStream,
     transport::Transport,
-    websocket::{Agreement, Masking, Upgraded, WebSocket},
+    websocket::{Masking, Parameters, Upgraded, WebSocket},
 };
 
 /// Longest line or HTTP head before the session starts.
@@ -70,20 +70,20 @@ pub(crate) struct Handshake {
     pub peer: SocketAddr,
     pub tls: Option<Box<PeerTls>>,
     pub is_websocket: bool,
-    /// WebSocket compresses it already.
+    /// WebSocket compression is already in use.
     pub is_deflated: bool,
     /// A first estimate, until a ping measures it.
     pub round_trip: Option<Duration>,
 }
 
-/// Fails with an error that names `what` took too long.
-pub(crate) async fn within<T>(
+/// Runs `step` with a timeout. `what` names the step in the timeout error.
+pub(crate) async fn with_timeout<T>(
     limit: Duration,
     what: &str,
     step: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
-    let late = |_| io::Error::new(ErrorKind::TimedOut, format!("{what} timed out"));
-    timeout(limit, step).await.map_err(late)?
+    let timed_out = |_| io::Error::new(ErrorKind::TimedOut, format!("{what} timed out"));
+    timeout(limit, step).await.map_err(timed_out)?
 }
 
 impl Handshake {
@@ -92,14 +92,14 @@ impl Handshake {
         Handshake::on(Stream::Plain(socket), peer)
     }
 
-    pub fn over_websocket(greeted: Upgraded, peer: SocketAddr) -> Handshake {
-        let is_deflated = greeted.websocket.is_compressed();
+    pub fn over_websocket(upgraded: Upgraded, peer: SocketAddr) -> Handshake {
+        let is_deflated = upgraded.websocket.is_compressed();
         Handshake {
-            tls: greeted.tls,
+            tls: upgraded.tls,
             is_websocket: true,
             is_deflated,
             ..Handshake::on(
-                Stream::Layered(Transport::WebSocket(greeted.websocket)),
+                Stream::Layered(Transport::WebSocket(upgraded.websocket)),
                 peer,
             )
         }
@@ -117,7 +117,7 @@ impl Handshake {
         }
     }
 
-    /// Connects to one of the addresses that a host has, each of which gets `limit`.
+    /// Connects to one of a host's addresses. `limit` applies to each attempt.
     pub async fn dial(host: &str, port: u16, limit: Duration) -> io::Result<Handshake> {
         use rand::seq::SliceRandom;
         let address = host_and_port(host, port);
@@ -126,7 +126,7 @@ impl Handshake {
         let mut failure = io::Error::new(ErrorKind::NotFound, "the host has no address");
         for address in addresses {
             let started = Instant::now();
-            match within(limit, "connecting", TcpStream::connect(address)).await {
+            match with_timeout(limit, "connecting", TcpStream::connect(address)).await {
                 Ok(socket) => {
                     return Ok(Handshake {
                         round_trip: Some(started.elapsed()),
@@ -139,8 +139,8 @@ impl Handshake {
         Err(failure)
     }
 
-    /// Whether the peer sends anything within this time. It is not consumed.
-    pub async fn speaks_within(&mut self, limit: Duration) -> bool {
+    /// Whether the peer sends anything within `limit`. The input is not consumed.
+    pub async fn has_input_within(&mut self, limit: Duration) -> bool {
         match &self.stream {
             Stream::Plain(socket) => timeout(limit, socket.peek(&mut [0])).await.is_ok(),
             Stream::Layered(_) => true,
@@ -191,7 +191,7 @@ impl Handshake {
     }
 
     pub async fn read_info(&mut self, limit: Duration) -> io::Result<ServerInfo> {
-        let info = within(limit, "waiting for INFO", self.read_info_if_next()).await?;
+        let info = with_timeout(limit, "waiting for INFO", self.read_info_if_next()).await?;
         info.ok_or_else(|| match self.unread.strip_prefix(b"-ERR") {
             Some(text) => refused(peer_error(text)),
             None => refused("the remote server does not speak NATS on this port"),
@@ -206,7 +206,8 @@ impl Handshake {
         let Stream::Plain(socket) = self.stream else {
             return Ok(self);
         };
-        let encrypted = within(limit, "TLS handshake", Encrypted::accept(socket, config)).await;
+        let encrypted =
+            with_timeout(limit, "TLS handshake", Encrypted::accept(socket, config)).await;
         let encrypted = encrypted.map_err(tls_failed)?;
         Ok(Handshake {
             tls: Some(Box::new(encrypted.peer())),
@@ -215,7 +216,7 @@ impl Handshake {
         })
     }
 
-    /// The server's certificate has to be for `name`.
+    /// Performs the client side of the TLS handshake. The server's certificate must be valid for `name`.
     pub async fn connect_tls(self, tls: &ClientTls, name: &str) -> io::Result<Handshake> {
         if !self.unread.is_empty() {
             return Err(refused(
@@ -240,7 +241,7 @@ impl Handshake {
                 }
             })
         };
-        let (peer, transport) = within(tls.timeout, "TLS handshake", handshake)
+        let (peer, transport) = with_timeout(tls.timeout, "TLS handshake", handshake)
             .await
             .map_err(tls_failed)?;
         Ok(Handshake {
@@ -257,22 +258,22 @@ impl Handshake {
     ) -> io::Result<Handshake> {
         let (head, key) = request.head();
         self.write(head.as_bytes()).await?;
-        let answer = loop {
+        let response = loop {
             match Answer::parse(&self.unread, &key).map_err(io::Error::other)? {
-                Some(answer) => break answer,
+                Some(response) => break response,
                 None => self.read_more().await?,
             }
         };
-        let compression = request.compression && answer.compression;
-        let masking = match request.no_masking && answer.no_masking {
+        let compression = request.compression && response.compression;
+        let masking = match request.no_masking && response.no_masking {
             true => Masking::None,
-            false => Masking::Own,
+            false => Masking::Outbound,
         };
-        let agreement = Agreement::new(compression, masking, max_payload);
+        let parameters = Parameters::new(compression, masking, max_payload);
         let websocket = WebSocket::new(
             self.stream.boxed(),
-            agreement,
-            self.unread.split_off(answer.consumed),
+            parameters,
+            self.unread.split_off(response.consumed),
         );
         Ok(Handshake {
             stream: Stream::Layered(Transport::WebSocket(Box::new(websocket))),
@@ -288,9 +289,9 @@ impl Handshake {
         let transport = match self.stream {
             // nats-server compresses the frames, not their content.
             Stream::Layered(Transport::WebSocket(websocket)) => {
-                let packed =
+                let compressed =
                     |below| Box::new(Compressed::s2(below, b"", level)) as Box<dyn AsyncStream>;
-                Transport::WebSocket(Box::new(websocket.over(packed)))
+                Transport::WebSocket(Box::new(websocket.wrap_stream(compressed)))
             }
             stream => Transport::Compressed(Box::new(Compressed::s2(
                 stream.boxed(),
@@ -305,7 +306,7 @@ impl Handshake {
         }
     }
 
-    /// The connection for a session, and the bytes that it has to begin with.
+    /// Returns the connection for a session, and the bytes already read from it.
     pub fn finish(
         self,
         shared: &Shared,

@@ -1,4 +1,4 @@
-//! Which JetStream subjects stay on their side of a link.
+//! Filters for the JetStream subjects that must not cross a link.
 //!
 //! Each JetStream system answers the same API subjects. If those crossed a link, a request would be executed twice, so
 //! another system is reached only through the prefix of its domain. Weir clusters that form one system relay management
@@ -14,7 +14,7 @@ use crate::{options::LeafOptions, shared::Shared};
 const API: [&str; 3] = ["$JS.API.>", "$JSC.>", "$NRG.>"];
 /// Buckets of the same name may exist in several domains.
 const BUCKETS: [&str; 2] = ["$KV.>", "$OBJ.>"];
-/// What every cluster of one system handles by itself.
+/// Subjects that each cluster of one system handles locally.
 const PER_CLUSTER: [&str; 18] = [
     "$JS.API.INFO",
     "$JS.API.STREAM.>",
@@ -71,7 +71,7 @@ pub(crate) fn leaf_filter(
     }
     filter.blocked = [&API[..], &BUCKETS].concat();
     if !is_system {
-        // Mirrors and sources get the answers of their origins on `$JSC.R.`.
+        // Mirrors and sources receive responses from their origins on `$JSC.R.`.
         filter.blocked.retain(|subject| *subject != "$JSC.>");
     }
     if own.is_on && !own.domain.is_empty() && own.domain != remote.domain {

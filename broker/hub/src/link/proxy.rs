@@ -4,14 +4,14 @@ use std::io;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-use super::{Handshake, refused, within};
+use super::{Handshake, refused, with_timeout};
 
 use crate::{
     address::host_and_port,
     options::{ClientTls, HttpProxy},
 };
 
-/// Header lines of a proxy's answer.
+/// Maximum number of header lines in a proxy's response.
 const HEADERS_MAX: usize = 64;
 
 impl Handshake {
@@ -25,7 +25,7 @@ impl Handshake {
         let mut handshake = Handshake::dial(&proxy.host, proxy.port, proxy.timeout).await?;
         if let Some(tls) = tls {
             handshake = handshake.connect_tls(tls, &proxy.host).await?;
-            // That is not the hub's certificate.
+            // The certificate is the proxy's, not the hub's.
             handshake.tls = None;
         }
         let target = host_and_port(host, port);
@@ -48,17 +48,17 @@ impl Handshake {
                 }
             }
         };
-        let length = within(proxy.timeout, "proxy CONNECT", exchange).await?;
+        let length = with_timeout(proxy.timeout, "proxy CONNECT", exchange).await?;
         handshake.unread.drain(..length);
         Ok(handshake)
     }
 }
 
-/// The length of the proxy's answer, once it is complete and positive.
+/// The length of the proxy's response, once it is complete and successful.
 fn established(bytes: &[u8]) -> io::Result<Option<usize>> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut answer = httparse::Response::new(&mut headers);
-    match (answer.parse(bytes), answer.code) {
+    let mut response = httparse::Response::new(&mut headers);
+    match (response.parse(bytes), response.code) {
         (Ok(httparse::Status::Partial), _) => Ok(None),
         (Ok(httparse::Status::Complete(length)), Some(200)) => Ok(Some(length)),
         (Ok(_), code) => Err(refused(format!(

@@ -25,7 +25,7 @@ pub struct LeafSnapshot {
     pub is_spoke: bool,
     pub is_solicited: bool,
     pub is_isolated: bool,
-    /// How this side compresses now, in nats-server's words.
+    /// This side's current compression mode, by its name in nats-server.
     pub compression: &'static str,
 }
 

@@ -31,8 +31,8 @@ use super::{
 
 use super::Mqtt;
 use crate::{
-    drive::{Next, Payer, Protocol},
-    login::{self, Refusal},
+    drive::{InboundBudget, Next, Protocol},
+    login::{self, ReauthFailure},
     options::MqttOptions,
     shared::ClientEvent,
 };
@@ -62,9 +62,11 @@ pub(super) struct Session {
 }
 
 impl Protocol for Session {
-    fn payer(&self) -> Payer<'_> {
+    fn inbound_budget(&self) -> InboundBudget<'_> {
         let sender = self.edge.member.as_ref().map(|member| &member.sender);
-        sender.map_or(Payer::Anonymous, |it| Payer::of(it.account(), &it.throttle))
+        sender.map_or(InboundBudget::Anonymous, |it| {
+            InboundBudget::of(it.account(), &it.throttle)
+        })
     }
 
     fn process(&mut self, buf: &[u8]) -> (usize, Next) {
@@ -96,12 +98,12 @@ impl Protocol for Session {
             return Err(self.refuse(&wire::Error::MaxConnections));
         }
         let options = options.unwrap_or_default();
-        let login = match login::ask(&mqtt.shared, &connection, &options, None).await {
+        let login = match login::authenticate(&mqtt.shared, &connection, &options, None).await {
             Ok(login) => login,
             Err(failure) => return Err(self.refuse(&failure.into())),
         };
         if let Err(next) = self.enter(&login) {
-            login::note_refused(&mqtt.shared, &connection, login);
+            login::record_rejected_login(&mqtt.shared, &connection, login);
             return Err(next);
         }
         let account = self
@@ -109,13 +111,13 @@ impl Protocol for Session {
             .member
             .as_ref()
             .map(|it| it.sender.account().clone());
-        login::remember(&connection, account, options, login);
+        login::record_login(&connection, account, options, login);
         mqtt.shared
             .notify_watcher(|| ClientEvent::Connected(snapshot(&connection)));
         Ok(())
     }
 
-    async fn login_again(&mut self) -> Result<(), Next> {
+    async fn reauthenticate(&mut self) -> Result<(), Next> {
         let Some(account) = self
             .edge
             .member
@@ -124,7 +126,7 @@ impl Protocol for Session {
         else {
             return Ok(());
         };
-        match login::check_again(&self.edge.mqtt.shared, &self.edge.connection, &account).await {
+        match login::reauthenticate(&self.edge.mqtt.shared, &self.edge.connection, &account).await {
             Ok(login) => {
                 self.apply_login(&login);
                 batch::run(|| self.machine.recheck(&mut self.edge));
@@ -134,8 +136,8 @@ impl Protocol for Session {
             Err(refusal) => {
                 self.machine.drop_will(&mut self.edge);
                 Err(match refusal {
-                    Refusal::Told(error) => self.refuse(&error),
-                    Refusal::Silent => self.close(CloseReason::AuthenticationFailure),
+                    ReauthFailure::WithError(error) => self.refuse(&error),
+                    ReauthFailure::Silent => self.close(CloseReason::AuthenticationFailure),
                 })
             }
         }
@@ -143,14 +145,14 @@ impl Protocol for Session {
 
     fn refresh_limits(&mut self) {
         let connection = &self.edge.connection;
-        connection.set_trait(traits::MISSES, !self.stalls());
+        connection.set_trait(traits::MISSES, !self.stalls_on_slow_consumers());
         let login = connection.facts.lock().login.clone();
         if let Some(login) = login {
             self.limit(&login);
         }
     }
 
-    fn stalls(&self) -> bool {
+    fn stalls_on_slow_consumers(&self) -> bool {
         !self.edge.mqtt.shared.limits().no_fast_producer_stall
     }
 
@@ -191,7 +193,7 @@ impl Protocol for Session {
         !self.backlog.is_empty() && !self.edge.connection.is_blocked()
     }
 
-    fn last_words(&mut self) {
+    fn write_final_output(&mut self) {
         let reason = self.edge.connection.close_reason();
         // Nothing is published in the name of a user whose login has ended.
         if matches!(
@@ -272,7 +274,7 @@ impl Session {
         });
         let connection = &self.edge.connection;
         connection.facts.lock().mqtt_client = credentials.client_id.into();
-        login::introduce(connection, &options);
+        login::record_connect_options(connection, &options);
         options
     }
 

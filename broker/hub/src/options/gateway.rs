@@ -9,14 +9,15 @@ pub struct GatewayOptions {
     /// The name of this server's cluster. Fixed at the start, like the address.
     pub name: String,
     pub host: String,
-    /// `serve_gateways` replaces it with the listener's own when it is 0.
+    /// If it is 0, [`crate::Gateways::serve`] uses the listener's.
     pub port: u16,
-    /// `host:port` told to other clusters in place of the listen address.
+    /// `host:port` advertised to other clusters in place of the listen address.
     pub advertise: Option<String>,
-    /// What peers must give, and what this server gives where a URL has none. The password may be a bcrypt hash.
+    /// User and password that peers must present, and that this server presents if a URL has none. The password may be
+    /// a bcrypt hash.
     pub user: Option<(String, String)>,
     pub tls: Option<RouteTls>,
-    /// Tells by their certificates which servers may connect, in place of user and password.
+    /// Authorizes inbound servers by their certificates, in place of user and password.
     pub admits: Option<Admission>,
     /// An entry with this cluster's own name is ignored.
     pub remotes: Vec<GatewayRemote>,
@@ -28,7 +29,7 @@ pub struct GatewayOptions {
     pub connect_backoff: bool,
     pub auth_timeout: Duration,
     pub timeouts: LinkTimeouts,
-    /// The first failed attempt is logged, and then one of so many: before the first link, and after it.
+    /// The first failed attempt is logged, and then every nth: before the first link, and after it.
     pub connect_error_reports: u64,
     pub reconnect_error_reports: u64,
 }

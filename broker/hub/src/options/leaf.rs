@@ -13,14 +13,14 @@ pub struct LeafOptions {
     pub remotes: Vec<LeafRemote>,
     /// Pause between attempts to reach a remote. It varies by half at random.
     pub reconnect: Duration,
-    /// No leafnode is told the interest of another.
+    /// Interest is not propagated from one leafnode to another.
     pub isolate: bool,
     pub timeouts: LinkTimeouts,
     /// Accounts whose JetStream API crosses leafnode links without a domain prefix.
     pub open_jetstream_accounts: Vec<String>,
-    /// JetStream stays apart from a hub's, even with the same system account and domain.
+    /// JetStream stays separate from a hub's, even with the same system account and domain.
     pub never_extends: bool,
-    /// The first failed attempt is logged, and then one of so many: before the first link, and after it.
+    /// The first failed attempt is logged, and then every nth: before the first link, and after it.
     pub connect_error_reports: u64,
     pub reconnect_error_reports: u64,
 }
@@ -44,13 +44,13 @@ impl Default for LeafOptions {
 #[derive(Clone)]
 pub struct LeafListener {
     pub host: String,
-    /// `serve_leafnodes` replaces it with the listener's own when it is 0.
+    /// If it is 0, [`crate::Leaves::serve`] uses the listener's.
     pub port: u16,
-    /// `host:port` told to leafnodes in place of the listen address.
+    /// `host:port` advertised to leafnodes in place of the listen address.
     pub advertise: Option<String>,
     pub no_advertise: bool,
     pub tls: Option<TlsOptions>,
-    /// Judges the certificates of leafnodes that came with TLS, also again after a reload.
+    /// Validates the certificates of leafnodes that connect with TLS, and again after a reload.
     pub accepts: Option<Admission>,
     pub auth_timeout: Duration,
     pub compression: Compression,
@@ -83,7 +83,8 @@ pub struct LeafRemote {
     pub tls: Option<ClientTls>,
     pub proxy_tls: Option<ClientTls>,
     pub signer: Option<Signer>,
-    /// JetStream leaderships leave this server once the link has been down for so long. The hub only reports it.
+    /// JetStream leaders move off this server once the link has been down for this long. The hub only reports the
+    /// value.
     pub migrate_after: Option<Duration>,
 }
 
@@ -93,7 +94,7 @@ pub struct RemoteTerms {
     pub account: String,
     /// All are WebSocket URLs, or none.
     pub urls: Vec<LeafUrl>,
-    /// Tells apart remotes that differ only in their signer, such as the path of the credentials file.
+    /// Distinguishes remotes that differ only in their signer, such as the path of the credentials file.
     pub identity: String,
     pub no_randomize: bool,
     pub ignore_discovered_servers: bool,
@@ -101,7 +102,7 @@ pub struct RemoteTerms {
     pub is_hub: bool,
     pub deny_imports: Vec<String>,
     pub deny_exports: Vec<String>,
-    /// The remote is told no interest of this server's other leafnodes.
+    /// The interest of this server's other leafnodes is not sent to the remote.
     pub isolate: bool,
     /// Asks the remote for the same.
     pub request_isolation: bool,
@@ -166,7 +167,7 @@ pub struct ClientTls {
     pub timeout: Duration,
 }
 
-/// Answers the nonce of a hub. Called for every connection, so that rotated credentials take effect; it may block.
+/// Signs the nonce of a hub. Called for every connection, so that rotated credentials take effect; it may block.
 pub type Signer = Arc<dyn Fn(&str) -> io::Result<Proof> + Send + Sync>;
 
 /// Fields of `CONNECT`.

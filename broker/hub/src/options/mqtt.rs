@@ -9,7 +9,7 @@ use super::TlsOptions;
 pub struct MqttOptions {
     /// Over WebSocket, that listener's TLS applies instead.
     pub tls: Option<TlsOptions>,
-    /// Time for CONNECT in place of that of the other clients.
+    /// Time for CONNECT; overrides the timeout of other clients.
     pub auth_timeout: Option<Duration>,
     /// Time after which an unacknowledged message is sent again to an MQTT 3.1.1 client.
     pub ack_wait: Duration,

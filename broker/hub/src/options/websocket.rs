@@ -9,26 +9,26 @@ use super::TlsOptions;
 #[derive(Clone, Default)]
 pub struct WebSocketOptions {
     pub host: String,
-    /// `serve_websockets` replaces it with the listener's own when it is 0.
+    /// If it is 0, [`crate::WebSockets::serve`] uses the listener's.
     pub port: u16,
-    /// `host:port` told to WebSocket clients in place of the listen addresses.
+    /// `host:port` advertised to WebSocket clients in place of the listen addresses.
     pub advertise: Option<String>,
     pub tls: Option<TlsOptions>,
     pub origins: Origins,
     /// Time from the accepted connection to the end of the request.
     pub handshake_timeout: Duration,
-    /// permessage-deflate is granted to those who can.
+    /// Enables permessage-deflate for clients that offer it.
     pub compression: bool,
-    /// Header lines added to every answer.
+    /// Header lines added to every response.
     pub headers: Vec<(String, String)>,
     pub cookies: Cookies,
-    /// Time for CONNECT in place of that of the other clients.
+    /// Time for CONNECT; overrides the timeout of other clients.
     pub auth_timeout: Option<Duration>,
-    /// Pings in place of those of the other clients.
+    /// Overrides the ping interval of other clients.
     pub ping_interval: Option<Duration>,
 }
 
-/// Names of cookies that stand for what CONNECT does not say.
+/// Names of the cookies that supply credentials missing from CONNECT.
 #[derive(Clone, Debug, Default)]
 pub struct Cookies {
     pub jwt: Option<String>,

@@ -23,7 +23,7 @@ use super::{
 
 use super::Routes;
 use crate::{
-    accept::learn_port,
+    accept::record_bound_port,
     compressed::{Compressed, CurrentLevel},
     drive::{Driver, Endpoint},
     encrypted::Encrypted,
@@ -176,7 +176,7 @@ struct Candidate {
 impl Routes {
     /// Accepts the other servers of the cluster until shutdown.
     pub async fn serve(self: &Arc<Self>, listener: TcpListener) {
-        learn_port(&self.port, &listener);
+        record_bound_port(&self.port, &listener);
         let routes = self.clone();
         self.shared
             .accept_until(Phase::Stopped, listener, move |stream, peer| {
@@ -259,10 +259,10 @@ impl Routes {
         };
         let (socket, transport, leftover) = match (io, &level) {
             (io, Some(level)) => {
-                let packed = Compressed::new(io.into_stream(), &early, level.clone());
+                let compressed = Compressed::new(io.into_stream(), &early, level.clone());
                 (
                     None,
-                    Some(Transport::Compressed(Box::new(packed))),
+                    Some(Transport::Compressed(Box::new(compressed))),
                     first_line,
                 )
             }

@@ -27,7 +27,7 @@ use super::{
 
 use crate::{
     compressed::CurrentLevel,
-    drive::{Next, Payer, Protocol},
+    drive::{InboundBudget, Next, Protocol},
     shared::Phase,
 };
 
@@ -66,10 +66,10 @@ pub(super) struct RouteSession {
 }
 
 impl Protocol for RouteSession {
-    fn payer(&self) -> Payer<'_> {
+    fn inbound_budget(&self) -> InboundBudget<'_> {
         match self.authorized {
-            true => Payer::Nobody,
-            false => Payer::Anonymous,
+            true => InboundBudget::Unmetered,
+            false => InboundBudget::Anonymous,
         }
     }
 
@@ -80,7 +80,7 @@ impl Protocol for RouteSession {
                 Ok(Parsed::Complete { op, consumed }) => {
                     let bytes = &buf[done..done + consumed];
                     done += consumed;
-                    match self.operate(op, bytes) {
+                    match self.handle_op(op, bytes) {
                         Ok(None) => {}
                         Ok(Some(next)) => break next,
                         Err(error) => break self.fail(&error),
@@ -113,7 +113,7 @@ impl Protocol for RouteSession {
     }
 
     /// Passwords, pinned certificates and permissions may be others now.
-    async fn login_again(&mut self) -> Result<(), Next> {
+    async fn reauthenticate(&mut self) -> Result<(), Next> {
         if !self.routes.accepts_still(&self.connection.certificates()) {
             self.connection.close(CloseReason::TlsHandshakeError);
             return Err(Next::Close);
@@ -128,7 +128,7 @@ impl Protocol for RouteSession {
     // A route has no limits of a client.
     fn refresh_limits(&mut self) {}
 
-    fn stalls(&self) -> bool {
+    fn stalls_on_slow_consumers(&self) -> bool {
         // One slow client must not hold up every other client's messages.
         false
     }
@@ -150,8 +150,8 @@ impl Protocol for RouteSession {
             return;
         }
         if let Some(peer) = routes.unregister(&self.connection, &info.server_id) {
-            let (who, reason) = (protocol_log::name(&self.connection), reason.name());
-            tracing::info!(server = %info.server_name, "{who} - Router connection closed: {reason}");
+            let (label, reason) = (protocol_log::name(&self.connection), reason.name());
+            tracing::info!(server = %info.server_name, "{label} - Router connection closed: {reason}");
             routes.notify(&peer.info, false);
             self.routes.announce();
             self.routes.report(ClusterChange::ClientUrls);
@@ -206,7 +206,7 @@ impl RouteSession {
         Ok(())
     }
 
-    fn operate(&mut self, op: Op<'_>, bytes: &[u8]) -> Result<Option<Next>, Error> {
+    fn handle_op(&mut self, op: Op<'_>, bytes: &[u8]) -> Result<Option<Next>, Error> {
         match op {
             Op::Msg(_) | Op::Sub(_) | Op::Unsub(_) | Op::Invalid if !self.authorized => {
                 return Err(Error::AuthorizationViolation);
@@ -332,8 +332,8 @@ impl RouteSession {
         }
         self.begin(&info, share, link);
         if registration == Registration::New {
-            let who = protocol_log::name(&self.connection);
-            tracing::info!(server = %info.server_name, "{who} - Route connection created");
+            let label = protocol_log::name(&self.connection);
+            tracing::info!(server = %info.server_name, "{label} - Route connection created");
             self.routes.notify(&info, true);
         }
         // This also answers the other side, which registers the route when it hears it.
@@ -394,7 +394,7 @@ impl RouteSession {
         while self.link.is_some()
             && let Parsed::Complete { op, consumed } = route::parse(rest, &self.limits)?
         {
-            self.operate(op, &[])?;
+            self.handle_op(op, &[])?;
             rest = &rest[consumed..];
         }
         Ok(())

@@ -1,5 +1,4 @@
-//! What clients do wrong, in the log: whoever runs the server learns why somebody cannot connect or is not
-//! heard.
+//! Rate-limited logging of client errors, so that an operator can see why a client cannot connect or publish.
 
 use std::{fmt::Display, net::SocketAddr};
 
@@ -8,24 +7,24 @@ use wire::Error;
 
 use super::Shared;
 
-/// Lines a second. Clients that try again and again must not fill the disk.
+/// Clients that keep retrying must not fill the disk.
 const LINES_PER_SECOND: u64 = 100;
 
 impl Shared {
-    /// Logs what a client was refused.
+    /// Logs a rejected client operation.
     #[cold]
     pub(crate) fn log_violation(&self, connection: &Connection, error: &Error) {
         if self.error_rate.allows(LINES_PER_SECOND) {
-            let who = protocol_log::name(connection);
-            let what = text(error, &connection.facts.lock().claimed);
-            tracing::error!("{who} - {what}");
+            let label = protocol_log::name(connection);
+            let message = text(error, &connection.facts.lock().claimed);
+            tracing::error!("{label} - {message}");
         }
     }
 
     /// Logs why an MQTT connection is refused or ended.
-    pub(crate) fn log_client_error(&self, connection: &Connection, why: impl Display) {
+    pub(crate) fn log_client_error(&self, connection: &Connection, reason: impl Display) {
         if self.error_rate.allows(LINES_PER_SECOND) {
-            tracing::error!("{} - {why}", protocol_log::name(connection));
+            tracing::error!("{} - {reason}", protocol_log::name(connection));
         }
     }
 
@@ -36,15 +35,15 @@ impl Shared {
         }
     }
 
-    /// Logs why a client did not get as far as to say who it is.
-    pub(crate) fn log_handshake_error(&self, peer: SocketAddr, cid: u64, why: impl Display) {
+    /// Logs a client failure that occurred before CONNECT.
+    pub(crate) fn log_handshake_error(&self, peer: SocketAddr, cid: u64, reason: impl Display) {
         if self.error_rate.allows(LINES_PER_SECOND) {
-            tracing::error!("{peer} - cid:{cid} - {why}");
+            tracing::error!("{peer} - cid:{cid} - {reason}");
         }
     }
 }
 
-/// The words that people and their alerts look for in the log of nats-server, where it has some of its own.
+/// The log text of an error: nats-server's where it has its own, because operators and their alerts search for it.
 fn text(error: &Error, claimed: &Claimed) -> String {
     match error {
         Error::AuthorizationViolation if claimed.name().is_empty() => {
@@ -71,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_has_the_words_of_nats_server() {
+    fn log_texts_match_nats_server() {
         let subject = || "a".to_owned();
         for (error, user, expected) in [
             (Error::AuthorizationViolation, "", "authentication error"),

@@ -1,4 +1,4 @@
-//! Connections that ended: what they counted, and the last of them, for monitoring.
+//! Closed connections, for monitoring: their accumulated counters, and snapshots of the most recent ones.
 
 use std::{
     sync::{
@@ -29,7 +29,7 @@ impl ByKind {
     }
 }
 
-/// What connections counted that are gone.
+/// The accumulated counters of closed connections.
 #[derive(Default)]
 pub(crate) struct ClosedTotals {
     pub connections: AtomicU64,
@@ -77,7 +77,7 @@ impl Shared {
         self.closed.lock().iter().cloned().collect()
     }
 
-    /// A client connection ended: it moves from the live ones to the closed ones.
+    /// Moves a client from the live connections to the closed ones.
     pub(crate) fn record_closed_client(&self, connection: &Arc<Connection>, remains: Remains) {
         if self.router.clients.lock().remove(&connection.id).is_none() {
             return;
@@ -96,7 +96,7 @@ impl Shared {
         self.record_closed(snapshot);
     }
 
-    /// A leafnode connection ended: it is remembered among the closed connections.
+    /// Adds a leafnode to the closed connections.
     pub(crate) fn record_closed_leaf(&self, connection: &Connection, remains: Remains) {
         let reason = connection.close_reason();
         let snapshot = closed(connection, reason, remains);
@@ -104,10 +104,10 @@ impl Shared {
             self.notify_watcher(|| ClientEvent::Disconnected(snapshot.clone()));
         }
         self.add_to_totals(connection, reason);
-        self.keep_closed(snapshot);
+        self.push_closed(snapshot);
     }
 
-    /// A client connection ended before there was anything to say about it but where it came from.
+    /// Records a client that closed before anything but its address was known.
     pub(crate) fn record_unregistered(&self, connection: &Connection, reason: CloseReason) {
         self.record_closed(closed(connection, reason, Remains::default()));
     }
@@ -116,10 +116,10 @@ impl Shared {
         self.closed_totals
             .connections
             .fetch_add(1, Ordering::Relaxed);
-        self.keep_closed(snapshot);
+        self.push_closed(snapshot);
     }
 
-    fn keep_closed(&self, snapshot: ConnectionSnapshot) {
+    fn push_closed(&self, snapshot: ConnectionSnapshot) {
         let keep = self.limits().max_closed_clients;
         let mut closed = self.closed.lock();
         closed.push_back(snapshot);
@@ -128,24 +128,24 @@ impl Shared {
         }
     }
 
-    /// Keeps the counters of a connection that is going.
+    /// Adds the counters of a closing connection to the totals.
     pub(crate) fn add_to_totals(&self, connection: &Connection, reason: CloseReason) {
         let add = |counter: &AtomicU64, value: u64| {
             counter.fetch_add(value, Ordering::Relaxed);
         };
-        let past = &self.closed_totals;
+        let totals = &self.closed_totals;
         let (messages, bytes) = {
             let out = connection.out.lock();
             (out.messages, out.bytes)
         };
-        add(&past.out_messages, messages);
-        add(&past.out_bytes, bytes);
+        add(&totals.out_messages, messages);
+        add(&totals.out_bytes, bytes);
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        add(&past.in_messages, load(&connection.in_messages));
-        add(&past.in_bytes, load(&connection.in_bytes));
-        add(&past.stalls, load(&connection.stalls));
+        add(&totals.in_messages, load(&connection.in_messages));
+        add(&totals.in_bytes, load(&connection.in_bytes));
+        add(&totals.stalls, load(&connection.stalls));
         let account = connection.facts.lock().account.clone();
-        // What links send is counted in their accounts as it leaves.
+        // A link's outbound traffic is counted in its accounts as it is sent.
         if let Some(account) = account
             .as_ref()
             .filter(|_| connection.kind == OriginKind::Client)
@@ -155,11 +155,11 @@ impl Shared {
         }
         match reason {
             CloseReason::SlowConsumerPendingBytes | CloseReason::SlowConsumerWriteDeadline => {
-                past.slow_consumers.count(connection.kind);
+                totals.slow_consumers.count(connection.kind);
                 if let Some(account) = &account {
                     add(&account.slow_consumers, 1);
                 }
-                let what = match reason {
+                let cause = match reason {
                     CloseReason::SlowConsumerPendingBytes => {
                         match connection.out.lock().exhausted_pool {
                             true => "server memory limit for pending outbound messages exceeded"
@@ -169,13 +169,13 @@ impl Shared {
                     }
                     _ => "WriteDeadline exceeded".to_owned(),
                 };
-                let who = protocol_log::name(connection);
-                tracing::info!("{who} - Slow Consumer Detected: {what}");
+                let label = protocol_log::name(connection);
+                tracing::info!("{label} - Slow Consumer Detected: {cause}");
             }
-            CloseReason::StaleConnection => past.stale_connections.count(connection.kind),
+            CloseReason::StaleConnection => totals.stale_connections.count(connection.kind),
             _ => {}
         }
-        // Whoever still holds the connection does not keep the account.
+        // Remaining references to the connection must not keep the account alive.
         connection.facts.lock().account = None;
     }
 }

@@ -1,4 +1,4 @@
-//! What every INFO says about this server, and where clients reach it.
+//! The INFO fields common to all connections, and this server's client addresses.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,7 +8,7 @@ use super::Shared;
 use crate::address::{addresses_of, split};
 
 impl Shared {
-    /// Host and port at which clients reach this server: those that are advertised, or else where it listens.
+    /// Host and port at which clients reach this server: the advertised address, or else the listen address.
     pub fn client_address(&self) -> (String, u16) {
         let port = self.client_port.load(Ordering::Relaxed) as u16;
         match &self.advertised.load().address {
@@ -17,7 +17,7 @@ impl Shared {
         }
     }
 
-    /// What every connection of this server is told.
+    /// The INFO fields common to all connections.
     pub(crate) fn base_info(&self) -> ServerInfo {
         let options = self.options();
         let server = &options.server;
@@ -52,7 +52,7 @@ impl Shared {
         )
     }
 
-    /// Where a listener of this server can be reached.
+    /// The advertised URLs of one of this server's listeners.
     pub(crate) fn listener_urls(
         &self,
         advertise: Option<&str>,
@@ -66,7 +66,7 @@ impl Shared {
         addresses_of(advertise, host, port)
     }
 
-    /// Where WebSocket clients find this server.
+    /// This server's URLs for WebSocket clients.
     pub(crate) fn own_websocket_urls(&self) -> Vec<String> {
         let Some(options) = self.websocket() else {
             return Vec::new();

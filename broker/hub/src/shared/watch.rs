@@ -1,11 +1,11 @@
-//! Telling whoever wants to know that clients come and go.
+//! Notifications of client connects and disconnects.
 
 use std::sync::Arc;
 
 use super::Shared;
 use routing::snapshot::ConnectionSnapshot;
 
-/// What happened to a client connection.
+/// A lifecycle event of a client connection.
 #[derive(Clone, Debug)]
 pub enum ClientEvent {
     /// It logged in.
@@ -25,12 +25,12 @@ impl ClientEvent {
     }
 }
 
-/// Told about every [`ClientEvent`]. Must be quick, and must not wait for the hub.
+/// Called for every [`ClientEvent`]. Must be quick, and must not wait for the hub.
 pub type ClientWatcher = Arc<dyn Fn(ClientEvent) + Send + Sync>;
 
 impl Shared {
-    /// Calls `watcher` whenever a client logs in or is gone. There is one watcher; a second call
-    /// replaces the first.
+    /// Calls `watcher` whenever a client logs in or disconnects. There is one watcher; a second call replaces the
+    /// first.
     pub fn on_client_change(&self, watcher: ClientWatcher) {
         self.client_watcher.store(Some(Arc::new(watcher)));
     }

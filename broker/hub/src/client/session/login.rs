@@ -9,7 +9,9 @@ use wire::{ConnectOptions, Error};
 
 use super::Session;
 
-use crate::login::{self, Refusal, grant_responses, max_payload, max_subscriptions, set_expiry};
+use crate::login::{
+    self, ReauthFailure, grant_responses, max_payload, max_subscriptions, set_expiry,
+};
 
 /// The newest version of the client protocol.
 const PROTOCOL_MAX: i64 = 1;
@@ -18,8 +20,9 @@ impl Session {
     /// Logs the client in; an error ends the connection.
     pub(super) async fn try_login(&mut self, options: Box<ConnectOptions>) -> Result<(), Error> {
         self.connection.note_first_answer();
-        login::introduce(&self.connection, &options);
-        let login = login::ask(&self.clients.shared, &self.connection, &options, None).await?;
+        login::record_connect_options(&self.connection, &options);
+        let login =
+            login::authenticate(&self.clients.shared, &self.connection, &options, None).await?;
         if !(0..=PROTOCOL_MAX).contains(&options.protocol) {
             return Err(Error::InvalidClientProtocol);
         }
@@ -32,14 +35,14 @@ impl Session {
             return Err(Error::NoRespondersRequiresHeaders);
         }
         if let Err(error) = self.enter(&login) {
-            login::note_refused(&self.clients.shared, &self.connection, login);
+            login::record_rejected_login(&self.clients.shared, &self.connection, login);
             return Err(error);
         }
         self.apply_options(&options, headers);
         // A second CONNECT may be another user, in another account.
         *self.connection.replies.lock() = None;
         self.apply_login(&login);
-        login::remember(&self.connection, self.account().cloned(), options, login);
+        login::record_login(&self.connection, self.account().cloned(), options, login);
         Ok(())
     }
 
@@ -143,16 +146,16 @@ impl Session {
     /// The user's rights may have changed: the credentials are checked again, and subscriptions
     /// that are not allowed any more end. A client whose user is gone or belongs to another account
     /// now is disconnected without a word: when it comes back everything is as it should be.
-    pub(super) async fn try_login_again(&mut self) -> Result<(), Refusal> {
+    pub(super) async fn try_reauthenticate(&mut self) -> Result<(), ReauthFailure> {
         let Some(account) = self.account().cloned() else {
             return Ok(());
         };
-        let login = login::check_again(&self.clients.shared, &self.connection, &account).await?;
+        let login = login::reauthenticate(&self.clients.shared, &self.connection, &account).await?;
         self.apply_login(&login);
         self.revoke_subscriptions(&account, &login.permissions);
         // Which of them should stay, only the client knows.
         match self.connection.subs.lock().len() > self.subscriptions_allowed(&account) {
-            true => Err(Refusal::Told(Error::MaxSubscriptions)),
+            true => Err(ReauthFailure::WithError(Error::MaxSubscriptions)),
             false => Ok(()),
         }
     }
