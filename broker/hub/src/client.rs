@@ -1,7 +1,7 @@
 //! NATS clients.
 //!
 //! - `listener`, `proxied`: a new connection, until its session starts.
-//! - `session`: the protocol of one client; `info`: what it is told about the servers.
+//! - `session`: the protocol of one client; `info`: the INFO lines that it receives.
 
 mod info;
 mod listener;
@@ -54,19 +54,18 @@ impl Clients {
         clients
     }
 
-    /// TLS on the client port, as new connections meet it.
+    /// The TLS options for new connections on the client port.
     pub fn tls(&self) -> Option<Arc<TlsOptions>> {
         self.tls.load_full()
     }
 
-    /// Replaces certificates and everything else about TLS on the client port. Live connections
-    /// keep what they have.
+    /// Replaces the certificates and all other TLS options of the client port. Live connections are not affected.
     pub fn set_tls(&self, tls: Option<TlsOptions>) {
         self.tls.store(tls.map(Arc::new));
     }
 
-    /// Ends the clients that came with TLS and whose certificates are not accepted any more. The
-    /// list is empty for those that showed none.
+    /// Closes the TLS clients whose certificates are no longer accepted. The chain is empty for a client that presented
+    /// none.
     pub fn recheck_certificates(&self, accepts: impl Fn(ConnectionKind, &[Vec<u8>]) -> bool) {
         for connection in self.router.clients.lock().values() {
             let kind = kind_of(connection);

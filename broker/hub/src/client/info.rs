@@ -1,4 +1,4 @@
-//! INFO lines: what clients are told about this server.
+//! The INFO lines sent to clients.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -70,7 +70,7 @@ impl Clients {
         };
         let listener = ListenerKind::of(connection);
         let ip = connection.peer.ip().to_string();
-        // It has signed its nonce, if it had to.
+        // The client has already signed its nonce, if that was required.
         let mut info = self.first_info(listener, connection.id, ip, "");
         if let Some(account) = account {
             info.connect_info = true;
@@ -83,11 +83,12 @@ impl Clients {
         info
     }
 
-    /// Tells every client that understands it about a new topology.
+    /// Sends the new topology to every client that supports asynchronous INFO.
     pub(crate) fn announce(self: &Arc<Self>) {
         match self.shared.phase() {
             Phase::Running if self.shared.advertised.load().nothing => return,
-            // Its routes end one after the other. That says nothing about the other servers, and the clients go anyway.
+            // Routes close one by one during shutdown. That says nothing about the other servers, and the clients are
+            // closed anyway.
             Phase::Stopped => return,
             _ => {}
         }
@@ -103,7 +104,7 @@ impl Clients {
         });
     }
 
-    /// The INFO a client sees when something about the servers is new.
+    /// The asynchronous INFO that announces a change in the cluster.
     fn update_info(&self, client: &Connection) -> ServerInfo {
         ServerInfo {
             connect_info: false,
@@ -113,7 +114,7 @@ impl Clients {
         }
     }
 
-    /// Tells one client, as in lame duck mode, that it should go to another server.
+    /// Sends a lame duck INFO to one client, which asks it to reconnect to another server.
     pub fn ask_to_leave(&self, cid: u64) -> Result<(), NotAsked> {
         let client = self.router.clients.lock().get(&cid).cloned();
         let client = client.ok_or(NotAsked::Unknown)?;
@@ -129,7 +130,7 @@ impl Clients {
     }
 }
 
-/// Why a client was not asked to leave, as nats-server says it.
+/// The reason a lame duck INFO was not sent. The texts are nats-server's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotAsked {
     #[error("no such client id")]

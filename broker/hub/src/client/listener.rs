@@ -38,7 +38,7 @@ impl Clients {
     }
 
     fn accept(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
-        // Small messages must not wait for each other; a socket that refuses the option works too.
+        // Small messages must not be delayed. A socket that rejects the option still works.
         let _ = stream.set_nodelay(true);
         let greeting = Greeting::new(&self, ListenerKind::Clients, peer);
         if self.router.clients.lock().len() >= self.shared.limits().max_connections {
@@ -58,7 +58,7 @@ impl Clients {
         }
         match self.tls() {
             Some(tls) => {
-                tokio::spawn(secure(self, stream, greeting, tls, false));
+                tokio::spawn(negotiate_tls(self, stream, greeting, tls, false));
             }
             None => {
                 let driver = self.start(Io::Plain(stream), greeting, true);
@@ -88,7 +88,7 @@ impl Clients {
             let limit_ms = self.auth_timeout(listener).as_millis() as u64;
             connection.deadline_ms.store(limit_ms, Ordering::Relaxed);
         }
-        // Others may have come since it was accepted.
+        // Other clients may have connected since this one was accepted.
         let is_full = {
             let mut clients = self.router.clients.lock();
             let is_full = clients.len() >= limits.max_connections;
@@ -126,7 +126,7 @@ impl Clients {
     }
 }
 
-/// What a connection is told first.
+/// The initial INFO of a connection, with its ID, address and nonce.
 pub(crate) struct Greeting {
     cid: u64,
     peer: SocketAddr,
@@ -137,8 +137,8 @@ pub(crate) struct Greeting {
 impl Greeting {
     fn new(clients: &Clients, listener: ListenerKind, peer: SocketAddr) -> Greeting {
         let cid = clients.router.next_id();
-        let wanted = clients.shared.authenticator().nonce_required();
-        let nonce = if wanted {
+        let needs_nonce = clients.shared.authenticator().nonce_required();
+        let nonce = if needs_nonce {
             login::nonce()
         } else {
             String::new()
@@ -156,13 +156,13 @@ impl Greeting {
         Greeting::new(clients, ListenerKind::WebSockets, peer)
     }
 
-    /// Says nothing of where the client is: it is not known yet.
-    pub fn hide_address(&mut self) {
+    /// Omits the client's address from INFO, because it is not known yet.
+    pub fn clear_client_ip(&mut self) {
         self.info.client_ip.clear();
     }
 
-    /// The client is elsewhere than it seemed.
-    pub fn come_from(&mut self, peer: SocketAddr) {
+    /// Sets the client's real address, as reported by a proxy.
+    pub fn set_peer(&mut self, peer: SocketAddr) {
         self.peer = peer;
         self.info.client_ip = peer.ip().to_string();
     }
@@ -185,9 +185,9 @@ async fn refuse(mut stream: TcpStream, greeting: Greeting) {
     write_and_close(&mut stream, &line).await;
 }
 
-/// A client on a port with TLS: finds out who speaks first, and what. It may have been greeted
-/// already.
-pub(crate) async fn secure(
+/// Serves a client on a port with TLS: determines whether INFO or the handshake comes first, and whether the client
+/// uses TLS. `is_greeted` means that INFO was already sent.
+pub(crate) async fn negotiate_tls(
     clients: Arc<Clients>,
     mut stream: TcpStream,
     greeting: Greeting,

@@ -1,10 +1,10 @@
-//! Clients behind a proxy that says whose connections it passes on.
+//! Clients behind a proxy that uses the PROXY protocol.
 //!
 //! The header comes before anything else that the client sends, TLS included, and may be absent.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use super::listener::{Greeting, secure};
+use super::listener::{Greeting, negotiate_tls};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -21,10 +21,10 @@ use crate::{
 /// Time for the whole header.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What came before the client's own bytes.
+/// The result of reading the optional PROXY header.
 struct Header {
     source: Option<SocketAddr>,
-    /// Bytes that are the client's own after all.
+    /// Bytes that were read but turned out to be the client's own.
     unread: Vec<u8>,
 }
 
@@ -36,9 +36,9 @@ enum Error {
     Io(#[from] io::Error),
 }
 
-/// Reads the header, if there is one, and goes on as without a proxy.
+/// Reads the header, if there is one, and continues as for a direct connection.
 pub(crate) async fn accept(clients: Arc<Clients>, mut stream: TcpStream, mut greeting: Greeting) {
-    greeting.hide_address();
+    greeting.clear_client_ip();
     let tls = clients.tls();
     let handshake_first = tls.as_ref().map(|tls| tls.handshake_first);
     let greets = match handshake_first {
@@ -62,14 +62,14 @@ pub(crate) async fn accept(clients: Arc<Clients>, mut stream: TcpStream, mut gre
         }
     };
     if let Some(source) = header.source {
-        greeting.come_from(SocketAddr::new(source.ip().to_canonical(), source.port()));
+        greeting.set_peer(SocketAddr::new(source.ip().to_canonical(), source.port()));
     }
     match tls {
         Some(tls) if header.unread.is_empty() => {
-            secure(clients, stream, greeting, tls, greets).await
+            negotiate_tls(clients, stream, greeting, tls, greets).await
         }
         Some(tls) if !tls.allow_non_tls || !greets => {
-            // No handshake begins with these bytes.
+            // No TLS handshake begins with these bytes.
             let mut line = Vec::new();
             let text = wire::Error::TlsRequired.text().unwrap_or_default();
             wire::encode::err(&mut line, &text);
@@ -85,7 +85,7 @@ pub(crate) async fn accept(clients: Arc<Clients>, mut stream: TcpStream, mut gre
 async fn read(stream: &mut TcpStream) -> Result<Header, Error> {
     let mut bytes = Vec::new();
     let mut first = [0];
-    // The beginning of a handshake must stay where it is.
+    // The first byte of a TLS handshake must not be consumed.
     if stream.peek(&mut first).await? == 0 || !proxy::may_begin_with(first[0]) {
         return Ok(Header {
             source: None,

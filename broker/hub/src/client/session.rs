@@ -3,8 +3,8 @@
 //! A [`Session`] is owned by the connection's task. [`Session::process`] takes bytes and never
 //! waits; whatever needs waiting (a login) is handed back to the driver.
 
-mod follow;
 mod login;
+mod traced;
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -33,22 +33,22 @@ use crate::{
 };
 use routing::snapshot::{Remains, snapshot};
 
-/// Room for a short control message.
+/// Buffer space for a short control message.
 const SHORT_BYTES: usize = 256;
 
 pub(crate) struct Session {
     clients: Arc<Clients>,
     connection: Arc<Connection>,
     limits: wire::client::Limits,
-    /// From the login on.
+    /// Present after the login.
     sender: Option<Sender>,
     max_subscriptions: usize,
     verbose: bool,
     pedantic: bool,
     no_responders: bool,
     async_info: bool,
-    told_connect_info: bool,
-    /// There was a CONNECT.
+    has_sent_connect_info: bool,
+    /// A CONNECT was received.
     has_connected: bool,
     in_messages: u64,
     in_bytes: u64,
@@ -62,7 +62,7 @@ impl Protocol for Session {
         })
     }
 
-    /// Acts on every complete operation of `buf`. Returns how many bytes are done with.
+    /// Processes every complete operation in `buf`. Returns the number of bytes consumed.
     fn process(&mut self, buf: &[u8]) -> (usize, Next) {
         let (messages, bytes) = (self.in_messages, self.in_bytes);
         let mut done = 0;
@@ -95,25 +95,25 @@ impl Protocol for Session {
                 Ok(Parsed::Incomplete { needed }) => break Next::Read { needed },
                 Err(error) => {
                     if matches!(error, Error::MaxPayload) {
-                        self.refuse_too_large(&buf[done..]);
+                        self.trace_oversized_message(&buf[done..]);
                     }
                     break self.fail(error);
                 }
             }
         };
-        self.count(messages, bytes);
+        self.flush_counters(messages, bytes);
         protocol_log::received(&self.connection, &buf[..done]);
         (done, next)
     }
 
     async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
-        let asked = options.is_some();
-        // From here on it is not the client that is late: whoever is asked about it has a deadline of their own.
+        let is_explicit = options.is_some();
+        // The client has met its deadline. The authenticator has its own timeout.
         self.connection
             .deadline_ms
             .store(u64::MAX, Ordering::Relaxed);
         match self.try_login(options.unwrap_or_default()).await {
-            Ok(()) if asked => self.ok(),
+            Ok(()) if is_explicit => self.ok(),
             Ok(()) => {}
             Err(error) => return Err(self.fail(error)),
         }
@@ -171,7 +171,7 @@ impl Session {
             pedantic: defaults.pedantic,
             no_responders: false,
             async_info: false,
-            told_connect_info: false,
+            has_sent_connect_info: false,
             has_connected: false,
             in_messages: 0,
             in_bytes: 0,
@@ -190,7 +190,7 @@ impl Session {
     }
 
     /// Publishes the counters, once per buffer.
-    fn count(&mut self, messages_before: u64, bytes_before: u64) {
+    fn flush_counters(&mut self, messages_before: u64, bytes_before: u64) {
         let messages = self.in_messages - messages_before;
         if messages == 0 {
             return;
@@ -209,8 +209,9 @@ impl Session {
         }
     }
 
-    /// Decides by the verb alone, so that nothing is buffered for a stranger. A client that nobody asked to log in may start
-    /// with any operation: it is logged in with default options then, and the operation is looked at again.
+    /// Decides by the verb alone, so that nothing is buffered for an unauthenticated client. A client that is not
+    /// required to authenticate may start with any operation: it is then logged in with default options, and the
+    /// operation is parsed again.
     #[cold]
     fn before_login(&self, input: &[u8]) -> Option<Next> {
         let begins = |verb: &[u8]| {
@@ -232,7 +233,7 @@ impl Session {
         let needs_account = [&b"PUB"[..], b"HPUB", b"SUB", b"UNSUB"]
             .into_iter()
             .any(begins);
-        // Where there are users, a ping logs in too, which ends the time limit for it.
+        // If users are configured, a ping also logs in, which cancels the authentication timeout.
         let logs_in = needs_account || begins(b"PING") && authenticator.has_users(kind);
         // One letter does not tell PUB from PONG.
         (logs_in && input.len() > 1).then_some(Next::ImplicitLogin)
@@ -241,7 +242,7 @@ impl Session {
     fn handle_op(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
         match op {
             Op::Pub(publish) => self.publish(&publish)?,
-            Op::InvalidPub => self.complain(&Error::InvalidPublishSubject),
+            Op::InvalidPub => self.report_error(&Error::InvalidPublishSubject),
             Op::Sub {
                 subject,
                 queue,
@@ -254,9 +255,9 @@ impl Session {
                 let mut options = ConnectOptions::parse(json)
                     .map_err(|_| Error::Malformed { verb: "CONNECT" })?;
                 if let Some(account) = self.account() {
-                    self.keep_unmentioned(json, &mut options);
+                    self.inherit_omitted_options(json, &mut options);
                     if self.has_connected {
-                        // Whoever introduces itself anew begins anew.
+                        // A repeated CONNECT starts without subscriptions.
                         self.drop_subscriptions(account);
                     }
                 }
@@ -269,8 +270,8 @@ impl Session {
         Ok(None)
     }
 
-    /// Tells the client what it did wrong, if it is told at all.
-    fn complain(&self, error: &Error) {
+    /// Logs an error, and sends it to the client if it has a protocol text.
+    fn report_error(&self, error: &Error) {
         self.clients.shared.log_violation(&self.connection, error);
         if let Some(text) = error.text() {
             self.connection
@@ -279,7 +280,7 @@ impl Session {
     }
 
     fn fail(&self, error: Error) -> Next {
-        self.complain(&error);
+        self.report_error(&error);
         self.connection.close(error.close_reason());
         Next::Close
     }
@@ -297,18 +298,18 @@ impl Session {
             && let Some(account) = self.account()
             && trace::request::is_possible(publish.headers(), account)
         {
-            self.publish_if_followed(publish);
+            self.publish_maybe_traced(publish);
         } else {
-            self.pass_on(publish, Unseen);
+            self.dispatch(publish, Unseen);
         }
         Ok(())
     }
 
-    /// Gives a message to everybody who may and wants to have it.
+    /// Delivers a message to all permitted, matching subscriptions.
     #[inline]
-    fn pass_on<F: Followed>(&mut self, publish: &Publish<'_>, followed: F) {
+    fn dispatch<F: Followed>(&mut self, publish: &Publish<'_>, tracer: F) {
         if self.pedantic && !subject::is_valid_publish(&publish.subject) {
-            self.complain(&Error::InvalidPublishSubject);
+            self.report_error(&Error::InvalidPublishSubject);
         }
         let Some(sender) = &mut self.sender else {
             return;
@@ -320,21 +321,21 @@ impl Session {
         };
         let unanswered = |message: &Message<'_>| {
             if self.no_responders && message.reply.is_some() {
-                tell_no_responders(&self.connection, message);
+                send_no_responders(&self.connection, message);
             }
         };
-        if let Err(refusal) = sender.publish(publish, followed, accepted, unanswered) {
-            self.refuse(&refusal, followed);
+        if let Err(refusal) = sender.publish(publish, tracer, accepted, unanswered) {
+            self.refuse(&refusal, tracer);
         }
     }
 
     #[cold]
-    fn refuse(&self, refusal: &ingress::Refusal, followed: impl Followed) {
+    fn refuse(&self, refusal: &ingress::Refusal, tracer: impl Followed) {
         let Some(error) = refusal.error() else { return };
-        if let Some(trace) = followed.trace() {
+        if let Some(trace) = tracer.trace() {
             trace.refused(error.text().unwrap_or_default());
         }
-        self.complain(&error);
+        self.report_error(&error);
     }
 
     fn subscribe(&mut self, subject: &[u8], queue: Option<&[u8]>, sid: &[u8]) -> Result<(), Error> {
@@ -342,7 +343,7 @@ impl Session {
             return Ok(());
         };
         if let Err(error) = self.check_subscribe(sender, subject, queue, sid) {
-            self.complain(&error);
+            self.report_error(&error);
             return Ok(());
         }
         let sub = Sub::new(NewSub {
@@ -354,7 +355,7 @@ impl Session {
             weight: 1,
             gossip: true,
         });
-        // A sid that is taken keeps its subscription; the client is not told.
+        // A duplicate sid keeps its existing subscription, without an error to the client.
         if self.connection.subs.lock().insert(sub.clone()) {
             sender.account().insert(&sub);
         }
@@ -418,16 +419,16 @@ impl Session {
 
     fn ping(&mut self) {
         self.connection.send(SHORT_BYTES, encode::pong);
-        if self.sender.is_none() || self.told_connect_info || !self.async_info {
+        if self.sender.is_none() || self.has_sent_connect_info || !self.async_info {
             return;
         }
-        self.told_connect_info = true;
+        self.has_sent_connect_info = true;
         let info = self.clients.connect_info(&self.connection);
         self.connection
             .send(SHORT_BYTES, |out| encode::info(out, &info));
     }
 
-    /// Ends every subscription: the connection is gone or belongs to another account now.
+    /// Removes every subscription, because the connection has closed or moved to another account.
     fn drop_subscriptions(&self, account: &Account) {
         let subs = self.connection.subs.lock().take_all();
         for sub in subs {
@@ -438,10 +439,9 @@ impl Session {
     }
 }
 
-/// A request nobody is there to answer: the requester learns it at once. For the subscription by which it does that is
-/// no message.
+/// Sends a no-responders status to the requester at once. It does not count as a message of the reply subscription.
 #[cold]
-fn tell_no_responders(connection: &Arc<Connection>, message: &Message<'_>) {
+fn send_no_responders(connection: &Arc<Connection>, message: &Message<'_>) {
     let Some(reply) = message.reply else { return };
     let header = Builder::with_status(503, "")
         .add("Nats-Subject", &*message.subject)

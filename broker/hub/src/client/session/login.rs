@@ -1,4 +1,4 @@
-//! CONNECT: who the client is, and what follows from it.
+//! CONNECT: authenticating a client and applying its login.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -26,7 +26,7 @@ impl Session {
         if !(0..=PROTOCOL_MAX).contains(&options.protocol) {
             return Err(Error::InvalidClientProtocol);
         }
-        // Clients cannot make accounts here, nor choose one.
+        // Clients can neither create nor choose an account.
         if !options.account.is_empty() || options.new_account {
             return Err(Error::AuthorizationViolation);
         }
@@ -34,7 +34,7 @@ impl Session {
         if options.no_responders && !headers {
             return Err(Error::NoRespondersRequiresHeaders);
         }
-        if let Err(error) = self.enter(&login) {
+        if let Err(error) = self.join_account(&login) {
             login::record_rejected_login(&self.clients.shared, &self.connection, login);
             return Err(error);
         }
@@ -56,7 +56,7 @@ impl Session {
         }
     }
 
-    /// The limits of the server or of the account may have changed.
+    /// Applies the limits of the server and of the account, which may have changed.
     pub(super) fn refresh_limits(&mut self) {
         let server = self.clients.shared.limits();
         self.limits.max_control_line = server.max_control_line;
@@ -65,18 +65,18 @@ impl Session {
         drop(server);
         let login = self.connection.facts.lock().login.clone();
         match login {
-            Some(login) => self.limit(&login),
+            Some(login) => self.apply_limits(&login),
             None => self.limits.max_payload = Some(self.clients.shared.limits().max_payload),
         }
     }
 
-    /// What a second CONNECT does not mention stays as the first one said.
-    pub(super) fn keep_unmentioned(&self, json: &[u8], options: &mut ConnectOptions) {
+    /// Options that a repeated CONNECT omits keep their previous values.
+    pub(super) fn inherit_omitted_options(&self, json: &[u8], options: &mut ConnectOptions) {
         let keys: HashMap<String, IgnoredAny> = serde_json::from_slice(json).unwrap_or_default();
-        let mentions = |name: &str| keys.keys().any(|key| key.eq_ignore_ascii_case(name));
-        let keep = |name: &str, now: bool, option: &mut bool| {
-            if !mentions(name) {
-                *option = now;
+        let has_key = |name: &str| keys.keys().any(|key| key.eq_ignore_ascii_case(name));
+        let keep = |name: &str, current: bool, option: &mut bool| {
+            if !has_key(name) {
+                *option = current;
             }
         };
         keep("verbose", self.verbose, &mut options.verbose);
@@ -95,7 +95,7 @@ impl Session {
     }
 
     /// Moves the connection into the login's account.
-    fn enter(&mut self, login: &Login) -> Result<(), Error> {
+    fn join_account(&mut self, login: &Login) -> Result<(), Error> {
         let account = self.clients.router.account(&login.account);
         if self
             .account()
@@ -127,7 +127,7 @@ impl Session {
     }
 
     fn apply_login(&mut self, login: &Login) {
-        self.limit(login);
+        self.apply_limits(login);
         if let Some(sender) = &mut self.sender {
             sender.set_login(login);
         }
@@ -135,17 +135,16 @@ impl Session {
         set_expiry(&self.connection, login);
     }
 
-    /// The strictest of what the user, its account and the server allow.
-    fn limit(&mut self, login: &Login) {
+    /// Applies the strictest of the user's, the account's and the server's limits.
+    fn apply_limits(&mut self, login: &Login) {
         let server = self.clients.shared.limits();
         let account = self.account().map(Arc::as_ref);
         self.limits.max_payload = Some(max_payload(login, account, &server));
         self.max_subscriptions = max_subscriptions(login, &server);
     }
 
-    /// The user's rights may have changed: the credentials are checked again, and subscriptions
-    /// that are not allowed any more end. A client whose user is gone or belongs to another account
-    /// now is disconnected without a word: when it comes back everything is as it should be.
+    /// Checks the credentials again and removes subscriptions that are no longer allowed. A client whose user was
+    /// removed or moved to another account is closed without an error; its reconnect then gets the right outcome.
     pub(super) async fn try_reauthenticate(&mut self) -> Result<(), ReauthFailure> {
         let Some(account) = self.account().cloned() else {
             return Ok(());
@@ -153,7 +152,7 @@ impl Session {
         let login = login::reauthenticate(&self.clients.shared, &self.connection, &account).await?;
         self.apply_login(&login);
         self.revoke_subscriptions(&account, &login.permissions);
-        // Which of them should stay, only the client knows.
+        // The server cannot choose which subscriptions to keep.
         match self.connection.subs.lock().len() > self.subscriptions_allowed(&account) {
             true => Err(ReauthFailure::WithError(Error::MaxSubscriptions)),
             false => Ok(()),
@@ -162,8 +161,9 @@ impl Session {
 
     /// How many subscriptions the client may have in its account.
     pub(super) fn subscriptions_allowed(&self, account: &Account) -> usize {
-        let of_account = usize::try_from(account.limits().max_subscriptions);
-        self.max_subscriptions.min(of_account.unwrap_or(usize::MAX))
+        let account_limit = usize::try_from(account.limits().max_subscriptions);
+        self.max_subscriptions
+            .min(account_limit.unwrap_or(usize::MAX))
     }
 
     fn revoke_subscriptions(&self, account: &Account, permissions: &Permissions) {
@@ -177,7 +177,7 @@ impl Session {
         };
         for sub in denied {
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-            self.complain(&Error::SubscriptionRevoked {
+            self.report_error(&Error::SubscriptionRevoked {
                 subject: text(sub.subject()),
                 queue: sub.queue().map(text),
                 sid: text(sub.sid()),

@@ -1,4 +1,4 @@
-//! Messages that may ask to be followed; see [`routing::trace`].
+//! Messages that may request tracing; see [`routing::trace`].
 
 use routing::{
     deliver::Unseen,
@@ -9,12 +9,12 @@ use wire::{Error, Field, client::Publish};
 use super::Session;
 
 impl Session {
-    /// Publishes a message whose headers or account may want it followed.
+    /// Publishes a message whose headers or account may enable tracing.
     #[cold]
-    pub(super) fn publish_if_followed(&mut self, publish: &Publish<'_>) {
-        match self.wish(publish, publish.message.len()) {
-            Wish::Unseen => self.pass_on(publish, Unseen),
-            Wish::Followed(trace) => self.pass_on(publish, Some(&trace)),
+    pub(super) fn publish_maybe_traced(&mut self, publish: &Publish<'_>) {
+        match self.trace_decision(publish, publish.message.len()) {
+            Wish::Unseen => self.dispatch(publish, Unseen),
+            Wish::Followed(trace) => self.dispatch(publish, Some(&trace)),
             Wish::Untraced(block) => {
                 let (header_len, message) = with_block(block, publish.payload());
                 let publish = Publish {
@@ -22,19 +22,19 @@ impl Session {
                     message: &message,
                     ..*publish
                 };
-                self.pass_on(&publish, Unseen);
+                self.dispatch(&publish, Unseen);
             }
             Wish::Dropped => {}
             Wish::Denied(subject) => {
                 let subject = String::from_utf8_lossy(&subject).into_owned();
-                self.complain(&Error::PublishDenied { subject });
+                self.report_error(&Error::PublishDenied { subject });
             }
         }
     }
 
-    /// The next operation is a message too large to be read. Who follows it is told, as far as its headers have arrived.
+    /// Reports to its trace that the next message exceeds the payload limit, based on the headers that have arrived.
     #[cold]
-    pub(super) fn refuse_too_large(&self, operation: &[u8]) {
+    pub(super) fn trace_oversized_message(&self, operation: &[u8]) {
         let Some(end) = memchr::memchr(b'\n', operation) else {
             return;
         };
@@ -61,13 +61,13 @@ impl Session {
             header_len,
             message: &message[..header_len],
         };
-        if let Wish::Followed(trace) = self.wish(&publish, size) {
+        if let Wish::Followed(trace) = self.trace_decision(&publish, size) {
             trace.refused("maximum payload exceeded".to_owned());
         }
     }
 
     /// `size` counts headers and payload.
-    fn wish(&self, publish: &Publish<'_>, size: usize) -> Wish {
+    fn trace_decision(&self, publish: &Publish<'_>, size: usize) -> Wish {
         let Some(sender) = &self.sender else {
             return Wish::Unseen;
         };
