@@ -1,23 +1,22 @@
 //! Routes: connections between the servers of one cluster.
 //!
-//! Every server has a route to every other: one connection, or several that each carry some of the
-//! accounts. It carries interest (which subjects somebody here subscribes to) and the messages the
-//! other side is interested in. A message takes one hop; only what was for members of a queue group
-//! that have just left takes more. Servers tell each other about servers, so one address is enough to
-//! join.
+//! Every server has a route to every other: one connection, or several that each carry some of the accounts. A route
+//! carries interest (the subjects with local subscribers) and the messages that match the peer's interest. A message
+//! takes one hop, unless it was for queue group members that have just left. Servers gossip their peers, so one address
+//! is enough to join.
 //!
-//! - `route` (here): what others ask of the routes.
-//! - [`table`]: the servers there are routes to, and which connections count.
-//! - [`pool`]: which connection carries which account.
+//! - `route` (here): the interface of [`Routes`].
+//! - [`table`]: the connected servers, and the resolution of duplicate connections.
+//! - [`pool`]: the assignment of accounts to connections.
 //! - [`session`]: the protocol of one connection.
-//! - [`handshake`]: what is said before a connection is a route; [`dialling`]: who keeps trying;
-//!   [`further`]: the connections beside the first.
-//! - [`admission`]: who is let in.
-//! - [`info`]: what servers say about themselves.
+//! - [`handshake`]: connection setup; [`dialling`]: the dial tasks and their retries; [`additional`]: the pooled
+//!   connections other than the first.
+//! - [`admission`]: authentication of peers.
+//! - [`info`]: the INFO that servers exchange.
 
+mod additional;
 mod admission;
 mod dialling;
-mod further;
 mod handshake;
 mod info;
 mod peer;
@@ -57,26 +56,26 @@ use self::{
 use crate::{options::ClusterOptions, shared::Shared};
 use routing::Router;
 
-/// A route came up, went down, or its server said something new about itself.
+/// A route came up or went down, or its server announced a change.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RouteEvent {
     pub server_id: String,
     pub server_name: String,
-    /// What the peer says about itself beyond the protocol; see [`Hub::set_route_info_extra`].
+    /// The peer's application-defined INFO data; see [`Routes::set_info_extra`].
     pub extra: serde_json::Value,
-    /// Where servers reach it: `host:port` of its cluster port.
+    /// `host:port` of its cluster port.
     pub address: String,
     pub up: bool,
 }
 
-/// Told about every [`RouteEvent`]. Must be quick, and must not wait for the hub.
+/// Called for every [`RouteEvent`]. Must be quick, and must not wait for the hub.
 pub type RouteWatcher = Arc<dyn Fn(&RouteEvent) + Send + Sync>;
 
-/// What the other servers of the cluster now advertise differently.
+/// A change in the advertisements of the cluster's other servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClusterChange {
     ClientUrls,
-    /// Of their leafnode, gateway and WebSocket listeners.
+    /// The URLs of their leafnode, gateway and WebSocket listeners.
     LinkUrls,
     /// The other clusters that they are connected to.
     Gateways,
@@ -97,14 +96,14 @@ pub struct Routes {
     port: AtomicU64,
     table: Mutex<Table>,
     passwords: Passwords,
-    /// The servers that have streams of their own.
+    /// The servers with an inbound peer stream.
     inbound_peers: Mutex<Vec<Weak<InboundPeer>>>,
     extra: Mutex<serde_json::Value>,
     watchers: Mutex<BTreeMap<WatchId, RouteWatcher>>,
-    /// Held while they are told something, so that they hear of one change after the other.
+    /// Held while watchers are called, so that they receive changes in order.
     notifying: Mutex<()>,
     peer_streams: Mutex<Option<PeerStreams>>,
-    /// Counts changes of the table and of what is wanted.
+    /// Counts changes of the table and of the options.
     changes: watch::Sender<u64>,
 }
 
@@ -141,7 +140,7 @@ impl Routes {
             .collect()
     }
 
-    fn report(&self, change: ClusterChange) {
+    fn notify_observers(&self, change: ClusterChange) {
         for observer in self.observers() {
             observer.cluster_changed(change);
         }
@@ -155,53 +154,53 @@ impl Routes {
         own
     }
 
-    /// The cluster as it is configured now; `None` = a lone server.
+    /// The current cluster options; `None` = a standalone server.
     pub fn options(&self) -> Option<Arc<ClusterOptions>> {
         self.options.load_full()
     }
 
-    /// Returns whether there is a cluster, and so whether the options took effect. The address it listens
-    /// on stays, and its name unless somebody chose another.
+    /// Returns whether the server is clustered, and so whether the options took effect. The listen address is kept, and
+    /// so is the cluster name unless the new options set one.
     fn set_options(&self, new: ClusterOptions) -> bool {
-        let Some(now) = self.options() else {
+        let Some(current) = self.options() else {
             return false;
         };
         let (name, is_name_open) = match new.is_name_open {
-            true => (now.name.clone(), now.is_name_open),
+            true => (current.name.clone(), current.is_name_open),
             false => (new.name, false),
         };
-        if name != now.name {
+        if name != current.name {
             tracing::info!("Cluster name updated to {name}");
         }
         self.options.store(Some(Arc::new(ClusterOptions {
             name,
             is_name_open,
-            host: now.host.clone(),
-            port: now.port,
+            host: current.host.clone(),
+            port: current.port,
             ..new
         })));
-        self.note_change();
-        self.negotiate_compression_anew();
+        self.notify_change();
+        self.renegotiate_compression();
         true
     }
 
-    /// Whether a server is of this cluster, the name of which may be found in that moment. One that is connected
-    /// stays a member under another name: a cluster is renamed server by server.
+    /// Whether a server belongs to this cluster. May adopt its cluster name. A connected server stays a member under
+    /// another name, because a cluster is renamed one server at a time.
     fn is_member(&self, info: &PeerInfo) -> bool {
-        let Some(now) = self.options() else {
+        let Some(current) = self.options() else {
             return false;
         };
-        if now.name == info.cluster || (info.is_cluster_open && !now.is_name_open) {
+        if current.name == info.cluster || (info.is_cluster_dynamic && !current.is_name_open) {
             return true;
         }
-        if !now.is_name_open || info.is_cluster_open || info.cluster.is_empty() {
+        if !current.is_name_open || info.is_cluster_dynamic || info.cluster.is_empty() {
             return self.is_connected(&info.server_id);
         }
         tracing::info!("Cluster name is {}", info.cluster);
         self.options.store(Some(Arc::new(ClusterOptions {
             name: info.cluster.clone(),
             is_name_open: false,
-            ..(*now).clone()
+            ..(*current).clone()
         })));
         true
     }
@@ -223,14 +222,14 @@ impl Routes {
         routes.map(|route| route.connection.clone()).collect()
     }
 
-    /// The connections that servers speak about themselves on, one for each.
+    /// The first connection to each peer, which carries INFO updates.
     fn first_connections(&self) -> Vec<Arc<Connection>> {
         let table = self.table.lock();
         let firsts = table.peers.values().map(|peer| &peer.first);
         firsts.map(|route| route.connection.clone()).collect()
     }
 
-    /// A list of what each other server says about itself, joined.
+    /// Concatenates one advertised list of every peer.
     pub(crate) fn advertised<T: Clone>(&self, list: impl Fn(&Advertisements) -> &Vec<T>) -> Vec<T> {
         let table = self.table.lock();
         table
@@ -253,10 +252,10 @@ impl Routes {
         })
     }
 
-    /// Tells the watchers, unless it is not true any more: a route may take the place of another one
-    /// between that one's end and this, and then they hear of the new one, before or after.
+    /// Notifies the watchers, unless the event is stale: a new route may replace one between its close and this call.
+    /// The watchers are then notified of the new route, before or after.
     fn notify(&self, info: &PeerInfo, up: bool) {
-        let _turn = self.notifying.lock();
+        let _guard = self.notifying.lock();
         if self.is_connected(&info.server_id) != up {
             return;
         }
@@ -273,7 +272,7 @@ impl Routes {
         }
     }
 
-    /// The other servers there is a route to.
+    /// An `up` event for each connected server.
     fn up(&self) -> Vec<RouteEvent> {
         let table = self.table.lock();
         let event = |peer: &Peer| RouteEvent {
@@ -287,7 +286,7 @@ impl Routes {
     }
 
     fn watch(&self, id: WatchId, watcher: RouteWatcher) {
-        let _turn = self.notifying.lock();
+        let _guard = self.notifying.lock();
         for event in self.up() {
             watcher(&event);
         }
@@ -296,7 +295,7 @@ impl Routes {
 }
 
 impl Routes {
-    /// Whether a server is of this cluster, the name of which may be found in that moment.
+    /// Whether a server belongs to this cluster. Passes an adopted cluster name on to the router.
     fn admit_to_cluster(&self, info: &PeerInfo) -> bool {
         let is_member = self.is_member(info);
         self.adopt_cluster_name();
@@ -309,8 +308,8 @@ impl Routes {
         }
     }
 
-    /// Calls `watcher` for every route that is up, and whenever one comes up, goes down or its server says
-    /// something new, until [`Hub::unwatch_routes`].
+    /// Calls `watcher` for every route that is up, and whenever one comes up, goes down or its server announces a
+    /// change, until [`Routes::unwatch`].
     pub fn on_change(&self, watcher: RouteWatcher) -> WatchId {
         let id = WatchId(self.router.next_id());
         self.watch(id, watcher);
@@ -319,18 +318,18 @@ impl Routes {
 
     /// Once this returns the watcher is not called any more. Not to be called by a watcher.
     pub fn unwatch(&self, id: WatchId) {
-        let _turn = self.notifying.lock();
+        let _guard = self.notifying.lock();
         self.watchers.lock().remove(&id);
     }
 
-    /// What the other servers are told about this one beyond the protocol. They find it in
-    /// [`RouteEvent::extra`]. May be called at any time.
+    /// Sets application-defined data for this server's route INFO. Peers receive it as [`RouteEvent::extra`]. May be
+    /// called at any time.
     pub fn set_info_extra(self: &Arc<Self>, extra: serde_json::Value) {
         *self.extra.lock() = extra;
         self.announce();
     }
 
-    /// Says whether another server answers. The servers' own queue groups prefer those that do.
+    /// Marks another server as responsive or not. The servers' own queue groups prefer responsive ones.
     pub fn set_responsive(&self, server_id: &str, is_responsive: bool) {
         let table = self.table.lock();
         for route in table
@@ -355,13 +354,13 @@ impl Routes {
         snapshots.collect()
     }
 
-    /// What the configuration lets in through routes, and what it lets out; `None` = everything.
+    /// The configured import and export permissions of routes; `None` = everything is allowed.
     pub fn permissions(&self) -> (Option<SubjectPermission>, Option<SubjectPermission>) {
         let cluster = self.options();
         cluster.map_or((None, None), |cluster| info::permissions(&cluster))
     }
 
-    /// The other servers of the cluster there is a route to.
+    /// The connected servers of the cluster.
     pub fn peers(&self) -> Vec<RouteEvent> {
         self.up()
     }
@@ -396,7 +395,7 @@ fn snapshot(peer: &Peer, route: &Route, own_id: &str) -> RouteSnapshot {
         tls: connection.facts.lock().tls.is_some(),
         import: peer.info.import.clone(),
         export: peer.info.export.clone(),
-        account: route.share.account().map(str::to_owned),
+        account: route.assignment.account().map(str::to_owned),
         compression: match &route.level {
             Some(level) => level.get().name(),
             None if peer.info.compression.is_empty() => "not supported",
@@ -406,9 +405,8 @@ fn snapshot(peer: &Peer, route: &Route, own_id: &str) -> RouteSnapshot {
 }
 
 impl Routes {
-    /// Replaces what this server tells and demands of its peers. Who dialled this server and would
-    /// not be let in any more is disconnected. Does nothing on a lone server: whether a server is a
-    /// member of a cluster is decided when it starts.
+    /// Replaces the cluster options. Inbound peers that would no longer be admitted are disconnected. Does nothing on a
+    /// standalone server: whether a server is clustered is fixed at startup.
     pub fn reconfigure(self: &Arc<Self>, cluster: ClusterOptions) {
         let permissions = cluster.permissions.clone();
         if !self.set_options(cluster) {
@@ -450,12 +448,12 @@ pub struct RouteSnapshot {
     pub out_bytes: u64,
     pub subscriptions: usize,
     pub tls: bool,
-    /// What the other server's permissions allow; `None` = everything.
+    /// The peer's route permissions; `None` = everything is allowed.
     pub import: Option<SubjectPermission>,
     pub export: Option<SubjectPermission>,
-    /// The account that has it for itself.
+    /// The account to which the connection is dedicated.
     pub account: Option<String>,
-    /// How this side compresses now, in nats-server's words.
+    /// This side's current compression mode, by its name in nats-server.
     pub compression: &'static str,
 }
 
@@ -464,17 +462,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_what_is_still_true_is_told_of_a_route() {
+    async fn stale_route_events_are_dropped() {
         let routes = crate::Hub::new(crate::Options::default(), Arc::new(crate::auth::AllowAll))
             .routes
             .clone();
-        let heard = Arc::new(Mutex::new(Vec::new()));
-        let log = heard.clone();
+        let events = Arc::new(Mutex::new(Vec::new()));
+        let log = events.clone();
         let watcher: RouteWatcher = Arc::new(move |event| log.lock().push(event.up));
         routes.watch(WatchId(1), watcher);
         let gone = PeerInfo::default();
         routes.notify(&gone, true);
         routes.notify(&gone, false);
-        assert_eq!(*heard.lock(), [false]);
+        assert_eq!(*events.lock(), [false]);
     }
 }

@@ -289,7 +289,7 @@ impl GatewaySession {
                     && self
                         .gateways
                         .passwords
-                        .is_right(password, &connect.pass)
+                        .verify(password, &connect.pass)
                         .await
             }
             (None, None) => true,

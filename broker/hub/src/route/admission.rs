@@ -1,4 +1,4 @@
-//! Which servers may be members of the cluster, and what this one says to be let in itself.
+//! Authentication of cluster peers, and the credentials that this server presents to them.
 
 use identity::authenticator::{is_bcrypt, same_password};
 use parking_lot::Mutex;
@@ -6,55 +6,56 @@ use tokio::sync::Semaphore;
 
 use super::Routes;
 
-/// Passwords of servers that are hashed at the same time. Strangers who guess have to wait for each other.
+/// Maximum number of peer passwords that are hashed concurrently, so that password guesses are serialized.
 const HASHES_MAX: usize = 1;
 
-/// Passwords that servers gave, where the configuration has only a hash.
+/// Verifies the passwords of peers. The configured password may be a bcrypt hash.
 pub(crate) struct Passwords {
     hashing: Semaphore,
-    /// The last hash that a password was found for, with it: all members give the same.
-    known: Mutex<Option<(String, String)>>,
+    /// The last verified hash and its password. One entry suffices, because all members present the same password.
+    verified: Mutex<Option<(String, String)>>,
 }
 
 impl Default for Passwords {
     fn default() -> Passwords {
         Passwords {
             hashing: Semaphore::new(HASHES_MAX),
-            known: Mutex::default(),
+            verified: Mutex::default(),
         }
     }
 }
 
 impl Passwords {
-    pub async fn is_right(&self, configured: &str, given: &str) -> bool {
+    pub async fn verify(&self, configured: &str, given: &str) -> bool {
         if !is_bcrypt(configured) {
             return same_password(configured, given);
         }
-        let is_known =
-            self.known.lock().as_ref().is_some_and(|(hash, password)| {
-                hash == configured && same_password(password, given)
-            });
-        if is_known {
+        let is_cached = self
+            .verified
+            .lock()
+            .as_ref()
+            .is_some_and(|(hash, password)| hash == configured && same_password(password, given));
+        if is_cached {
             return true;
         }
-        // It is never closed.
-        let _turn = self.hashing.acquire().await;
+        // The semaphore is never closed.
+        let _permit = self.hashing.acquire().await;
         let pair = (configured.to_owned(), given.to_owned());
-        // Other connections do not wait for it.
+        // Hashing must not block other connections.
         let compared =
             tokio::task::spawn_blocking(move || same_password(&pair.0, &pair.1).then_some(pair));
         let found = compared.await.ok().flatten();
-        let is_right = found.is_some();
-        // What looks like a hash itself could not be compared as it is.
-        if is_right && !is_bcrypt(given) {
-            *self.known.lock() = found;
+        let is_valid = found.is_some();
+        // A password that looks like a hash is not cached, because it could not be compared literally.
+        if is_valid && !is_bcrypt(given) {
+            *self.verified.lock() = found;
         }
-        is_right
+        is_valid
     }
 }
 
 impl Routes {
-    /// Whether a server that dialled this one may be a member, by its certificates or by what it says.
+    /// Whether an inbound server is authorized, by its certificates or by its credentials.
     pub(super) async fn admits(&self, certificates: &[Vec<u8>], user: &str, pass: &str) -> bool {
         let Some(cluster) = self.options() else {
             return false;
@@ -62,26 +63,29 @@ impl Routes {
         match (&cluster.admits, &cluster.user) {
             (Some(admits), _) => admits(certificates),
             (None, Some((known, password))) => {
-                user == known && self.passwords.is_right(password, pass).await
+                user == known && self.passwords.verify(password, pass).await
             }
             (None, None) => true,
         }
     }
 
-    /// Whether a server whose certificates were good when it came would still be accepted.
-    pub(super) fn accepts_still(&self, certificates: &[Vec<u8>]) -> bool {
+    /// Whether the certificates of a connected server are still accepted.
+    pub(super) fn accepts_certificates(&self, certificates: &[Vec<u8>]) -> bool {
         let tls = self.options().and_then(|cluster| cluster.tls.clone());
         tls.is_none_or(|tls| (tls.accepts)(certificates))
     }
 
-    /// The user and password for the server at this address: those of its URL, or else the cluster's own.
-    /// Where only a hash of that password is known, any other URL has it.
+    /// The user and password for the server at this address: those of its URL, or else the cluster's own. If only a
+    /// hash of that password is configured, those of any other URL are used.
     pub(super) fn credentials_for(&self, address: &str) -> (String, String) {
         let own = self.options().and_then(|cluster| cluster.user.clone());
         let own = own.filter(|(_, password)| !is_bcrypt(password));
         let table = self.table.lock();
-        let of_url = table.dialled.get(address).and_then(|url| url.user.clone());
-        let of_others = || table.dialled.values().find_map(|url| url.user.clone());
-        of_url.or(own).or_else(of_others).unwrap_or_default()
+        let from_url = table.dialled.get(address).and_then(|url| url.user.clone());
+        let from_other_urls = || table.dialled.values().find_map(|url| url.user.clone());
+        from_url
+            .or(own)
+            .or_else(from_other_urls)
+            .unwrap_or_default()
     }
 }

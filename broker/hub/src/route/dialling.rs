@@ -1,4 +1,4 @@
-//! Who keeps trying to reach other servers, and with how many connections.
+//! The tasks that dial other servers, retry with backoff, and run the resulting routes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -20,10 +20,10 @@ use wire::CloseReason;
 
 use super::{
     Routes,
-    further::{Place, keep_others},
+    additional::{PeerLocation, maintain_additional},
     handshake::{self, Opened},
-    pool::Share,
-    table::Dialling,
+    pool::Assignment,
+    table::DialTask,
 };
 
 use crate::{
@@ -32,12 +32,12 @@ use crate::{
     shared::Phase,
 };
 
-/// How often the addresses of a name are looked at while a server is found there, or only this one.
-const LOOK_AGAIN: Duration = Duration::from_secs(10);
+/// How often a name is resolved again while it leads to a connected server, or only to this one.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Addresses of one name that are dialled at the same time.
 const ADDRESSES_MAX: usize = 256;
 
-/// What is known about one configured route.
+/// The discovery state of one configured route.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredRoute {
     /// How many servers its name resolves to. Each may have an IPv4 and an IPv6 address.
@@ -53,27 +53,27 @@ impl Routes {
         update: impl FnOnce(&mut BTreeMap<SocketAddr, Option<String>>),
     ) {
         let mut table = self.table.lock();
-        let dialling = table.dialled.get_mut(&target.address);
-        if let Some(dialling) = dialling.filter(|dialling| dialling.id == target.id) {
-            update(&mut dialling.found);
+        let dial_task = table.dialled.get_mut(&target.address);
+        if let Some(dial_task) = dial_task.filter(|dial_task| dial_task.id == target.id) {
+            update(&mut dial_task.found);
         }
     }
 
-    /// Ends the routes that were configured and are not among those wanted now.
-    fn give_up_but(&self, wanted: &BTreeMap<String, Option<(String, String)>>) {
-        self.table.lock().dialled.retain(|address, dialling| {
-            let is_wanted = wanted.get(address) == Some(&dialling.user);
-            is_wanted || !dialling.is_configured
+    /// Stops the dial tasks, and so the routes, of configured addresses that are not in `wanted`.
+    fn retain_configured(&self, wanted: &BTreeMap<String, Option<(String, String)>>) {
+        self.table.lock().dialled.retain(|address, dial_task| {
+            let is_wanted = wanted.get(address) == Some(&dial_task.user);
+            is_wanted || !dial_task.is_configured
         });
     }
 
-    /// Forgets a task that ends by itself.
-    fn give_up(&self, address: &str, id: u64) {
+    /// Removes the entry of a dial task that exits by itself.
+    fn remove_dial_task(&self, address: &str, id: u64) {
         let mut table = self.table.lock();
         if table
             .dialled
             .get(address)
-            .is_some_and(|dialling| dialling.id == id)
+            .is_some_and(|dial_task| dial_task.id == id)
         {
             table.dialled.remove(address);
         }
@@ -81,15 +81,14 @@ impl Routes {
 }
 
 impl Routes {
-    /// Keeps a route to each of these servers, for as long as the hub lives or until other ones are
-    /// set. Routes to servers that were set before and are not any more end. Users, if there are
-    /// any, are used in place of the cluster's own.
+    /// Maintains a route to each of these servers, until the hub stops or the list is replaced. Routes to servers that
+    /// are no longer listed are closed. Credentials in a URL override the cluster's own.
     pub fn set_routes(self: &Arc<Self>, urls: &[RouteUrl]) {
         let wanted: BTreeMap<String, Option<(String, String)>> = urls
             .iter()
             .map(|url| (host_and_port(&url.host, url.port), url.user.clone()))
             .collect();
-        self.give_up_but(&wanted);
+        self.retain_configured(&wanted);
         for (address, user) in wanted {
             self.dial_in_background(address, user, true);
         }
@@ -98,7 +97,7 @@ impl Routes {
     pub fn configured_routes(&self) -> Vec<ConfiguredRoute> {
         let table = self.table.lock();
         let configured = table.dialled.values().filter(|it| it.is_configured);
-        let describe = |Dialling { found, .. }: &Dialling| {
+        let describe = |DialTask { found, .. }: &DialTask| {
             let ipv6 = found.keys().filter(|address| address.is_ipv6()).count();
             ConfiguredRoute {
                 servers: ipv6.max(found.len() - ipv6),
@@ -108,7 +107,7 @@ impl Routes {
         configured.map(describe).collect()
     }
 
-    /// Starts to dial an address nobody dials yet.
+    /// Starts a dial task for an address that has none yet.
     pub(super) fn dial_in_background(
         self: &Arc<Self>,
         address: String,
@@ -119,20 +118,20 @@ impl Routes {
             return;
         }
         let id = self.router.next_id();
-        let (goes_on, stopped) = watch::channel(());
+        let (stop_sender, stopped) = watch::channel(());
         let mut table = self.table.lock();
         let known = table.dialled.get(&address);
         if known.is_some_and(|known| known.is_configured || !is_configured) {
             return;
         }
-        let dialling = Dialling {
+        let dial_task = DialTask {
             id,
             user,
             is_configured,
             found: BTreeMap::new(),
-            _goes_on: goes_on,
+            _stop_sender: stop_sender,
         };
-        table.dialled.insert(address.clone(), dialling);
+        table.dialled.insert(address.clone(), dial_task);
         drop(table);
         let target = Target {
             id,
@@ -145,40 +144,40 @@ impl Routes {
 
 #[derive(Clone)]
 pub(super) struct Target {
-    /// Of the entry in the table.
+    /// The ID of the dial task's table entry.
     id: u64,
-    /// As configured or told: a name may have several addresses, and others later.
+    /// As configured or gossiped. A name may resolve to several addresses, which may change.
     pub address: String,
     is_configured: bool,
 }
 
-/// Whom an address led to.
-enum Found {
-    /// A server there is no route to.
-    Stranger(Box<Opened>),
+/// The server found at an address.
+enum ProbeResult {
+    /// A server without a route yet.
+    New(Box<Opened>),
     /// There is a route to that server already.
-    Known(String),
-    /// The address leads back here.
-    Myself,
+    Connected(String),
+    /// The address is this server's own.
+    ThisServer,
 }
 
-/// The addresses of a target behind which a server was found, with the tasks that watch or make its route.
+/// The addresses of a target at which a server was found, with the tasks that run or watch their routes.
 #[derive(Default)]
-struct Kept {
+struct RouteTasks {
     addresses: HashMap<task::Id, SocketAddr>,
     routes: JoinSet<io::Result<()>>,
 }
 
-impl Kept {
+impl RouteTasks {
     fn is_empty(&self) -> bool {
         self.addresses.is_empty()
     }
 
-    fn has(&self, address: &SocketAddr) -> bool {
-        self.addresses.values().any(|kept| kept == address)
+    fn contains(&self, address: &SocketAddr) -> bool {
+        self.addresses.values().any(|known| known == address)
     }
 
-    fn keep(
+    fn spawn(
         &mut self,
         address: SocketAddr,
         route: impl Future<Output = io::Result<()>> + Send + 'static,
@@ -187,8 +186,8 @@ impl Kept {
         self.addresses.insert(task.id(), address);
     }
 
-    /// Waits until a route has ended; forever if there is none. Fails if it never became one.
-    async fn next_end(&mut self) -> io::Result<()> {
+    /// Waits until a route closes, or forever if there is none. Fails if the route was never established.
+    async fn join_next(&mut self) -> io::Result<()> {
         let (id, outcome) = match self.routes.join_next_with_id().await {
             None => return std::future::pending().await,
             Some(Ok(ended)) => ended,
@@ -198,54 +197,54 @@ impl Kept {
         outcome
     }
 
-    async fn all_ended(mut self) {
+    async fn join_all(mut self) {
         while self.routes.join_next().await.is_some() {}
     }
 }
 
-/// Pauses between attempts, which get longer while they fail.
-pub(super) struct Pauses {
+/// Exponential backoff between connection attempts.
+pub(super) struct Backoff {
     next: Duration,
     pub failures: u32,
-    /// Of so many failures one is logged.
-    reported: u64,
+    /// Every nth failure is logged.
+    log_every: u64,
 }
 
-impl Pauses {
-    pub fn new(cluster: &ClusterOptions) -> Pauses {
-        Pauses {
+impl Backoff {
+    pub fn new(cluster: &ClusterOptions) -> Backoff {
+        Backoff {
             next: cluster.retry_min,
             failures: 0,
-            reported: cluster.connect_error_reports,
+            log_every: cluster.connect_error_reports,
         }
     }
 
-    /// After there was a connection.
-    pub fn anew(cluster: &ClusterOptions) -> Pauses {
-        Pauses {
-            reported: cluster.reconnect_error_reports,
-            ..Pauses::new(cluster)
+    /// The backoff after an established connection was lost.
+    pub fn for_reconnect(cluster: &ClusterOptions) -> Backoff {
+        Backoff {
+            log_every: cluster.reconnect_error_reports,
+            ..Backoff::new(cluster)
         }
     }
 
-    pub fn note_failure(&mut self, address: &str, error: &io::Error) {
+    pub fn record_failure(&mut self, address: &str, error: &io::Error) {
         self.failures = self.failures.saturating_add(1);
         let failures = self.failures;
-        if failures == 1 || u64::from(failures).is_multiple_of(self.reported) {
+        if failures == 1 || u64::from(failures).is_multiple_of(self.log_every) {
             tracing::info!(%address, %error, failures, "cannot connect to route; retrying");
         }
     }
 
-    /// The next pause, which is no longer than this.
-    pub fn next(&mut self, longest: Duration) -> Duration {
-        let pause = self.next.min(longest);
-        self.next = (pause * 2).min(longest);
+    /// The next delay, with jitter and at most `max`.
+    pub fn next(&mut self, max: Duration) -> Duration {
+        let pause = self.next.min(max);
+        self.next = (pause * 2).min(max);
         pause.mul_f64(0.5 + 0.5 * rand::random::<f64>())
     }
 }
 
-/// Returns whether to go on.
-pub(super) async fn pause(
+/// Returns `false` if the task was stopped during the sleep.
+pub(super) async fn sleep_unless_stopped(
     routes: &Routes,
     pause: Duration,
     stopped: &mut watch::Receiver<()>,
@@ -257,7 +256,7 @@ pub(super) async fn pause(
     }
 }
 
-pub(super) fn is_over(routes: &Routes, stopped: &watch::Receiver<()>) -> bool {
+pub(super) fn is_stopped(routes: &Routes, stopped: &watch::Receiver<()>) -> bool {
     routes.shared.phase() == Phase::Stopped || stopped.has_changed().is_err()
 }
 
@@ -265,60 +264,59 @@ async fn keep_dialling(routes: Arc<Routes>, target: Target, mut stopped: watch::
     let Some(mut cluster) = routes.options() else {
         return;
     };
-    let mut pauses = Pauses::new(&cluster);
-    let mut kept = Kept::default();
-    let may_end = |kept: &Kept| !target.is_configured && kept.is_empty();
-    while !is_over(&routes, &stopped) {
-        if let Some(now) = routes.options() {
-            cluster = now;
+    let mut backoff = Backoff::new(&cluster);
+    let mut tasks = RouteTasks::default();
+    let may_end = |tasks: &RouteTasks| !target.is_configured && tasks.is_empty();
+    while !is_stopped(&routes, &stopped) {
+        if let Some(current) = routes.options() {
+            cluster = current;
         }
-        if may_end(&kept) && pauses.failures >= cluster.attempts_max {
+        if may_end(&tasks) && backoff.failures >= cluster.attempts_max {
             break;
         }
-        let visited = visit(&routes, &cluster, &target, &mut kept, &stopped).await;
-        if may_end(&kept) && visited.is_ok() {
-            // It leads back here.
+        let probed = probe_all(&routes, &cluster, &target, &mut tasks, &stopped).await;
+        if may_end(&tasks) && probed.is_ok() {
+            // The address is this server's own.
             break;
         }
-        let wait = match visited {
-            Ok(()) => LOOK_AGAIN,
-            Err(error) if kept.is_empty() => {
-                pauses.note_failure(&target.address, &error);
-                pauses.next(cluster.retry_max)
+        let wait = match probed {
+            Ok(()) => RESOLVE_INTERVAL,
+            Err(error) if tasks.is_empty() => {
+                backoff.record_failure(&target.address, &error);
+                backoff.next(cluster.retry_max)
             }
-            // The name may have addresses at which nobody ever answers.
+            // The name may have addresses that never respond.
             Err(error) => {
                 tracing::debug!(address = %target.address, %error, "cannot connect to an additional address of the route");
-                pauses.next(LOOK_AGAIN)
+                backoff.next(RESOLVE_INTERVAL)
             }
         };
         let ended = tokio::select! {
-            ended = kept.next_end() => ended,
-            goes_on = pause(&routes, wait, &mut stopped) => match goes_on {
+            ended = tasks.join_next() => ended,
+            should_continue = sleep_unless_stopped(&routes, wait, &mut stopped) => match should_continue {
                 true => continue,
                 false => break,
             }
         };
         match ended {
-            Ok(()) => pauses = Pauses::anew(&cluster),
-            Err(error) => pauses.note_failure(&target.address, &error),
+            Ok(()) => backoff = Backoff::for_reconnect(&cluster),
+            Err(error) => backoff.record_failure(&target.address, &error),
         }
-        let wait = pauses.next(cluster.retry_max);
-        if !pause(&routes, wait, &mut stopped).await {
+        let wait = backoff.next(cluster.retry_max);
+        if !sleep_unless_stopped(&routes, wait, &mut stopped).await {
             break;
         }
     }
-    routes.give_up(&target.address, target.id);
-    kept.all_ended().await;
+    routes.remove_dial_task(&target.address, target.id);
+    tasks.join_all().await;
 }
 
-/// Looks who is at the addresses that a target has now, and keeps a route to each server. Fails if an address
-/// did not answer as it should.
-async fn visit(
+/// Resolves a target, probes its addresses, and maintains a route to each server found. Fails if any probe fails.
+async fn probe_all(
     routes: &Arc<Routes>,
     cluster: &ClusterOptions,
     target: &Target,
-    kept: &mut Kept,
+    tasks: &mut RouteTasks,
     stopped: &watch::Receiver<()>,
 ) -> io::Result<()> {
     let addresses = timeout(cluster.auth_timeout, (cluster.lookup)(&target.address)).await??;
@@ -328,34 +326,38 @@ async fn visit(
     });
     let addresses: BTreeSet<SocketAddr> = addresses
         .into_iter()
-        .filter(|address| !kept.has(address))
+        .filter(|address| !tasks.contains(address))
         .take(ADDRESSES_MAX)
         .collect();
-    let looks = addresses.into_iter().map(|address| async move {
-        let found = look(routes, target, address).await;
+    let probes = addresses.into_iter().map(|address| async move {
+        let found = probe(routes, target, address).await;
         (address, found)
     });
-    // Nobody waits for an address that does not answer.
-    let mut looks: FuturesUnordered<_> = looks.collect();
+    // Probes run concurrently, so that an unresponsive address does not delay the others.
+    let mut probes: FuturesUnordered<_> = probes.collect();
     let mut outcome = Ok(());
-    let mut strangers = BTreeSet::new();
-    while let Some((address, found)) = looks.next().await {
+    let mut new_servers = BTreeSet::new();
+    while let Some((address, found)) = probes.next().await {
         let server_id = found.as_ref().ok().map(|found| match found {
-            Found::Myself => routes.shared.options().server.server_id.clone(),
-            Found::Known(server_id) => server_id.clone(),
-            Found::Stranger(opened) => opened.info.server_id.clone(),
+            ProbeResult::ThisServer => routes.shared.options().server.server_id.clone(),
+            ProbeResult::Connected(server_id) => server_id.clone(),
+            ProbeResult::New(opened) => opened.info.server_id.clone(),
         });
         routes.update_found(target, |all| drop(all.insert(address, server_id)));
         match found {
-            Ok(Found::Myself) => {}
-            Ok(Found::Known(server_id)) => {
-                kept.keep(address, gone(routes.clone(), server_id, stopped.clone()));
+            Ok(ProbeResult::ThisServer) => {}
+            Ok(ProbeResult::Connected(server_id)) => {
+                tasks.spawn(
+                    address,
+                    wait_for_disconnect(routes.clone(), server_id, stopped.clone()),
+                );
             }
-            // One server may have several addresses. The next look finds it known.
-            Ok(Found::Stranger(opened)) if !strangers.insert(opened.info.server_id.clone()) => {}
-            Ok(Found::Stranger(opened)) => {
-                let route = make_route(routes.clone(), *opened, target.clone(), stopped.clone());
-                kept.keep(address, route);
+            // One server may have several addresses. The next probe finds it connected.
+            Ok(ProbeResult::New(opened)) if !new_servers.insert(opened.info.server_id.clone()) => {}
+            Ok(ProbeResult::New(opened)) => {
+                let route =
+                    run_first_connection(routes.clone(), *opened, target.clone(), stopped.clone());
+                tasks.spawn(address, route);
             }
             Err(error) => outcome = Err(error),
         }
@@ -363,30 +365,30 @@ async fn visit(
     outcome
 }
 
-async fn look(routes: &Routes, target: &Target, address: SocketAddr) -> io::Result<Found> {
+async fn probe(routes: &Routes, target: &Target, address: SocketAddr) -> io::Result<ProbeResult> {
     let address = address.to_string();
     if let Some(server_id) = routes.connected_at(&address) {
-        return Ok(Found::Known(server_id));
+        return Ok(ProbeResult::Connected(server_id));
     }
     let host = handshake::host_of(&target.address);
     let opened = routes.open(&address, host).await?;
     let server = &routes.shared.options().server;
     let server_id = &opened.info.server_id;
     if *server_id == server.server_id {
-        return Ok(Found::Myself);
+        return Ok(ProbeResult::ThisServer);
     }
     if routes.is_connected(server_id) {
-        return Ok(Found::Known(server_id.clone()));
+        return Ok(ProbeResult::Connected(server_id.clone()));
     }
     if opened.info.server_name == server.server_name {
         let text = format!("duplicate server name {:?}", server.server_name);
         return Err(io::Error::other(text));
     }
-    Ok(Found::Stranger(Box::new(opened)))
+    Ok(ProbeResult::New(Box::new(opened)))
 }
 
-/// Waits until there is no route to a server any more.
-async fn gone(
+/// Waits until the route to a server is down.
+async fn wait_for_disconnect(
     routes: Arc<Routes>,
     server_id: String,
     mut stopped: watch::Receiver<()>,
@@ -399,40 +401,48 @@ async fn gone(
     Ok(())
 }
 
-/// Makes a route of the first connection to a server, with the others that belong to it, until it ends.
-async fn make_route(
+/// Runs the first connection to a server, and its additional connections, until it closes.
+async fn run_first_connection(
     routes: Arc<Routes>,
     opened: Opened,
     target: Target,
     mut stopped: watch::Receiver<()>,
 ) -> io::Result<()> {
     let pool = routes.wanted_pool().agreed(&opened.info.pool);
-    let place = Place {
+    let location = PeerLocation {
         target: target.clone(),
-        seen_at: opened.peer,
-        told: opened.info.address.clone(),
+        remote_address: opened.peer,
+        advertised: opened.info.address.clone(),
         server_id: opened.info.server_id.clone(),
     };
-    let beside = |first| keep_others(routes.clone(), place, first, pool.is_on());
-    run(&routes, opened, &target, pool.first(), &mut stopped, beside).await
+    let companion = |first| maintain_additional(routes.clone(), location, first, pool.is_enabled());
+    run(
+        &routes,
+        opened,
+        &target,
+        pool.first(),
+        &mut stopped,
+        companion,
+    )
+    .await
 }
 
-/// Makes a route of a connection and runs it until it ends or is not wanted any more, and beside it
-/// what goes on meanwhile. Fails if it never became one.
+/// Runs a connection as a route until it closes or is stopped, with `companion` running concurrently. Fails if the
+/// route was never established.
 pub(super) async fn run<B: Future<Output = ()>>(
     routes: &Arc<Routes>,
     opened: Opened,
     target: &Target,
-    share: Share,
+    assignment: Assignment,
     stopped: &mut watch::Receiver<()>,
-    beside: impl FnOnce(Arc<Connection>) -> B,
+    companion: impl FnOnce(Arc<Connection>) -> B,
 ) -> io::Result<()> {
     let (connection, driver) = routes
-        .introduce(opened, &target.address, target.is_configured, share)
+        .send_connect(opened, &target.address, target.is_configured, assignment)
         .await?;
     let mut running = pin!(driver.run());
-    let beside = async {
-        beside(connection.clone()).await;
+    let companion = async {
+        companion(connection.clone()).await;
         std::future::pending::<()>().await;
     };
     tokio::select! {
@@ -441,7 +451,7 @@ pub(super) async fn run<B: Future<Output = ()>>(
             connection.close(CloseReason::RouteRemoved);
             running.await;
         }
-        () = beside => {}
+        () = companion => {}
     }
     if connection.has_trait(traits::INTRODUCED) {
         return Ok(());

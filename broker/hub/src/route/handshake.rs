@@ -1,4 +1,4 @@
-//! Before a connection is a route: opening, accepting, TLS, compression.
+//! Route connection setup: dialling, accepting, TLS and compression.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use wire::{CloseReason, ConnectOptions, route::encode};
 use super::{
     info::{PeerInfo, info_line},
     peer,
-    pool::Share,
+    pool::Assignment,
     session::{Role, RouteSession},
 };
 
@@ -51,7 +51,7 @@ pub(super) enum Io {
 }
 
 impl Io {
-    /// What the other side showed, its own certificate first.
+    /// The peer's certificate chain, leaf first.
     pub fn certificates(&self) -> Vec<Vec<u8>> {
         match self {
             Io::Plain(_) => Vec::new(),
@@ -90,7 +90,7 @@ impl Opened {
     }
 }
 
-/// Reads until `buffer` starts with a whole line, and returns the line's length with its end.
+/// Reads until `buffer` starts with a whole line, and returns its length including the terminator.
 async fn read_line(
     stream: &mut (impl AsyncRead + Unpin),
     buffer: &mut Vec<u8>,
@@ -119,8 +119,8 @@ pub(super) fn host_of(address: &str) -> &str {
 }
 
 impl Routes {
-    /// Connects to a cluster port, reads the server's INFO and encrypts when it asks for it. The
-    /// server's certificate has to be for `host`. Takes as long as `auth_timeout` allows.
+    /// Connects to a cluster port, reads the server's INFO, and upgrades to TLS if that is configured. The server's
+    /// certificate must be valid for `host`. Times out after `auth_timeout`.
     pub(super) async fn open(&self, address: &str, host: &str) -> io::Result<Opened> {
         let Some(cluster) = self.options() else {
             let text = "cannot connect to a peer: no cluster is configured";
@@ -166,10 +166,10 @@ struct Candidate {
     io: Io,
     peer: SocketAddr,
     role: Role,
-    /// What was read of it: the first line, and what came behind it.
+    /// The bytes already read: the first line, and those after it.
     first_line: Vec<u8>,
     early: Vec<u8>,
-    /// Set if everything behind the first line is compressed.
+    /// Set if everything after the first line is compressed.
     level: Option<Arc<CurrentLevel>>,
 }
 
@@ -185,13 +185,13 @@ impl Routes {
             .await;
     }
 
-    /// Introduces this server on a connection it opened to an address, and what the connection is for.
-    pub(super) async fn introduce(
+    /// Sends CONNECT and INFO on an outbound connection. The INFO includes the connection's assignment.
+    pub(super) async fn send_connect(
         self: &Arc<Self>,
         opened: Opened,
         address: &str,
         is_configured: bool,
-        share: Share,
+        assignment: Assignment,
     ) -> io::Result<(Arc<Connection>, Driver<RouteSession>)> {
         let Some(cluster) = self.options() else {
             return Err(io::ErrorKind::NotConnected.into());
@@ -221,20 +221,20 @@ impl Routes {
         encode::connect(&mut line, &options);
         let mut io = opened.io;
         timeout(cluster.auth_timeout, io.write(&line)).await??;
-        let json = self.info_with(Some(&share));
+        let json = self.info_with(Some(&assignment));
         let (connection, driver) = self.start_route(Candidate {
             io,
             peer: opened.peer,
             role: Role::Dialled {
                 is_configured,
-                share: Arc::new(share),
+                assignment: Arc::new(assignment),
             },
             first_line: Vec::new(),
             early: Vec::new(),
             level: is_compressed.then(|| CurrentLevel::new(mode.level(theirs, None))),
         });
         connection.send(json.len(), |out| info_line(out, &json));
-        tokio::spawn(expect_introduction(
+        tokio::spawn(enforce_handshake_timeout(
             connection.clone(),
             cluster.auth_timeout,
         ));
@@ -289,7 +289,7 @@ impl Routes {
         (connection, driver)
     }
 
-    /// How this side compresses a connection that begins with this line, if the other side wants it.
+    /// The compression level for a connection that begins with this line, if the peer requests compression.
     fn level_for(&self, first_line: &[u8]) -> Option<Arc<CurrentLevel>> {
         let json = first_line.strip_prefix(b"CONNECT ")?.trim_ascii();
         let theirs = ConnectOptions::parse(json).ok()?.compress_mode;
@@ -298,14 +298,14 @@ impl Routes {
     }
 }
 
-/// A server, or something that pretends to be one, connected to the cluster port.
+/// Serves an inbound connection on the cluster port. The peer is not authenticated yet.
 async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
     let limit = routes
         .options()
         .map_or(Duration::ZERO, |cluster| cluster.auth_timeout);
     match timeout(limit, greet(&routes, stream)).await {
         Ok(Ok((io, buffer, line_len))) if buffer.starts_with(peer::VERB) => {
-            routes.take_over(&buffer, line_len, io, peer).await;
+            routes.accept_peer_stream(&buffer, line_len, io, peer).await;
         }
         Ok(Ok((io, mut first_line, line_len))) => {
             let early = first_line.split_off(line_len);
@@ -318,7 +318,7 @@ async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
                 early,
                 level,
             });
-            tokio::spawn(expect_introduction(connection, limit));
+            tokio::spawn(enforce_handshake_timeout(connection, limit));
             driver.run().await;
         }
         Ok(Err(error)) => tracing::debug!(%peer, %error, "route handshake failed"),
@@ -345,8 +345,8 @@ async fn greet(routes: &Routes, mut stream: TcpStream) -> io::Result<(Io, Vec<u8
     Ok((io, buffer, line_len))
 }
 
-/// Ends a route whose peer does not introduce itself.
-async fn expect_introduction(connection: Arc<Connection>, limit: Duration) {
+/// Closes a route whose peer does not complete the handshake within `limit`.
+async fn enforce_handshake_timeout(connection: Arc<Connection>, limit: Duration) {
     sleep(limit).await;
     if !connection.has_trait(traits::INTRODUCED) {
         connection.close(CloseReason::AuthenticationTimeout);

@@ -1,4 +1,4 @@
-//! What servers say about themselves on a route, and what clients are told about the cluster.
+//! The INFO that servers exchange on routes, and the cluster URLs advertised to clients.
 
 use std::{
     collections::BTreeSet,
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wire::{ServerInfo, SubjectPermission};
 
-use super::pool::{Pool, Share};
+use super::pool::{Assignment, Pool};
 
 use super::Routes;
 use crate::{
@@ -22,45 +22,45 @@ use crate::{
     shared::Phase,
 };
 
-/// The key in INFO under which servers of this kind say more than the protocol has keys for.
-const OWN_KEY: &str = "weir";
+/// The key of Weir's extension in INFO.
+const EXTENSION_KEY: &str = "weir";
 /// Peers one INFO may name. A full mesh is not meant for more.
 const PEERS_MAX: usize = 1000;
 
-/// What is known about another server.
+/// The parsed INFO of another server.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerInfo {
     pub server_id: String,
     pub server_name: String,
     pub cluster: String,
-    /// Nobody chose its cluster's name.
-    pub is_cluster_open: bool,
-    /// `host:port` of its cluster port; empty when it said nothing usable.
+    /// Its cluster name is not configured.
+    pub is_cluster_dynamic: bool,
+    /// `host:port` of its cluster port; empty if it announced no usable address.
     pub address: String,
     /// `host:port` list for clients.
     pub connect_urls: Vec<String>,
     /// `host:port` list for WebSocket clients.
     pub ws_connect_urls: Vec<String>,
     /// The other servers it has routes to.
-    pub peers: Vec<Known>,
+    pub peers: Vec<KnownPeer>,
     pub extra: Value,
     pub tls_required: bool,
-    /// The name of its compression mode; empty when it knows none.
+    /// The name of its compression mode; empty if it does not support compression.
     pub compression: String,
-    /// What its permissions allow; `None` = everything.
+    /// Its route permissions; `None` = everything is allowed.
     pub import: Option<SubjectPermission>,
     pub export: Option<SubjectPermission>,
     /// It understands interest and messages that name a leafnode's site.
     pub knows_sites: bool,
     pub has_jetstream: bool,
     pub links: Advertisements,
-    /// The connections it wants.
+    /// Its desired connection pool.
     pub pool: Pool,
-    /// What the connection carries, said by the server that dialled.
-    pub share: Share,
+    /// The assignment of this connection, as announced by the server that dialled.
+    pub assignment: Assignment,
 }
 
-/// What a server says about its leafnode and gateway listeners.
+/// A server's advertisements of its leafnode and gateway listeners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Advertisements {
@@ -70,24 +70,24 @@ pub(crate) struct Advertisements {
     pub gateways: Vec<(String, Vec<String>)>,
 }
 
-/// A server some other server knows.
+/// A peer that another server gossips.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Known {
+pub(super) struct KnownPeer {
     pub id: String,
     pub address: String,
 }
 
-/// The part of INFO only servers of this kind understand.
+/// The part of INFO that only Weir servers understand.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Own {
+struct Extension {
     address: String,
-    peers: Vec<Known>,
+    peers: Vec<KnownPeer>,
     extra: Value,
     links: Advertisements,
     pool: Pool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    share: Option<Share>,
+    #[serde(rename = "share", skip_serializing_if = "Option::is_none")]
+    assignment: Option<Assignment>,
 }
 
 impl PeerInfo {
@@ -98,15 +98,15 @@ impl PeerInfo {
         }
     }
 
-    /// Reads an INFO line. `seen_at` is where its connection comes from, for servers that listen
-    /// on all addresses and do not know which one is reachable.
+    /// Parses an INFO line. `seen_at` is the connection's remote address, which is used for servers that listen on all
+    /// addresses and do not know which one is reachable.
     pub fn parse(json: &[u8], seen_at: SocketAddr) -> Result<PeerInfo, serde_json::Error> {
         let info = ServerInfo::parse(json)?;
         let value: Value = serde_json::from_slice(json)?;
-        let own = value.get(OWN_KEY).cloned().unwrap_or_default();
-        let mut own: Own = serde_json::from_value(own).unwrap_or_default();
-        own.peers.truncate(PEERS_MAX);
-        let address = match own.address {
+        let extension = value.get(EXTENSION_KEY).cloned().unwrap_or_default();
+        let mut extension: Extension = serde_json::from_value(extension).unwrap_or_default();
+        extension.peers.truncate(PEERS_MAX);
+        let address = match extension.address {
             address if address.is_empty() => reachable(&info.host, info.port, seen_at.ip()),
             address => address,
         };
@@ -114,26 +114,26 @@ impl PeerInfo {
             server_id: info.server_id,
             server_name: info.server_name,
             cluster: info.cluster,
-            is_cluster_open: info.cluster_dynamic,
+            is_cluster_dynamic: info.cluster_dynamic,
             address,
             connect_urls: info.connect_urls,
             ws_connect_urls: info.ws_connect_urls,
-            peers: own.peers,
-            extra: own.extra,
+            peers: extension.peers,
+            extra: extension.extra,
             tls_required: info.tls_required,
             compression: info.compression,
             import: info.import,
             export: info.export,
             knows_sites: info.lnoc,
             has_jetstream: info.jetstream,
-            links: own.links,
-            pool: own.pool,
-            share: own.share.unwrap_or_default(),
+            links: extension.links,
+            pool: extension.pool,
+            assignment: extension.assignment.unwrap_or_default(),
         })
     }
 }
 
-/// Where a server that listens on `host` can be reached, given where it was seen.
+/// The address of a server that listens on `host`. An unspecified host is replaced with `seen_at`.
 fn reachable(host: &str, port: u16, seen_at: IpAddr) -> String {
     match host.parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() => host_and_port(&seen_at.to_string(), port),
@@ -142,18 +142,21 @@ fn reachable(host: &str, port: u16, seen_at: IpAddr) -> String {
     }
 }
 
-/// What a cluster's permissions let in and out, for other servers and for people; `None` = everything.
+/// A cluster's import and export permissions, for peers and monitoring; `None` = everything is allowed.
 pub(super) fn permissions(
     cluster: &ClusterOptions,
 ) -> (Option<SubjectPermission>, Option<SubjectPermission>) {
     match cluster.permissions.rules() {
-        Some(rules) => (told(&rules.publish), told(&rules.subscribe)),
+        Some(rules) => (
+            to_permission(&rules.publish),
+            to_permission(&rules.subscribe),
+        ),
         None => (None, None),
     }
 }
 
-/// Rules as other servers are told them; those that allow everything are not worth a word.
-fn told(rules: &SubjectRules) -> Option<SubjectPermission> {
+/// Converts rules to their INFO form. Rules that allow everything are omitted.
+fn to_permission(rules: &SubjectRules) -> Option<SubjectPermission> {
     (*rules != SubjectRules::default()).then(|| SubjectPermission {
         allow: rules.allow.clone().unwrap_or_default(),
         deny: rules.deny.clone(),
@@ -166,16 +169,16 @@ impl Routes {
         self.info_with(None)
     }
 
-    /// [`Hub::route_info`] as the first words on a connection this server dialled.
-    pub(super) fn info_with(&self, share: Option<&Share>) -> Vec<u8> {
+    /// Like [`Routes::info`], with the assignment that the first INFO of an outbound connection includes.
+    pub(super) fn info_with(&self, assignment: Option<&Assignment>) -> Vec<u8> {
         let mut info = self.shared.base_info();
         let port = self.port.load(Ordering::Relaxed) as u16;
-        let mut own = Own {
+        let mut extension = Extension {
             extra: self.extra.lock().clone(),
             links: self.own_advertisements(),
             pool: self.wanted_pool(),
-            share: share.cloned(),
-            ..Own::default()
+            assignment: assignment.cloned(),
+            ..Extension::default()
         };
         if let Some(cluster) = self.options() {
             info.cluster = cluster.name.clone();
@@ -186,7 +189,7 @@ impl Routes {
             (info.import, info.export) = permissions(&cluster);
             info.compression = cluster.compression.name().to_owned();
             let advertise = cluster.advertise.as_deref();
-            own.address = advertise.map_or(String::new(), |address| with_port(address, port));
+            extension.address = advertise.map_or(String::new(), |address| with_port(address, port));
         }
         info.port = port;
         info.lnoc = true;
@@ -195,29 +198,30 @@ impl Routes {
             info.connect_urls = self.shared.own_client_urls();
             info.ws_connect_urls = self.shared.own_websocket_urls();
         }
-        own.peers = self.known_peers();
+        extension.peers = self.known_peers();
         let mut value = serde_json::to_value(&info).unwrap_or_default();
-        if let (Value::Object(map), Ok(own)) = (&mut value, serde_json::to_value(&own)) {
-            map.insert(OWN_KEY.to_owned(), own);
+        if let (Value::Object(map), Ok(extension)) = (&mut value, serde_json::to_value(&extension))
+        {
+            map.insert(EXTENSION_KEY.to_owned(), extension);
         }
         value.to_string().into_bytes()
     }
 
-    fn known_peers(&self) -> Vec<Known> {
+    fn known_peers(&self) -> Vec<KnownPeer> {
         let table = self.table.lock();
         let named = table
             .peers
             .values()
             .filter(|peer| !peer.info.address.is_empty());
         named
-            .map(|peer| Known {
+            .map(|peer| KnownPeer {
                 id: peer.info.server_id.clone(),
                 address: peer.info.address.clone(),
             })
             .collect()
     }
 
-    /// Sends the present INFO to every server.
+    /// Sends the current INFO to every peer.
     pub(crate) fn announce(self: &Arc<Self>) {
         let routes = self.first_connections();
         if routes.is_empty() {
@@ -231,25 +235,25 @@ impl Routes {
         });
     }
 
-    /// Where clients find the servers of this cluster. Empty without a cluster.
+    /// The client URLs of this cluster's servers. Empty without a cluster.
     pub fn client_urls(&self) -> Vec<String> {
         self.connect_urls(ListenerKind::Clients)
     }
 
-    /// Where clients that speak WebSocket find the servers of this cluster.
+    /// The WebSocket URLs of this cluster's servers.
     pub fn websocket_urls(&self) -> Vec<String> {
         self.connect_urls(ListenerKind::WebSockets)
     }
 
-    /// Where clients of one kind find the servers of this cluster.
+    /// The URLs of this cluster's servers for one kind of client listener.
     pub(crate) fn connect_urls(&self, listener: ListenerKind) -> Vec<String> {
         if !self.is_clustered() || self.shared.advertised.load().nothing {
             return Vec::new();
         }
         let mut urls = BTreeSet::new();
-        let leaving = self.shared.phase() >= Phase::LameDuck;
+        let is_lame_duck = self.shared.phase() >= Phase::LameDuck;
         let own = match listener {
-            _ if leaving => Vec::new(),
+            _ if is_lame_duck => Vec::new(),
             ListenerKind::Clients => self.shared.own_client_urls(),
             ListenerKind::WebSockets => self.shared.own_websocket_urls(),
         };
@@ -279,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_on_all_addresses_is_where_it_was_seen() {
+    fn an_unspecified_host_is_replaced_with_the_remote_address() {
         let seen = "10.1.2.3:5555".parse::<SocketAddr>().unwrap().ip();
         assert_eq!(reachable("0.0.0.0", 6222, seen), "10.1.2.3:6222");
         assert_eq!(

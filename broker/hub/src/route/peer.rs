@@ -1,7 +1,7 @@
 //! Streams between servers that are not routes.
 //!
-//! The cluster port has one more use: a server may open a stream there, introduce itself with a
-//! line `PEER <json>`, and whoever asked for such streams gets it, encrypted like a route.
+//! The cluster port has a second use: a server may open a stream there and send a line `PEER <json>`. The stream is
+//! encrypted like a route, and is passed to the registered handler.
 
 use std::{
     io,
@@ -26,26 +26,25 @@ use super::{
 
 use crate::stream::AsyncStream;
 
-/// The verb of the introduction.
+/// The verb that opens a peer stream.
 pub(super) const VERB: &[u8] = b"PEER ";
 
-/// How a peer introduced itself on a stream of its own.
+/// The handshake data of an inbound peer stream.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerHello {
-    /// What the peer gave to [`Hub::dial_peer`].
+    /// The value that the peer passed to [`Routes::dial_peer`].
     pub hello: Value,
     pub server_id: String,
     pub peer: SocketAddr,
 }
 
-/// Takes over streams that peers open for other things than routing. Called on the task that
-/// accepted the stream; spawn one for what takes time.
+/// Handles inbound peer streams. Called on the task that accepted the stream, so slow work must be spawned.
 pub type PeerStreams = Arc<dyn Fn(PeerHello, Box<dyn AsyncStream>) + Send + Sync>;
 
 /// The JSON of a `PEER` line.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Introduction {
+struct PeerRequest {
     server_id: String,
     cluster: String,
     user: String,
@@ -53,7 +52,7 @@ struct Introduction {
     hello: Value,
 }
 
-/// A server that opened a stream of its own, as it introduced itself.
+/// The credentials and the disconnect signal of an inbound peer stream.
 #[derive(Default)]
 pub(super) struct InboundPeer {
     certificates: Vec<Vec<u8>>,
@@ -71,12 +70,12 @@ impl InboundPeer {
 }
 
 impl Routes {
-    /// Hands streams opened with [`Hub::dial_peer`] to `take_over`.
-    pub fn on_peer_stream(&self, take_over: PeerStreams) {
-        *self.peer_streams.lock() = Some(take_over);
+    /// Passes streams opened with [`Routes::dial_peer`] to `handler`.
+    pub fn on_peer_stream(&self, handler: PeerStreams) {
+        *self.peer_streams.lock() = Some(handler);
     }
 
-    /// Takes no such streams any more, and ends those there are.
+    /// Stops accepting peer streams, and closes the existing ones.
     pub fn end_peer_streams(&self) {
         *self.peer_streams.lock() = None;
         for inbound in self.inbound_peers() {
@@ -84,8 +83,8 @@ impl Routes {
         }
     }
 
-    /// Opens a stream to the cluster port at `address` (`host:port`) and introduces this server.
-    /// What is written next reaches the other server's [`Hub::on_peer_stream`].
+    /// Opens a stream to the cluster port at `address` (`host:port`) and sends the `PEER` line. Subsequent writes reach
+    /// the other server's [`Routes::on_peer_stream`] handler.
     pub async fn dial_peer(
         &self,
         address: &str,
@@ -95,7 +94,7 @@ impl Routes {
         let opened = self.open(address, host).await?;
         let cluster = self.options().unwrap_or_default();
         let (user, pass) = self.credentials_for(address);
-        let introduction = Introduction {
+        let request = PeerRequest {
             server_id: self.shared.options().server.server_id.clone(),
             cluster: cluster.name.clone(),
             user,
@@ -103,7 +102,7 @@ impl Routes {
             hello: hello.clone(),
         };
         let mut line = VERB.to_vec();
-        line.extend_from_slice(&serde_json::to_vec(&introduction)?);
+        line.extend_from_slice(&serde_json::to_vec(&request)?);
         line.extend_from_slice(b"\r\n");
         let mut stream = opened.into_stream();
         stream.write_all(&line).await?;
@@ -111,38 +110,43 @@ impl Routes {
         Ok(stream)
     }
 
-    /// A peer sent a `PEER` line. `buffer` is everything read so far, `line_len` of it the line.
-    pub(super) async fn take_over(&self, buffer: &[u8], line_len: usize, io: Io, peer: SocketAddr) {
+    /// Handles a `PEER` line. `buffer` is everything read so far, and its first `line_len` bytes are the line.
+    pub(super) async fn accept_peer_stream(
+        &self,
+        buffer: &[u8],
+        line_len: usize,
+        io: Io,
+        peer: SocketAddr,
+    ) {
         let Some(cluster) = self.options() else {
             return;
         };
         let json = buffer[VERB.len()..line_len].trim_ascii();
-        let introduction: Introduction = serde_json::from_slice(json).unwrap_or_default();
+        let request: PeerRequest = serde_json::from_slice(json).unwrap_or_default();
         let inbound = Arc::new(InboundPeer {
             certificates: io.certificates(),
-            user: introduction.user,
-            pass: introduction.pass,
+            user: request.user,
+            pass: request.pass,
             ..InboundPeer::default()
         });
         // Registered before it is checked, so that a concurrent reload or shutdown cannot miss it.
         self.register_peer(&inbound);
-        let is_member =
-            introduction.cluster == cluster.name || self.is_connected(&introduction.server_id);
+        let is_member = request.cluster == cluster.name || self.is_connected(&request.server_id);
         if !is_member || !self.admits_peer(&inbound).await {
             tracing::warn!(%peer, "peer connection rejected: wrong cluster name or credentials");
             return;
         }
-        let Some(take_over) = self.peer_streams.lock().clone() else {
+        let Some(handler) = self.peer_streams.lock().clone() else {
             tracing::debug!(%peer, "peer connection rejected: JetStream is not accepting peers yet");
             return;
         };
         let hello = PeerHello {
-            hello: introduction.hello,
-            server_id: introduction.server_id,
+            hello: request.hello,
+            server_id: request.server_id,
             peer,
         };
         let early = buffer[line_len..].to_vec();
-        take_over(
+        handler(
             hello,
             Box::new(PeerStream {
                 inbound,
@@ -156,7 +160,7 @@ impl Routes {
 
 impl Routes {
     async fn admits_peer(&self, inbound: &InboundPeer) -> bool {
-        self.accepts_still(&inbound.certificates)
+        self.accepts_certificates(&inbound.certificates)
             && self
                 .admits(&inbound.certificates, &inbound.user, &inbound.pass)
                 .await
@@ -173,7 +177,7 @@ impl Routes {
         inbound_peers.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Ends the streams of servers that may not be members any more.
+    /// Closes the streams of servers that are no longer authorized.
     pub async fn recheck_peers(&self) {
         for inbound in self.inbound_peers() {
             if !self.admits_peer(&inbound).await {
@@ -183,8 +187,7 @@ impl Routes {
     }
 }
 
-/// A stream whose first bytes were read together with the introduction, and which ends when the other
-/// server is sent away.
+/// A stream that first replays the bytes read with the `PEER` line, and fails once the peer is disconnected.
 struct PeerStream {
     inbound: Arc<InboundPeer>,
     early: Vec<u8>,
@@ -207,9 +210,9 @@ impl AsyncRead for PeerStream {
         if rest.is_empty() {
             return Pin::new(&mut this.stream).poll_read(cx, buf);
         }
-        let now = rest.len().min(buf.remaining());
-        buf.put_slice(&rest[..now]);
-        this.read += now;
+        let count = rest.len().min(buf.remaining());
+        buf.put_slice(&rest[..count]);
+        this.read += count;
         if this.read == this.early.len() {
             this.early = Vec::new();
             this.read = 0;

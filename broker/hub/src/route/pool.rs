@@ -1,8 +1,8 @@
-//! Which of the connections between two servers carries which account.
+//! The assignment of accounts to the connections between two servers.
 //!
-//! The messages of an account stay in order because it has one connection, found by its name. So that
-//! requests never overtake the interest in their answers, both servers use the same one: whoever
-//! dialled decides, from what both want, and says so on each connection.
+//! An account's messages stay in order because it uses one connection, chosen by its name. Both servers use the same
+//! one, so that requests never overtake the interest in their replies: the server that dialled negotiates the pool from
+//! both configurations, and announces it on each connection.
 
 use std::collections::BTreeSet;
 
@@ -15,33 +15,33 @@ const SIZE_MAX: u32 = 256;
 /// Most accounts with a connection of their own.
 const ACCOUNTS_MAX: usize = 1000;
 
-/// The connections of a server to another one, as it wants them or as both have agreed.
+/// The connections between two servers, as configured by one or as negotiated by both.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Pool {
     /// Connections that accounts are spread over; 0 = one connection for everything.
     size: u32,
-    /// The account that has the first connection, on which servers also speak about themselves.
+    /// The account of the first connection, which also carries INFO updates.
     system: String,
     /// Other accounts with a connection of their own.
     accounts: BTreeSet<String>,
 }
 
-/// Which connection of a pool one is.
+/// The position of a connection in a pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Part {
     #[default]
     First,
-    /// For every account that the number is found for.
+    /// Carries the accounts whose names hash to this slot.
     Slot(u32),
     Account(String),
 }
 
-/// What one connection carries. Servers that know no pools say nothing, which means everything.
+/// The accounts that one connection carries. Servers without pool support send none, which means all accounts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Share {
+pub(super) struct Assignment {
     pool: Pool,
     part: Part,
 }
@@ -58,10 +58,10 @@ impl Pool {
         }
     }
 
-    /// What comes of this server's wishes and another's: as many connections as one of them wants,
-    /// but one alone if that is what one of them has.
+    /// Negotiates the pool: the larger size and the dedicated accounts of both, or a single connection if either side
+    /// has pooling disabled.
     pub fn agreed(&self, theirs: &Pool) -> Pool {
-        if !self.is_on() || !theirs.is_on() {
+        if !self.is_enabled() || !theirs.is_enabled() {
             return Pool::default();
         }
         let accounts = self.accounts.union(&theirs.accounts);
@@ -74,41 +74,41 @@ impl Pool {
     }
 
     /// Whether there is more than one connection.
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.size > 0
     }
 
-    pub fn first(&self) -> Share {
-        self.share(Part::First)
+    pub fn first(&self) -> Assignment {
+        self.assignment(Part::First)
     }
 
-    /// The connections beside the first.
-    pub fn others(&self) -> impl Iterator<Item = Share> {
+    /// The assignments of the additional connections.
+    pub fn others(&self) -> impl Iterator<Item = Assignment> {
         let slots = (0..self.size).map(Part::Slot);
         let accounts = self.accounts.iter().cloned().map(Part::Account);
-        slots.chain(accounts).map(|part| self.share(part))
+        slots.chain(accounts).map(|part| self.assignment(part))
     }
 
-    fn share(&self, part: Part) -> Share {
-        Share {
+    fn assignment(&self, part: Part) -> Assignment {
+        Assignment {
             pool: self.clone(),
             part,
         }
     }
 }
 
-impl Share {
+impl Assignment {
     pub fn is_first(&self) -> bool {
         self.part == Part::First
     }
 
     /// Whether there are other connections to the same server.
     pub fn is_pooled(&self) -> bool {
-        self.pool.is_on()
+        self.pool.is_enabled()
     }
 
-    /// Whether two connections carry other accounts than they should beside each other.
-    pub fn conflicts_with(&self, other: &Share) -> bool {
+    /// Whether two connections cannot coexist: they belong to different pools or have the same position.
+    pub fn conflicts_with(&self, other: &Assignment) -> bool {
         self.pool != other.pool || self.part == other.part
     }
 
@@ -116,7 +116,7 @@ impl Share {
     pub fn carries(&self, account: &str, hash: u32) -> bool {
         let pool = &self.pool;
         match &self.part {
-            Part::First => !pool.is_on() || account == pool.system,
+            Part::First => !pool.is_enabled() || account == pool.system,
             Part::Slot(slot) => {
                 hash.checked_rem(pool.size) == Some(*slot)
                     && account != pool.system
@@ -126,10 +126,10 @@ impl Share {
         }
     }
 
-    /// The account that has this connection for itself.
+    /// The account to which this connection is dedicated.
     pub fn account(&self) -> Option<&str> {
         match &self.part {
-            Part::First if self.pool.is_on() => Some(&self.pool.system),
+            Part::First if self.pool.is_enabled() => Some(&self.pool.system),
             Part::Account(name) => Some(name),
             Part::First | Part::Slot(_) => None,
         }
@@ -153,9 +153,9 @@ mod tests {
     }
 
     /// The connections that carry an account.
-    fn carriers(pool: &Pool, account: &str) -> Vec<Share> {
+    fn carriers(pool: &Pool, account: &str) -> Vec<Assignment> {
         let all = std::iter::once(pool.first()).chain(pool.others());
-        all.filter(|share| share.carries(account, hash(account)))
+        all.filter(|assignment| assignment.carries(account, hash(account)))
             .collect()
     }
 
@@ -188,23 +188,23 @@ mod tests {
             let account = format!("ACCOUNT{number}");
             let slot = pool
                 .others()
-                .position(|share| share.carries(&account, hash(&account)));
+                .position(|assignment| assignment.carries(&account, hash(&account)));
             counts[slot.unwrap()] += 1;
         }
         assert!(counts.iter().all(|count| *count > 60), "{counts:?}");
     }
 
     #[test]
-    fn who_has_one_connection_has_one_with_everybody() {
-        assert!(!wanted(3, &["A"]).agreed(&wanted(0, &[])).is_on());
-        assert!(!wanted(0, &[]).agreed(&wanted(3, &["A"])).is_on());
-        // As with a server that says nothing of pools.
-        let silent: Share = serde_json::from_str("{}").unwrap();
+    fn pooling_is_off_if_either_side_disables_it() {
+        assert!(!wanted(3, &["A"]).agreed(&wanted(0, &[])).is_enabled());
+        assert!(!wanted(0, &[]).agreed(&wanted(3, &["A"])).is_enabled());
+        // As from a server without pool support.
+        let silent: Assignment = serde_json::from_str("{}").unwrap();
         assert!(silent.is_first() && silent.carries("any", hash("any")));
     }
 
     #[test]
-    fn what_another_server_says_has_limits() {
+    fn a_pool_from_a_peer_is_bounded() {
         let names: Vec<String> = (0..2000).map(|number| format!("A{number}")).collect();
         let greedy = Pool {
             size: u32::MAX,
@@ -213,7 +213,7 @@ mod tests {
         };
         let agreed = wanted(3, &[]).agreed(&greedy);
         assert_eq!(agreed.others().count(), SIZE_MAX as usize + ACCOUNTS_MAX);
-        let nonsense: Share = serde_json::from_str(r#"{"part":{"slot":7}}"#).unwrap();
+        let nonsense: Assignment = serde_json::from_str(r#"{"part":{"slot":7}}"#).unwrap();
         assert!(!nonsense.carries("any", hash("any")));
     }
 }

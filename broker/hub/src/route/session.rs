@@ -21,7 +21,7 @@ use wire::{
 use super::{
     ClusterChange, Routes,
     info::{PeerInfo, info_line},
-    pool::Share,
+    pool::Assignment,
     table::{Peer, Registration, Route},
 };
 
@@ -34,12 +34,12 @@ use crate::{
 /// Interest that may arrive before the INFO with which the peer registers the route, in bytes.
 const EARLY_BYTES_MAX: usize = 16 << 20;
 
-/// Which side of a route this server is.
+/// This server's side of a route.
 #[derive(Clone, Debug)]
 pub(super) enum Role {
     Dialled {
         is_configured: bool,
-        share: Arc<Share>,
+        assignment: Arc<Assignment>,
     },
     Accepted,
 }
@@ -49,16 +49,16 @@ pub(super) struct RouteSession {
     connection: Arc<Connection>,
     role: Role,
     limits: route::Limits,
-    /// The other side may introduce itself: this server dialled it, or it gave the right password.
+    /// The peer may register: this server dialled it, or it presented valid credentials.
     authorized: bool,
-    /// The user and password it gave.
+    /// The user and password that the peer presented.
     credentials: Option<(String, String)>,
     level: Option<Arc<CurrentLevel>>,
-    /// The other server and what the connection carries, once it is registered.
-    peer: Option<(PeerInfo, Arc<Share>)>,
+    /// The peer and the connection's assignment, once the route is registered.
+    peer: Option<(PeerInfo, Arc<Assignment>)>,
     /// Present once the route is registered.
     link: Option<(Arc<Link>, RemoteSubscriptions)>,
-    /// Operations that overtook that.
+    /// Operations received before the registration.
     early: Vec<u8>,
     inbound: InboundByAccount,
     in_messages: u64,
@@ -112,9 +112,12 @@ impl Protocol for RouteSession {
         self.authorize().await
     }
 
-    /// Passwords, pinned certificates and permissions may be others now.
+    /// Passwords, pinned certificates and permissions may have changed.
     async fn reauthenticate(&mut self) -> Result<(), Next> {
-        if !self.routes.accepts_still(&self.connection.certificates()) {
+        if !self
+            .routes
+            .accepts_certificates(&self.connection.certificates())
+        {
             self.connection.close(CloseReason::TlsHandshakeError);
             return Err(Next::Close);
         }
@@ -125,7 +128,7 @@ impl Protocol for RouteSession {
         Ok(())
     }
 
-    // A route has no limits of a client.
+    // Client limits do not apply to routes.
     fn refresh_limits(&mut self) {}
 
     fn stalls_on_slow_consumers(&self) -> bool {
@@ -138,13 +141,13 @@ impl Protocol for RouteSession {
         if let Some((_, mut interest)) = self.link.take() {
             interest.clear();
         }
-        let Some((info, share)) = self.peer.take() else {
+        let Some((info, assignment)) = self.peer.take() else {
             return;
         };
         let reason = self.connection.close_reason();
         self.routes.shared.add_to_totals(&self.connection, reason);
         let routes = self.routes.clone();
-        if !share.is_first() {
+        if !assignment.is_first() {
             tracing::debug!(peer = %info.server_name, reason = reason.name(), "route connection closed");
             routes.detach(&info.server_id, &self.connection);
             return;
@@ -154,8 +157,8 @@ impl Protocol for RouteSession {
             tracing::info!(server = %info.server_name, "{label} - Router connection closed: {reason}");
             routes.notify(&peer.info, false);
             self.routes.announce();
-            self.routes.report(ClusterChange::ClientUrls);
-            self.routes.report(ClusterChange::LinkUrls);
+            self.routes.notify_observers(ClusterChange::ClientUrls);
+            self.routes.notify_observers(ClusterChange::LinkUrls);
         }
     }
 }
@@ -190,7 +193,7 @@ impl RouteSession {
         }
     }
 
-    /// Looks at what the other side said when it came; who was dialled has said nothing.
+    /// Checks the credentials that the peer presented. A peer that this server dialled has presented none.
     async fn authorize(&mut self) -> Result<(), Next> {
         let Some((user, pass)) = &self.credentials else {
             return Ok(());
@@ -286,17 +289,17 @@ impl RouteSession {
             return;
         }
         let own_id = server.server_id.clone();
-        let (dialler, is_configured, share) = match &self.role {
+        let (dialler, is_configured, assignment) = match &self.role {
             Role::Dialled {
                 is_configured,
-                share,
-            } => (own_id.clone(), *is_configured, share.clone()),
+                assignment,
+            } => (own_id.clone(), *is_configured, assignment.clone()),
             Role::Accepted => {
-                let share = Arc::new(info.share.clone());
-                (info.server_id.clone(), false, share)
+                let assignment = Arc::new(info.assignment.clone());
+                (info.server_id.clone(), false, assignment)
             }
         };
-        let carried = share.clone();
+        let carried = assignment.clone();
         let link = Arc::new(Link {
             connection: self.connection.clone(),
             kind: LinkKind::Route,
@@ -311,10 +314,10 @@ impl RouteSession {
         let route = Route {
             connection: self.connection.clone(),
             link: link.clone(),
-            share: share.clone(),
+            assignment: assignment.clone(),
             level: self.level.clone(),
         };
-        if !share.is_first() {
+        if !assignment.is_first() {
             self.attach(info, &dialler, &route);
             return;
         }
@@ -330,39 +333,39 @@ impl RouteSession {
             self.connection.close(CloseReason::DuplicateRoute);
             return;
         }
-        self.begin(&info, share, link);
+        self.activate(&info, assignment, link);
         if registration == Registration::New {
             let label = protocol_log::name(&self.connection);
             tracing::info!(server = %info.server_name, "{label} - Route connection created");
             self.routes.notify(&info, true);
         }
-        // This also answers the other side, which registers the route when it hears it.
+        // This is also the reply on which the peer registers the route.
         self.routes.announce();
-        self.tell_interest();
-        self.routes.report(ClusterChange::ClientUrls);
-        self.routes.report(ClusterChange::LinkUrls);
-        self.routes.report(ClusterChange::Gateways);
+        self.send_interest();
+        self.routes.notify_observers(ClusterChange::ClientUrls);
+        self.routes.notify_observers(ClusterChange::LinkUrls);
+        self.routes.notify_observers(ClusterChange::Gateways);
         self.dial_unknown(&info);
     }
 
-    /// Registers a further connection to a server there is a route to.
+    /// Registers an additional connection to a connected server.
     fn attach(&mut self, info: PeerInfo, dialler: &str, route: &Route) {
         let routes = &self.routes;
         if !routes.attach(&info.server_id, dialler, route) {
             self.connection.close(CloseReason::DuplicateRoute);
             return;
         }
-        self.begin(&info, route.share.clone(), route.link.clone());
+        self.activate(&info, route.assignment.clone(), route.link.clone());
         if matches!(self.role, Role::Accepted) {
-            // The other side registers it when it hears this.
+            // The peer registers the connection when it receives this INFO.
             let json = self.routes.info();
             self.connection
                 .send(json.len(), |out| info_line(out, &json));
         }
-        self.tell_interest();
+        self.send_interest();
     }
 
-    fn begin(&mut self, info: &PeerInfo, share: Arc<Share>, link: Arc<Link>) {
+    fn activate(&mut self, info: &PeerInfo, assignment: Arc<Assignment>, link: Arc<Link>) {
         let mut subscriptions = RemoteSubscriptions::new(link.clone());
         if let Some(cluster) = self.routes.options() {
             subscriptions.set_permissions(cluster.permissions.clone());
@@ -375,11 +378,11 @@ impl RouteSession {
         if self.routes.shared.phase() == Phase::Stopped {
             self.connection.close(CloseReason::ServerShutdown);
         }
-        self.peer = Some((info.clone(), share));
+        self.peer = Some((info.clone(), assignment));
     }
 
     /// Sends this server's whole interest, as far as the connection carries it.
-    fn tell_interest(&self) {
+    fn send_interest(&self) {
         if let Some((link, _)) = &self.link {
             self.routes
                 .router
@@ -422,10 +425,10 @@ impl RouteSession {
             routes.notify(&info, true);
         }
         if known.compression != info.compression {
-            routes.negotiate_compression_anew();
+            routes.renegotiate_compression();
         }
         if known.links != info.links {
-            self.routes.report(ClusterChange::Gateways);
+            self.routes.notify_observers(ClusterChange::Gateways);
         }
         let urls = |info: &PeerInfo| {
             (
@@ -435,23 +438,23 @@ impl RouteSession {
             )
         };
         if urls(&known) != urls(&info) {
-            self.routes.report(ClusterChange::LinkUrls);
+            self.routes.notify_observers(ClusterChange::LinkUrls);
         }
         let before = (known.connect_urls, known.ws_connect_urls);
         if before != (info.connect_urls.clone(), info.ws_connect_urls.clone()) {
-            self.routes.report(ClusterChange::ClientUrls);
+            self.routes.notify_observers(ClusterChange::ClientUrls);
         }
         self.dial_unknown(&info);
     }
 
-    /// Dials the servers the other one knows and this one does not.
+    /// Dials the gossiped servers that are not connected yet.
     fn dial_unknown(&self, info: &PeerInfo) {
         let own_id = &self.routes.shared.options().server.server_id;
-        for stranger in &info.peers {
-            let known = stranger.id == *own_id || self.routes.is_connected(&stranger.id);
-            if !known && !stranger.address.is_empty() {
+        for peer in &info.peers {
+            let known = peer.id == *own_id || self.routes.is_connected(&peer.id);
+            if !known && !peer.address.is_empty() {
                 self.routes
-                    .dial_in_background(stranger.address.clone(), None, false);
+                    .dial_in_background(peer.address.clone(), None, false);
             }
         }
     }
@@ -465,7 +468,7 @@ impl RouteSession {
     }
 }
 
-/// How a server introduces itself. Clients have the wrong port.
+/// Parses a server's CONNECT. A client's CONNECT is rejected, because it is on the wrong port.
 fn connect(json: &[u8]) -> Result<Box<ConnectOptions>, Error> {
     let options = ConnectOptions::parse(json).map_err(|_| Error::Malformed { verb: "CONNECT" })?;
     match options.lang.is_empty() {

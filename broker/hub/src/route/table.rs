@@ -1,4 +1,4 @@
-//! The servers there are routes to, and which of their connections count.
+//! The table of connected servers, and the resolution of duplicate connections.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
@@ -9,7 +9,7 @@ use wire::CloseReason;
 use super::{
     Routes,
     info::PeerInfo,
-    pool::{Pool, Share},
+    pool::{Assignment, Pool},
 };
 use routing::connection::Connection;
 
@@ -19,19 +19,19 @@ use crate::compressed::CurrentLevel;
 pub(super) struct Table {
     /// By server id.
     pub peers: BTreeMap<String, Peer>,
-    /// Addresses some task dials or watches.
-    pub dialled: BTreeMap<String, Dialling>,
+    /// The dial tasks, by address.
+    pub dialled: BTreeMap<String, DialTask>,
 }
 
-/// A task that keeps a route to one address.
-pub(super) struct Dialling {
+/// A task that maintains a route to one address.
+pub(super) struct DialTask {
     pub id: u64,
     pub user: Option<(String, String)>,
     pub is_configured: bool,
     /// The addresses that it resolved to last, and the server ID last found at each.
     pub found: BTreeMap<SocketAddr, Option<String>>,
-    /// Dropped to end the task, once the route it has is down.
-    pub _goes_on: watch::Sender<()>,
+    /// Dropped to stop the task, which exits once its route is down.
+    pub _stop_sender: watch::Sender<()>,
 }
 
 /// One connection to another server.
@@ -39,19 +39,19 @@ pub(super) struct Dialling {
 pub(super) struct Route {
     pub connection: Arc<Connection>,
     pub link: Arc<Link>,
-    pub share: Arc<Share>,
+    pub assignment: Arc<Assignment>,
     /// `None` = not compressed.
     pub level: Option<Arc<CurrentLevel>>,
 }
 
-/// One server there is a route to.
+/// A connected server.
 #[derive(Clone)]
 pub(super) struct Peer {
     pub info: PeerInfo,
     /// Id of the server that dialled, which also opens the other connections.
     pub dialler: String,
     pub is_configured: bool,
-    /// The connection that the server came with. Without it there is none.
+    /// The first connection. The peer is connected only as long as this is.
     pub first: Route,
     pub others: Vec<Route>,
 }
@@ -62,20 +62,20 @@ impl Peer {
     }
 }
 
-/// What became of a new route.
+/// The outcome of registering a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Registration {
     /// The first route to that server.
     New,
-    /// It takes the place of an older one.
+    /// It replaces an older route.
     Replaced,
-    /// There is a better one.
+    /// An existing route is preferred.
     Duplicate,
 }
 
 impl Routes {
-    /// Enters a route that has introduced itself. Of two routes between the same servers both ends
-    /// keep the one the server with the lower id dialled; of two it dialled, the newer.
+    /// Registers a route after its handshake. Of two routes between the same servers, both ends keep the one that the
+    /// server with the lower ID dialled; of two that it dialled, the newer.
     pub(super) fn register(&self, own_id: &str, peer: Peer) -> Registration {
         let mut table = self.table.lock();
         let server_id = peer.info.server_id.clone();
@@ -93,12 +93,11 @@ impl Routes {
         self.router.mesh().add_listener(peer.first.link.clone());
         table.peers.insert(server_id, peer);
         drop(table);
-        self.note_change();
+        self.notify_change();
         registration
     }
 
-    /// Takes a route out again, and the server's other connections with it. `None` = it was replaced
-    /// meanwhile.
+    /// Unregisters a route and closes the server's additional connections. `None` = it has been replaced.
     pub(super) fn unregister(&self, connection: &Arc<Connection>, server_id: &str) -> Option<Peer> {
         self.router.mesh().forget(connection);
         let mut table = self.table.lock();
@@ -111,22 +110,22 @@ impl Routes {
             self.end(other, CloseReason::RouteRemoved);
         }
         drop(table);
-        self.note_change();
+        self.notify_change();
         Some(peer)
     }
 
-    /// Enters a further connection to a server, which `dialler` opened. Returns whether it is wanted.
-    /// Those it cannot stand beside end: the newer one is what the dialler wants now.
+    /// Registers an additional connection that `dialler` opened. Returns whether it is accepted. Conflicting
+    /// connections are closed, because the newer one reflects the dialler's current pool.
     pub(super) fn attach(&self, server_id: &str, dialler: &str, route: &Route) -> bool {
         let mut table = self.table.lock();
         let Some(peer) = table.peers.get_mut(server_id) else {
             return false;
         };
-        if peer.dialler != dialler || !peer.first.share.is_pooled() {
+        if peer.dialler != dialler || !peer.first.assignment.is_pooled() {
             return false;
         }
         peer.others.retain(|other| {
-            let is_old = other.share.conflicts_with(&route.share);
+            let is_old = other.assignment.conflicts_with(&route.assignment);
             if is_old {
                 self.end(other, CloseReason::DuplicateRoute);
             }
@@ -137,7 +136,7 @@ impl Routes {
         true
     }
 
-    /// Takes out a further connection that has ended.
+    /// Unregisters an additional connection that has closed.
     pub(super) fn detach(&self, server_id: &str, connection: &Arc<Connection>) {
         self.router.mesh().forget(connection);
         if let Some(peer) = self.table.lock().peers.get_mut(server_id) {
@@ -146,8 +145,8 @@ impl Routes {
         }
     }
 
-    /// Ends all connections to a server but the first, because others will take their place.
-    pub(super) fn close_others(&self, server_id: &str) {
+    /// Closes the additional connections to a server, which are about to be replaced.
+    pub(super) fn close_additional(&self, server_id: &str) {
         if let Some(peer) = self.table.lock().peers.get_mut(server_id) {
             for other in std::mem::take(&mut peer.others) {
                 self.end(&other, CloseReason::RouteRemoved);
@@ -160,16 +159,15 @@ impl Routes {
         route.connection.close(reason);
     }
 
-    /// The connections that a server whose first one is this should have. `None` while that is not
-    /// registered.
-    pub(super) fn pool_beside(&self, server_id: &str, first: &Arc<Connection>) -> Option<Pool> {
+    /// The negotiated pool for a server. `None` unless `first` is registered as its first connection.
+    pub(super) fn negotiated_pool(&self, server_id: &str, first: &Arc<Connection>) -> Option<Pool> {
         let wanted = self.wanted_pool();
         let table = self.table.lock();
         let peer = table.peers.get(server_id)?;
         Arc::ptr_eq(&peer.first.connection, first).then(|| wanted.agreed(&peer.info.pool))
     }
 
-    /// Replaces what is known of a server. Returns whether the connection is the one it speaks on.
+    /// Replaces a server's INFO. Returns `false`, and does nothing, unless this is the server's first connection.
     pub(super) fn update(&self, connection: &Arc<Connection>, info: &PeerInfo) -> bool {
         let mut table = self.table.lock();
         let peer = table.peers.get_mut(&info.server_id);
@@ -178,11 +176,11 @@ impl Routes {
         };
         peer.info = info.clone();
         drop(table);
-        self.note_change();
+        self.notify_change();
         true
     }
 
-    /// Makes every route compress as much as configuration and round trip say now.
+    /// Adjusts each route's compression level to the current configuration and round-trip time.
     pub(crate) fn adjust_compression(&self) {
         let Some(cluster) = self.options() else {
             return;
@@ -198,17 +196,16 @@ impl Routes {
         }
     }
 
-    /// Ends routes that are compressed and should not be, or the other way round: whoever dialled them
-    /// opens them again. The first one of several stays, since a server whose first route ends is gone
-    /// for everybody.
-    pub(super) fn negotiate_compression_anew(&self) {
+    /// Closes routes on which compression must be switched on or off; the side that dialled reopens them. The first
+    /// connection of a pool is kept, since closing it would report the whole server as down.
+    pub(super) fn renegotiate_compression(&self) {
         let Some(cluster) = self.options() else {
             return;
         };
         for peer in self.table.lock().peers.values() {
             let is_wanted = cluster.compression.agrees_with(&peer.info.compression);
             for route in peer.routes() {
-                let stays = route.share.is_first() && route.share.is_pooled();
+                let stays = route.assignment.is_first() && route.assignment.is_pooled();
                 if !stays && route.level.is_some() != is_wanted {
                     route.connection.close(CloseReason::ClientClosed);
                 }
@@ -240,8 +237,8 @@ impl Routes {
         self.table.lock().peers.contains_key(server_id)
     }
 
-    /// Whoever waits for something in the table looks again.
-    pub(super) fn note_change(&self) {
+    /// Wakes the tasks that wait for a change of the table.
+    pub(super) fn notify_change(&self) {
         self.changes.send_modify(|version| *version += 1);
     }
 }
