@@ -1,11 +1,11 @@
 //! Gateways: links between the clusters of a super-cluster.
 //!
-//! Every server keeps one outbound connection to each other cluster. It sends messages on it, and hears on it what that
-//! whole cluster is interested in. Inbound connections are the same from the other side. Only interest-only mode is
-//! spoken, as by nats-server since 2.9.
+//! Every server keeps one outbound connection to each other cluster. On it, the server sends messages and receives that
+//! whole cluster's interest. Inbound connections are the reverse. Only interest-only mode is supported, as nats-server
+//! uses since 2.9.
 //!
-//! - `gateway` (here): the table of clusters, and what others ask of it.
-//! - [`dial`]: who keeps the outbound connections; [`session`]: the protocol of one connection.
+//! - `gateway` (here): the table of clusters, and the interface of [`Gateways`].
+//! - [`dial`]: the tasks that maintain outbound connections; [`session`]: the protocol of one connection.
 
 mod dial;
 mod session;
@@ -38,7 +38,7 @@ use crate::{
 };
 use routing::Router;
 
-/// Other clusters that are known at once.
+/// Maximum number of remote clusters that are tracked at once.
 const CLUSTERS_MAX: usize = 256;
 
 pub struct Gateways {
@@ -53,9 +53,9 @@ pub struct Gateways {
 
 #[derive(Default)]
 struct Table {
-    /// The listener is open, so other clusters may be told of it.
+    /// The listener is open, so it may be advertised to other clusters.
     is_serving: bool,
-    /// Those that a task dials, by name.
+    /// The clusters with a dial task, by name.
     clusters: BTreeMap<String, Cluster>,
     /// Every connection with a session, by id.
     connections: HashMap<u64, Entry>,
@@ -64,7 +64,7 @@ struct Table {
 struct Cluster {
     discovered: Vec<(String, u16)>,
     error: String,
-    /// Wakes the task that dials it. Dropped to end it.
+    /// Wakes the cluster's dial task. Dropped to stop it.
     wake: watch::Sender<()>,
 }
 
@@ -153,7 +153,8 @@ impl Gateways {
             .await;
     }
 
-    /// Replaces everything but the name and where it listens. Does nothing on a server that started without gateways.
+    /// Replaces the options, except for the name and the listen address. Does nothing on a server that started without
+    /// gateways.
     pub fn set_options(self: &Arc<Self>, options: GatewayOptions) {
         let Some(before) = self.options() else {
             return;
@@ -184,14 +185,14 @@ impl Gateways {
         }
     }
 
-    /// Dials the clusters that the other servers of this one are connected to.
+    /// Dials the clusters that this server's route peers are connected to.
     pub(crate) fn discover_from_peers(self: &Arc<Self>) {
         for (name, addresses) in self.routes.advertised(|peer| &peer.gateways) {
             self.discover(&name, &addresses);
         }
     }
 
-    /// Learns of a cluster or of more of its addresses, and dials it unless that is done already.
+    /// Adds a cluster or more of its addresses, and starts its dial task if there is none.
     fn discover(self: &Arc<Self>, name: &str, addresses: &[String]) {
         let Some(options) = self.options().filter(|options| options.allows(name)) else {
             return;
@@ -204,7 +205,7 @@ impl Gateways {
                 .filter(|address| !cluster.discovered.contains(address))
                 .collect();
             if !new.is_empty() {
-                // The newest first, so that the oldest are cut.
+                // Newest first, so that truncation drops the oldest.
                 cluster.discovered.splice(..0, new);
                 cluster.discovered.truncate(link::DISCOVERED_MAX);
                 cluster.wake.send_replace(());
@@ -302,7 +303,7 @@ impl Gateways {
         snapshots.collect()
     }
 
-    /// Where other clusters find this server.
+    /// This server's gateway URL, as advertised to other clusters.
     pub(crate) fn own_urls(&self) -> Vec<String> {
         let Some(options) = self.options().filter(|_| self.table.lock().is_serving) else {
             return Vec::new();
@@ -310,7 +311,7 @@ impl Gateways {
         let mut urls = addresses_of(options.advertise.as_deref(), &options.host, self.port());
         urls.truncate(1);
         if urls.is_empty() {
-            // A machine with nothing but loopback.
+            // The host has only loopback addresses.
             urls.push(host_and_port("127.0.0.1", self.port()));
         }
         urls
@@ -340,7 +341,7 @@ impl Gateways {
         }
     }
 
-    /// Tells the servers that dialled this one where this cluster is, and which others it is connected to.
+    /// Sends this cluster's URLs, and the other clusters that it is connected to, on every inbound connection.
     pub(crate) fn announce(&self) {
         let inbound = |entry: &&Entry| !entry.is_outbound && entry.remote.is_some();
         let entries: Vec<Entry> = self
@@ -374,19 +375,19 @@ impl Gateways {
                 connection, remote, ..
             } in inbound
             {
-                let is_news = |info: &&ServerInfo| {
+                let is_other_cluster = |info: &&ServerInfo| {
                     remote
                         .as_ref()
                         .is_none_or(|remote| remote.cluster != info.gateway)
                 };
-                for info in infos.iter().filter(is_news) {
+                for info in infos.iter().filter(is_other_cluster) {
                     connection.send(0, |out| encode::info(out, info));
                 }
             }
         });
     }
 
-    /// Whether a server of this cluster has that name: names must be unique in a super-cluster.
+    /// Fails if a server of this cluster has that name: names must be unique in a super-cluster.
     fn check_server_name(&self, name: &str) -> Result<(), wire::Error> {
         if name != self.router.server_name()
             && self

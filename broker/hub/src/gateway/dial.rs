@@ -1,4 +1,4 @@
-//! One task per other cluster, which keeps the outbound connection to one of its servers.
+//! One task per remote cluster, which maintains the outbound connection to one of its servers.
 
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
@@ -17,11 +17,11 @@ use crate::{
 };
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// An address that accepts connections but says nothing must not keep the others from being tried.
+/// An address that accepts connections but sends nothing must not keep the others from being tried.
 const INFO_TIMEOUT: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A link that ends sooner counts as a failed attempt: a refusal comes only after the handshake.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+/// A link that closes sooner counts as a failed attempt, because a rejection arrives only after the handshake.
 const ESTABLISHED_AFTER: Duration = Duration::from_secs(2);
 
 pub(super) async fn keep_connected(
@@ -68,13 +68,13 @@ pub(super) async fn keep_connected(
         {
             return;
         }
-        let pause = match (failures, options.connect_backoff) {
-            (0, _) => PAUSE / 10,
-            (_, false) => PAUSE,
-            (_, true) => PAUSE_MAX.min(PAUSE * (1 << (failures - 1).min(5))),
+        let delay = match (failures, options.connect_backoff) {
+            (0, _) => RETRY_DELAY / 10,
+            (_, false) => RETRY_DELAY,
+            (_, true) => RETRY_DELAY_MAX.min(RETRY_DELAY * (1 << (failures - 1).min(5))),
         };
         tokio::select! {
-            () = sleep(pause.mul_f64(0.5 + 0.5 * rand::random::<f64>())) => {}
+            () = sleep(delay.mul_f64(0.5 + 0.5 * rand::random::<f64>())) => {}
             changed = woken.changed() => if changed.is_err() {
                 return;
             },
@@ -90,7 +90,8 @@ impl Gateways {
         }
     }
 
-    /// Gives up a discovered cluster, unless one of its servers is connected to this one.
+    /// Removes a discovered cluster, unless one of its servers is connected to this one. Returns whether it was
+    /// removed.
     fn forget(&self, name: &str) -> bool {
         let mut table = self.table.lock();
         let is_gone = table.links(name, false).next().is_none();
@@ -126,7 +127,7 @@ fn urls(gateways: &Gateways, options: &GatewayOptions, name: &str) -> Vec<RouteU
     urls
 }
 
-/// Runs one connection to its end. Fails if it did not become a link.
+/// Runs one connection until it closes. Fails if the link was never established.
 async fn connect(
     gateways: &Arc<Gateways>,
     options: &GatewayOptions,

@@ -27,7 +27,7 @@ use crate::{
     shared::Phase,
 };
 
-/// Bytes that may wait for another cluster before the connection is cut.
+/// Pending bytes for another cluster before the connection is closed.
 const PENDING_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 pub(super) struct GatewaySession {
@@ -38,11 +38,11 @@ pub(super) struct GatewaySession {
     cluster: String,
     state: State,
     error: Option<String>,
-    has_warned_of_mixing: bool,
+    has_warned_of_foreign_jetstream: bool,
 }
 
 enum State {
-    Stranger,
+    Unauthenticated,
     /// Inbound, after `CONNECT` and before `INFO`.
     Authorized(Box<ConnectOptions>),
     Inbound {
@@ -53,7 +53,7 @@ enum State {
     Outbound(RemoteSubscriptions),
 }
 
-/// Something has connected to the gateway port.
+/// Serves an inbound connection on the gateway port.
 pub(super) async fn accept(gateways: Arc<Gateways>, handshake: Handshake) {
     let Some(options) = gateways.options() else {
         return;
@@ -69,7 +69,7 @@ pub(super) async fn accept(gateways: Arc<Gateways>, handshake: Handshake) {
                 .store(limit_ms, Ordering::Relaxed);
             driver.run().await;
         }
-        // Whoever only looks whether the port is open makes no mistake.
+        // A port probe is not an error.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
         Err(error) => gateways
             .shared
@@ -100,7 +100,7 @@ impl GatewaySession {
             let link = session.establish(info);
             gateways.router.mesh().add_outbound_gateway(link.clone());
             session.state = State::Outbound(RemoteSubscriptions::new(link));
-            session.learn_addresses(info);
+            session.update_addresses(info);
             gateways.record_error(&info.gateway, String::new());
             let label = protocol_log::name(&session.connection);
             tracing::info!(
@@ -144,15 +144,15 @@ impl GatewaySession {
         let mut session = GatewaySession {
             gateways: gateways.clone(),
             connection,
-            // A stranger cannot make this server buffer a message.
+            // An unauthenticated peer cannot make this server buffer a message.
             limits: route::Limits {
                 max_payload: 0,
                 ..route::Limits::default()
             },
             cluster: String::new(),
-            state: State::Stranger,
+            state: State::Unauthenticated,
             error: None,
-            has_warned_of_mixing: false,
+            has_warned_of_foreign_jetstream: false,
         };
         prepare(&mut session);
         Driver::new(endpoint, session, &gateways.shared).with_leftover(unread)
@@ -199,8 +199,8 @@ impl GatewaySession {
         link
     }
 
-    /// What a cluster says about itself replaces what was heard of it.
-    fn learn_addresses(&self, info: &ServerInfo) {
+    /// Replaces a cluster's gossiped addresses with those that it advertises itself.
+    fn update_addresses(&self, info: &ServerInfo) {
         if let Some(cluster) = self.gateways.table.lock().clusters.get_mut(&self.cluster)
             && !info.gateway_urls.is_empty()
         {
@@ -210,7 +210,7 @@ impl GatewaySession {
 
     fn info(&mut self, info: &ServerInfo) -> Result<(), Error> {
         match &mut self.state {
-            State::Stranger => return Err(Error::AuthorizationViolation),
+            State::Unauthenticated => return Err(Error::AuthorizationViolation),
             State::Authorized(options) if options.gateway != info.gateway => {
                 return Err(Error::Malformed { verb: "INFO" });
             }
@@ -220,7 +220,7 @@ impl GatewaySession {
                 self.register_inbound(options, info);
             }
             State::Inbound { .. } => {}
-            State::Outbound(_) if info.gateway == self.cluster => self.learn_addresses(info),
+            State::Outbound(_) if info.gateway == self.cluster => self.update_addresses(info),
             State::Outbound(_) if info.gateway_cmd == wire::gateway::GOSSIP => {
                 self.gateways.discover(&info.gateway, &info.gateway_urls);
             }
@@ -265,7 +265,7 @@ impl GatewaySession {
         };
         if jetstream::is_foreign_clustering(&interest.subject)
             && self.gateways.shared.jetstream().is_on
-            && !std::mem::replace(&mut self.has_warned_of_mixing, true)
+            && !std::mem::replace(&mut self.has_warned_of_foreign_jetstream, true)
         {
             tracing::error!(
                 "Gateway {:?} runs nats-server's JetStream, which cannot form one system with Weir's. Only core NATS crosses this gateway; use a leafnode and domains to share streams",
@@ -334,12 +334,12 @@ impl LinkSession for GatewaySession {
                 self.record_error(link::peer_error(text));
                 self.connection.close(CloseReason::ClientClosed);
             }
-            (Op::Connect(json), State::Stranger) => {
+            (Op::Connect(json), State::Unauthenticated) => {
                 let options = ConnectOptions::parse(json)
                     .map_err(|_| Error::Malformed { verb: "CONNECT" })?;
                 return Ok(Some(Next::Login(Box::new(options))));
             }
-            (_, State::Stranger) => return Err(Error::AuthorizationViolation),
+            (_, State::Unauthenticated) => return Err(Error::AuthorizationViolation),
             (Op::Info(json), _) => self.info(&link::parse_info(json)?)?,
             (Op::Sub(interest), _) => self.subscribe(&interest)?,
             (Op::Unsub(interest), State::Outbound(subscriptions)) => {
@@ -368,7 +368,7 @@ impl LinkSession for GatewaySession {
 impl Protocol for GatewaySession {
     fn inbound_budget(&self) -> InboundBudget<'_> {
         match self.state {
-            State::Stranger => InboundBudget::Anonymous,
+            State::Unauthenticated => InboundBudget::Anonymous,
             _ => InboundBudget::Unmetered,
         }
     }
@@ -386,7 +386,7 @@ impl Protocol for GatewaySession {
         Ok(())
     }
 
-    /// Passwords, pinned certificates and the known clusters may be others now.
+    /// Passwords, pinned certificates and the allowed clusters may have changed.
     async fn reauthenticate(&mut self) -> Result<(), Next> {
         let (State::Authorized(options) | State::Inbound { options, .. }) = &self.state else {
             return Ok(());
@@ -396,7 +396,7 @@ impl Protocol for GatewaySession {
             .map_err(|error| self.fail(&error))
     }
 
-    // A gateway has no limits of a client.
+    // Client limits do not apply to gateways.
     fn refresh_limits(&mut self) {}
 
     fn stalls_on_slow_consumers(&self) -> bool {
