@@ -1,8 +1,8 @@
 //! Leafnodes: links that extend one account to another server or cluster, which has its own users and JetStream.
 //!
-//! - `leaf` (here): the table of links, and what others ask of it.
-//! - [`accept`] and [`solicit`]: the two sides of the handshake; [`remotes`]: who keeps dialling.
-//! - [`session`]: the protocol of one link; [`establish`]: how it is bound to an account.
+//! - `leaf` (here): the table of links, and the interface of [`Leaves`].
+//! - [`accept`] and [`solicit`]: the two sides of the handshake; [`remotes`]: the dial tasks.
+//! - [`session`]: the protocol of one link; [`establish`]: binding it to an account.
 
 mod accept;
 mod establish;
@@ -59,11 +59,11 @@ pub struct Leaves {
 struct Table {
     /// By connection id.
     links: BTreeMap<u64, Established>,
-    /// The accepted ones, which a reconnecting server replaces.
+    /// The accepted links, so that a reconnecting server replaces its old one.
     by_identity: HashMap<Identity, u64>,
 }
 
-/// Name, cluster and account of the other server, and the account here.
+/// Name, cluster and account of the remote server, and the local account.
 type Identity = [String; 4];
 
 #[derive(Clone)]
@@ -76,11 +76,11 @@ struct Established {
     compression: Negotiated,
 }
 
-/// What came of both sides' compression modes.
+/// The result of negotiating both sides' compression modes.
 #[derive(Clone, Default)]
 struct Negotiated {
     own: Compression,
-    /// Empty if the peer knows no compression.
+    /// Empty if the peer does not support compression.
     theirs: String,
     /// `None` = not compressed.
     level: Option<Arc<CurrentLevel>>,
@@ -134,7 +134,7 @@ impl Leaves {
         leaves
     }
 
-    /// Makes every link compress as much as its round trip calls for.
+    /// Adjusts each link's compression level to its round-trip time.
     pub fn adjust_compression(&self) {
         for established in self.table.lock().links.values() {
             let Negotiated { own, theirs, level } = &established.compression;
@@ -159,8 +159,8 @@ impl Leaves {
         self.port.load(Ordering::Relaxed) as u16
     }
 
-    /// Replaces everything but where the listener listens. Remotes that are new are dialled, those that are gone are
-    /// disconnected, and accepted links are checked again.
+    /// Replaces the options, except for the listen address. New remotes are dialled, removed ones are disconnected, and
+    /// accepted links are reauthenticated.
     pub fn set_options(self: &Arc<Self>, options: LeafOptions) {
         let options = Arc::new(options);
         self.options.store(options.clone());
@@ -200,7 +200,7 @@ impl Leaves {
         remotes.iter().map(|remote| remote.status()).collect()
     }
 
-    /// Where leafnodes find this server; empty if they are not to be told.
+    /// This server's leafnode URL; empty if it is not advertised.
     pub(crate) fn own_urls(&self) -> Vec<String> {
         match &self.options().listener {
             Some(listener) if !listener.no_advertise && self.shared.phase() == Phase::Running => {
@@ -216,7 +216,7 @@ impl Leaves {
         }
     }
 
-    /// Where leafnodes find the servers of this cluster.
+    /// The leafnode URLs of this cluster's servers.
     pub fn urls(&self) -> Vec<String> {
         let mut urls = self.own_urls();
         urls.extend(self.routes.advertised(|peer| &peer.leaf_urls));
@@ -224,7 +224,7 @@ impl Leaves {
         urls
     }
 
-    /// What every `INFO` on a leafnode link says.
+    /// The fields common to every `INFO` on a leafnode link.
     fn info(&self) -> ServerInfo {
         let mut info = ServerInfo {
             proto: PROTOCOL,
@@ -257,7 +257,7 @@ impl Leaves {
         self.router.cluster_name().unwrap_or_default()
     }
 
-    /// Tells the leafnodes that dialled this server where the servers of its cluster are now.
+    /// Sends this cluster's current URLs to the leafnodes that dialled this server.
     pub(crate) fn announce(&self) {
         let table = self.table.lock();
         let accepted = table.links.values().filter(|link| !link.is_solicited);

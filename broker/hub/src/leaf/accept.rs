@@ -43,7 +43,7 @@ impl Leaves {
             >= self.shared.limits().max_connections;
         let greeted = match &self.options().listener {
             _ if is_full => Err(refused("maximum connections exceeded")),
-            // Apart, so that a link that lives needs no memory for it.
+            // Boxed, to keep the future of an established link small.
             Some(listener) => Box::pin(self.greet(listener, handshake, id, &nonce)).await,
             None => Err(refused("leafnodes are not accepted")),
         };
@@ -54,7 +54,7 @@ impl Leaves {
                     .run()
                     .await;
             }
-            // Whoever only looks whether the port is open makes no mistake.
+            // A port probe is not an error.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
             Err(error) => self.shared.log_link_error(format_args!(
                 "{peer} - lid:{id} - Leafnode handshake failed: {error}"
@@ -95,7 +95,7 @@ impl Leaves {
         if is_tls_first {
             handshake.write_info(&info).await?;
         }
-        let asked = Instant::now();
+        let info_sent_at = Instant::now();
         // A leafnode that wants compression says so in an INFO before its CONNECT.
         let theirs = with_timeout(
             listener.auth_timeout,
@@ -103,7 +103,7 @@ impl Leaves {
             handshake.read_info_if_next(),
         )
         .await?;
-        handshake.round_trip = Some(asked.elapsed());
+        handshake.round_trip = Some(info_sent_at.elapsed());
         let theirs = theirs.map_or(String::new(), |info| info.compression);
         let compression = Negotiated::new(&listener.compression, &theirs, &handshake);
         if let Some(level) = &compression.level {

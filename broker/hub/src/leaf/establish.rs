@@ -1,4 +1,4 @@
-//! Binding a leafnode link to an account: who the peer is, and what may cross.
+//! Binding a leafnode link to an account: the peer's identity and the link's permissions.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -31,17 +31,17 @@ use crate::{
     login::{grant_responses, set_expiry},
 };
 
-/// Entries of a deny list that a leafnode sends; each costs time for every message.
+/// Maximum number of entries accepted from a leafnode's deny list; each costs time for every message.
 const DENIES_MAX: usize = 1024;
 
-/// What a handshake has found out.
+/// The peer's properties, as learned in the handshake.
 struct Peer {
     server: RemoteServer,
     account: String,
     kind: LinkKind,
     has_headers: bool,
     is_isolated: bool,
-    /// What it may do, as if it were a client.
+    /// Its permissions, expressed like a client's.
     rules: PermissionRules,
 }
 
@@ -69,7 +69,7 @@ impl LeafSession {
             facts.claimed = Claimed::new(&options);
             (facts.introduced, facts.is_logging_in) = (true, true);
         }
-        let login = self.ask(&options, None).await.inspect_err(|_| {
+        let login = self.authenticate(&options, None).await.inspect_err(|_| {
             self.record_error(format!("authentication error - {}", Claimed::new(&options)));
         })?;
         self.check_server(&options)?;
@@ -80,8 +80,8 @@ impl LeafSession {
         let mut rules = login.permissions.rules().cloned().unwrap_or_default();
         let info = ServerInfo {
             client_id: self.connection.id,
-            import: told(&rules.subscribe),
-            export: told(&rules.publish).filter(|_| rules.allow_responses.is_none()),
+            import: to_permission(&rules.subscribe),
+            export: to_permission(&rules.publish).filter(|_| rules.allow_responses.is_none()),
             remote_account: account.name().to_owned(),
             acc_is_sys: account.name() == self.leaves.router.system_account(),
             connect_info: true,
@@ -123,7 +123,7 @@ impl LeafSession {
         batch::run(|| self.bind(account, peer, Some(&info)))
     }
 
-    /// `granted` is the hub's answer to `CONNECT`.
+    /// `granted` is the hub's response to `CONNECT`.
     pub fn establish_solicited(&mut self, granted: &ServerInfo) -> Result<(), Error> {
         let Role::Solicited { remote, info } = &self.role else {
             return Ok(());
@@ -148,7 +148,7 @@ impl LeafSession {
             },
             has_headers: info.headers,
             is_isolated: terms.isolate,
-            // What this side may import, the peer may publish to it.
+            // This side's import permissions are the peer's publish permissions.
             rules: PermissionRules {
                 publish: rules(granted.import.as_ref(), &denied(&terms.deny_imports), true),
                 subscribe: rules(granted.export.as_ref(), &denied(&terms.deny_exports), false),
@@ -162,7 +162,7 @@ impl LeafSession {
             let mut facts = self.connection.facts.lock();
             (facts.name, facts.introduced) = (peer.server.name.as_str().into(), true);
         }
-        remote.note_established();
+        remote.record_established();
         self.bind(self.leaves.router.account(&terms.account), peer, None)
     }
 
@@ -199,7 +199,7 @@ impl LeafSession {
         }
     }
 
-    async fn ask(
+    async fn authenticate(
         &self,
         options: &ConnectOptions,
         login: Option<Login>,
@@ -241,8 +241,8 @@ impl LeafSession {
             .await
     }
 
-    /// Credentials may have been revoked, or permissions changed. The peer learns new ones when it reconnects.
-    pub async fn check_again(&mut self) -> Result<(), Error> {
+    /// Checks for revoked credentials and changed permissions. The peer receives new permissions when it reconnects.
+    pub async fn try_reauthenticate(&mut self) -> Result<(), Error> {
         let (options, before) = {
             let facts = self.connection.facts.lock();
             (facts.options.clone(), facts.login.clone())
@@ -252,7 +252,7 @@ impl LeafSession {
         };
         let is_removed = bound.account.is_removed();
         let login = self
-            .ask(&options, Some((*before).clone()))
+            .authenticate(&options, Some((*before).clone()))
             .await
             .map_err(|failure| match failure {
                 AuthFailure::UserRevoked => Error::UserRevoked,
@@ -278,12 +278,12 @@ impl LeafSession {
         Ok(())
     }
 
-    /// `answer` goes before the interest.
+    /// Binds the link to `account`. `response` is sent before the interest.
     fn bind(
         &mut self,
         account: Arc<Account>,
         peer: Peer,
-        answer: Option<&ServerInfo>,
+        response: Option<&ServerInfo>,
     ) -> Result<(), Error> {
         let (leaves, connection) = (&self.leaves, &self.connection);
         let permissions = Permissions::try_new(peer.rules);
@@ -310,7 +310,7 @@ impl LeafSession {
             kind: peer.kind,
             dialect: Dialect::Leaf {
                 site: Site::new(site.as_bytes()),
-                is_trusted: answer.is_none() && peer.kind == LinkKind::Hub,
+                is_trusted: response.is_none() && peer.kind == LinkKind::Hub,
                 is_isolated,
                 ingress_group: ingress_group.map(Into::into),
             },
@@ -321,7 +321,7 @@ impl LeafSession {
                     &leaves.options(),
                     account.name(),
                     &peer.server,
-                    answer.is_none(),
+                    response.is_none(),
                 )
             },
             has_headers: peer.has_headers && !leaves.shared.limits().no_header_support,
@@ -335,13 +335,13 @@ impl LeafSession {
         ]
         .map(str::to_owned);
         let identity =
-            (answer.is_some() && !peer.server.name.is_empty() && !peer.account.is_empty())
+            (response.is_some() && !peer.server.name.is_empty() && !peer.account.is_empty())
                 .then_some(identity);
         if let Some(identity) = &identity {
             self.replace(identity, &account);
         }
-        if let Some(answer) = answer {
-            connection.send(0, |out| encode::info(out, answer));
+        if let Some(response) = response {
+            connection.send(0, |out| encode::info(out, response));
         }
         if !account.attach_leaf(&link) {
             return Err(Error::MaxAccountConnections);
@@ -354,7 +354,7 @@ impl LeafSession {
             link: link.clone(),
             remote: peer.server,
             remote_account: peer.account,
-            is_solicited: answer.is_none(),
+            is_solicited: response.is_none(),
             is_isolated,
             compression: self.compression.clone(),
         };
@@ -372,7 +372,7 @@ impl LeafSession {
         Ok(())
     }
 
-    /// Ends the link that the same server had before: it may have broken without this side noticing.
+    /// Closes the same server's previous link, which may have failed without this side noticing.
     fn replace(&self, identity: &Identity, account: &Account) {
         let mut table = self.leaves.table.lock();
         let old = table
@@ -388,8 +388,9 @@ impl LeafSession {
     }
 }
 
-/// Rules as a leafnode is told them. An empty list would read as no restriction there.
-fn told(rules: &SubjectRules) -> Option<SubjectPermission> {
+/// Converts rules to their INFO form. An empty allow list would mean no restriction there, so it becomes a deny of
+/// everything.
+fn to_permission(rules: &SubjectRules) -> Option<SubjectPermission> {
     let mut deny = rules.deny.clone();
     if rules.allow.as_ref().is_some_and(Vec::is_empty) {
         deny.push(">".to_owned());
@@ -398,7 +399,7 @@ fn told(rules: &SubjectRules) -> Option<SubjectPermission> {
     (*rules != SubjectRules::default()).then_some(SubjectPermission { allow, deny })
 }
 
-/// What a hub grants, without what this side denies itself. Queue groups in the entries are for the hub to enforce.
+/// Combines a hub's grants with this side's deny list. Queue groups in the entries are for the hub to enforce.
 fn rules(
     granted: Option<&SubjectPermission>,
     denied: &[String],
@@ -425,7 +426,7 @@ fn rules(
     }
 }
 
-/// Major, minor and patch number; what is missing or no number counts as 0.
+/// Major, minor and patch number. A missing or non-numeric part counts as 0.
 fn version(text: &str) -> [u64; 3] {
     let mut numbers = text.trim_start_matches('v').split(['.', '-', '+']);
     std::array::from_fn(|_| {

@@ -1,4 +1,4 @@
-//! One task per configured remote, which keeps a link to one of its addresses.
+//! One task per configured remote, which maintains a link to one of its addresses.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ use crate::{
     shared::Phase,
 };
 
-/// Pauses after errors that a retry will not cure, by a part of their text. They are nats-server's.
+/// Reconnect delays after errors that a retry will not fix, by a substring of the error. The values are nats-server's.
 const DELAYS: [(&str, Duration); 3] = [
     ("Loop detected", MISCONFIGURED_DELAY),
     ("same cluster name", MISCONFIGURED_DELAY),
@@ -39,7 +39,7 @@ pub(super) struct Remote {
 struct State {
     discovered: Vec<LeafUrl>,
     is_connected: bool,
-    /// The present attempt became a link.
+    /// The current attempt established a link.
     was_established: bool,
     error: String,
 }
@@ -57,18 +57,18 @@ impl Remote {
         }
     }
 
-    pub fn note_established(&self) {
+    pub fn record_established(&self) {
         let mut state = self.state.lock();
         (state.is_connected, state.was_established) = (true, true);
         state.error.clear();
     }
 
-    pub fn note_end(&self, error: String) {
+    pub fn record_disconnect(&self, error: String) {
         let mut state = self.state.lock();
         (state.is_connected, state.error) = (false, error);
     }
 
-    /// Learns the other servers of the hub's cluster.
+    /// Records the addresses of the other servers in the hub's cluster.
     pub fn discover(&self, info: &ServerInfo) {
         let config = self.config.load();
         let Some(first) = config.terms.urls.first() else {
@@ -100,7 +100,7 @@ impl Remote {
     }
 
     /// The addresses for one round of attempts. Configured ones come first: advertised ones may be unreachable from here.
-    fn round(&self) -> Vec<LeafUrl> {
+    fn urls_for_round(&self) -> Vec<LeafUrl> {
         let config = self.config.load();
         let (mut urls, mut discovered) = (
             config.terms.urls.clone(),
@@ -115,7 +115,7 @@ impl Remote {
     }
 
     async fn removed(&self) {
-        // The sender is a part of this.
+        // `self` owns the sender, so waiting cannot fail.
         let _ = self
             .is_removed
             .subscribe()
@@ -153,9 +153,9 @@ impl Leaves {
 }
 
 async fn keep_connected(leaves: Arc<Leaves>, remote: Arc<Remote>) {
-    let (mut failures, mut reported) = (0, leaves.options().connect_error_reports);
+    let (mut failures, mut log_every) = (0, leaves.options().connect_error_reports);
     for round in 0.. {
-        let urls = remote.round();
+        let urls = remote.urls_for_round();
         for (position, url) in urls.iter().enumerate() {
             let is_established = connect(&leaves, &remote, url, round).await;
             if *remote.is_removed.borrow() || leaves.shared.phase() != Phase::Running {
@@ -163,10 +163,10 @@ async fn keep_connected(leaves: Arc<Leaves>, remote: Arc<Remote>) {
             }
             let (options, error) = (leaves.options(), remote.state.lock().error.clone());
             if is_established {
-                (failures, reported) = (0, options.reconnect_error_reports);
+                (failures, log_every) = (0, options.reconnect_error_reports);
             } else {
                 failures += 1;
-                if link::should_log(failures, reported) {
+                if link::should_log(failures, log_every) {
                     let address = host_and_port(&url.host, url.port);
                     tracing::error!(
                         "Error trying to connect as leafnode to remote server {address:?} (attempt {failures}): {error}"
@@ -177,7 +177,7 @@ async fn keep_connected(leaves: Arc<Leaves>, remote: Arc<Remote>) {
                 Some((_, delay)) => *delay,
                 // The next address may work at once.
                 None if !is_established && position + 1 < urls.len() => Duration::ZERO,
-                // At random, so that the leafnodes of a hub that restarts do not all return together.
+                // Jitter, so that the leafnodes of a restarted hub do not all reconnect together.
                 None => options.reconnect.mul_f64(0.5 + rand::random::<f64>()),
             };
             tokio::select! {
@@ -195,7 +195,7 @@ async fn keep_connected(leaves: Arc<Leaves>, remote: Arc<Remote>) {
     }
 }
 
-/// Runs one connection to its end. Returns whether it became a link.
+/// Runs one connection until it closes. Returns whether the link was established.
 async fn connect(leaves: &Arc<Leaves>, remote: &Arc<Remote>, url: &LeafUrl, round: u64) -> bool {
     let config = remote.config.load_full();
     let configured = config.terms.urls.iter().map(|url| url.host.as_str());
@@ -212,7 +212,7 @@ async fn connect(leaves: &Arc<Leaves>, remote: &Arc<Remote>, url: &LeafUrl, roun
     } = match solicited {
         Ok(solicited) => solicited,
         Err(error) => {
-            remote.note_end(error.to_string());
+            remote.record_disconnect(error.to_string());
             return false;
         }
     };

@@ -35,7 +35,7 @@ use crate::{
 
 /// Time for a hub to answer `CONNECT`, which may include a callout.
 pub(super) const ESTABLISH_TIMEOUT: Duration = Duration::from_secs(10);
-/// What servers add to a message that a client could just publish: headers of imports, traces and JetStream.
+/// Allowance for the headers that servers add to a message of the maximum size: for imports, traces and JetStream.
 const PAYLOAD_SLACK_BYTES: usize = 64 * 1024;
 /// Subscriptions of one accepted leafnode where no configured limit is lower.
 const SUBSCRIPTIONS_MAX: usize = 1_000_000;
@@ -44,7 +44,7 @@ pub(super) enum Role {
     Accepted,
     Solicited {
         remote: Arc<Remote>,
-        /// What the hub said before `CONNECT`.
+        /// The hub's `INFO` before `CONNECT`.
         info: Box<ServerInfo>,
     },
 }
@@ -56,7 +56,7 @@ pub(super) struct LeafSession {
     pub compression: Negotiated,
     pub bound: Option<Box<Bound>>,
     max_control_line: usize,
-    /// 0 until the link is bound, so that a stranger cannot make this server buffer anything.
+    /// 0 until the link is bound, so that an unauthenticated peer cannot make this server buffer anything.
     max_payload: usize,
     max_subscriptions: usize,
     error: Option<String>,
@@ -69,7 +69,7 @@ pub(super) struct Bound {
     pub identity: Option<Identity>,
     pub subscriptions: RemoteSubscriptions,
     pub inbound: Inbound,
-    /// Of a leafnode that has dialled this server.
+    /// Present for a leafnode that dialled this server.
     pub throttle: Option<Throttle>,
 }
 
@@ -158,7 +158,7 @@ impl LeafSession {
             &self.role,
         ) {
             (Err(refusal), Role::Accepted) => refusal.error().map_or(Ok(()), Err),
-            // What this side denies itself is no mistake of the hub's.
+            // A message that this side's own rules deny is not the hub's error.
             _ => Ok(()),
         }
     }
@@ -260,7 +260,7 @@ impl Protocol for LeafSession {
     }
 
     async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
-        // From here on it is not the leafnode that is late: whoever is asked about it has a deadline of their own.
+        // The leafnode has met its deadline. The authenticator has its own timeout.
         self.connection
             .deadline_ms
             .store(u64::MAX, Ordering::Relaxed);
@@ -269,7 +269,9 @@ impl Protocol for LeafSession {
     }
 
     async fn reauthenticate(&mut self) -> Result<(), Next> {
-        self.check_again().await.map_err(|error| self.fail(&error))
+        self.try_reauthenticate()
+            .await
+            .map_err(|error| self.fail(&error))
     }
 
     fn refresh_limits(&mut self) {
@@ -324,7 +326,7 @@ impl Protocol for LeafSession {
                 .log_link_error(format_args!("{label} - Leafnode Error '{error}'"));
         }
         if let Role::Solicited { remote, .. } = &self.role {
-            remote.note_end(
+            remote.record_disconnect(
                 self.error
                     .take()
                     .unwrap_or_else(|| reason.name().to_owned()),
@@ -356,7 +358,7 @@ impl Protocol for LeafSession {
 }
 
 impl LeafSession {
-    /// The link is bound, and its peer has been told the interest.
+    /// Marks the link as established and reports it, once it is bound and the interest has been sent.
     pub fn announce_established(&mut self) {
         self.refresh_limits();
         let connection = &self.connection;

@@ -22,7 +22,7 @@ pub(super) struct Solicited {
     pub compression: Negotiated,
 }
 
-/// `tls_name` is what the hub's certificate has to be for.
+/// The hub's certificate must be valid for `tls_name`.
 pub(super) async fn solicit(
     leaves: &Arc<Leaves>,
     remote: &LeafRemote,
