@@ -2,11 +2,11 @@
 //!
 //! - `listener`: a new connection, until its session starts.
 //! - `session`: the [`crate::drive::Protocol`], with the login and the store's events.
-//! - `edge`: what the machine asks of routing and of permissions.
+//! - `host`: the state machine's access to routing and permissions.
 //! - `reasons`: MQTT's reason codes and monitoring's close reasons.
-//! - `relay`: the way to an account's session store.
+//! - `relay`: the connection to an account's session store.
 
-mod edge;
+mod host;
 mod listener;
 mod reasons;
 mod relay;

@@ -22,27 +22,27 @@ impl Mqtt {
         self.options.load_full()
     }
 
-    /// Replaces the MQTT options. Live connections keep what they have.
+    /// Replaces the MQTT options. Live connections are not affected.
     pub fn set_options(&self, options: Option<MqttOptions>) {
         self.options.store(options.map(Arc::new));
     }
 
-    /// The JetStream domain that holds an account's sessions, and whether it is behind a leafnode link. `None` while the link
-    /// that would tell is down.
-    pub(crate) fn store_of(
+    /// The JetStream domain that holds an account's sessions, and whether it is behind a leafnode link. `None` while
+    /// the link that determines the domain is down.
+    pub(crate) fn store_domain(
         &self,
         options: &MqttOptions,
         account: &Account,
     ) -> Option<(String, bool)> {
-        let of_account = options.account_domains.get(account.name());
-        let named = of_account.filter(|domain| !domain.is_empty());
+        let account_domain = options.account_domains.get(account.name());
+        let named = account_domain.filter(|domain| !domain.is_empty());
         let named = named.or(options.domain.as_ref());
         let own = &options.own_domain;
         let is_in_cluster = self.shared.jetstream().is_on || self.routes.have_jetstream();
         let hub = || self.leaves.hub_domain(account);
         let has_hub = || !self.leaves.options().remotes.is_empty() || hub().is_some();
         // An account with a `default_js_domain` has no JetStream here.
-        let uses_hub = (!is_in_cluster || of_account.is_some()) && has_hub();
+        let uses_hub = (!is_in_cluster || account_domain.is_some()) && has_hub();
         match named {
             Some(named) => Some((named.clone(), uses_hub || named != own)),
             None if uses_hub => Some((hub()?, true)),
@@ -64,7 +64,7 @@ impl Mqtt {
         let Some(options) = self.options() else {
             return;
         };
-        // Small messages must not wait for each other; a socket that refuses the option works too.
+        // Small messages must not be delayed. A socket that rejects the option still works.
         let _ = stream.set_nodelay(true);
         let cid = self.router.next_id();
         let Some(tls) = options.tls.clone() else {
@@ -72,13 +72,13 @@ impl Mqtt {
             return;
         };
         tokio::spawn(async move {
-            if let Some(io) = self.secure(stream, &tls, cid, peer).await {
+            if let Some(io) = self.negotiate_tls(stream, &tls, cid, peer).await {
                 super::serve(self, io, cid, peer);
             }
         });
     }
 
-    async fn secure(
+    async fn negotiate_tls(
         &self,
         stream: TcpStream,
         tls: &TlsOptions,

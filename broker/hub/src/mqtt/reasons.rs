@@ -3,7 +3,7 @@
 use ::mqtt::packet::{Error, Reason};
 use wire::CloseReason;
 
-/// What a device is told when the server closes its connection; `None` if it cannot be told anything.
+/// The error sent to a device when the server closes its connection; `None` if nothing can be sent.
 pub(super) fn for_device(closed: CloseReason) -> Option<Error> {
     use CloseReason::*;
     let reason = match closed {
@@ -28,7 +28,7 @@ pub(super) fn for_device(closed: CloseReason) -> Option<Error> {
     Some(Error::new(reason, closed.name()))
 }
 
-/// Under which reason monitoring lists a connection that the machine has ended.
+/// The close reason that monitoring shows for a connection that the state machine has failed.
 pub(super) fn for_monitoring(error: Error) -> CloseReason {
     match error.reason {
         Reason::SessionTakenOver => CloseReason::DuplicateClientId,

@@ -33,9 +33,9 @@ pub(crate) struct RelayOptions {
     pub domain: String,
     /// The store is behind a leafnode link, and reached through the tenant's account.
     pub is_remote: bool,
-    /// Of the store's stream, should it have to be created; 0 for as many as the cluster has servers, up to three.
+    /// Replicas of the store's stream, if it has to be created; 0 = as many as the cluster has servers, up to three.
     pub replicas: usize,
-    /// How long a connection waits for a silent store.
+    /// How long a connection waits for an unresponsive store.
     pub timeout: Duration,
     /// Longer frames are sent in pieces.
     pub max_payload: usize,
@@ -44,8 +44,8 @@ pub(crate) struct RelayOptions {
 #[derive(Default)]
 pub(crate) struct Relays(Mutex<HashMap<String, Weak<Relay>>>);
 
-/// One connection's way to its store.
-pub(crate) struct Port {
+/// One connection's handle to its session store.
+pub(crate) struct StoreHandle {
     relay: Arc<Relay>,
     connection: u64,
     mailbox: Arc<Mailbox>,
@@ -59,7 +59,7 @@ struct Mailbox {
 struct Relay {
     started: Instant,
     state: Mutex<State>,
-    /// There is something to send.
+    /// Notified when there are frames to send.
     unsent: Notify,
 }
 
@@ -67,10 +67,10 @@ struct State {
     link: Link,
     mailboxes: Mailboxes,
     assembler: Assembler,
-    /// What the stream is to be created with, and whether fewer will do.
+    /// The replica count for creating the stream, and whether it may be reduced.
     replicas: usize,
     may_reduce: bool,
-    /// Time of the next attempt to create it.
+    /// Time of the next attempt to create the stream.
     create_ms: u64,
 }
 
@@ -78,7 +78,7 @@ struct State {
 struct Mailboxes(HashMap<u64, Arc<Mailbox>, ahash::RandomState>);
 
 impl Mailboxes {
-    fn tell(&self) -> impl FnMut(u64, Event) {
+    fn dispatcher(&self) -> impl FnMut(u64, Event) {
         |connection, event| {
             if let Some(mailbox) = self.0.get(&connection) {
                 mailbox.post(event);
@@ -99,14 +99,14 @@ impl Mailbox {
 }
 
 impl Relays {
-    /// `wake` is called, from any thread, when events wait.
+    /// `wake` is called, from any thread, when events are pending.
     pub fn open(
         &self,
         router: &Arc<Router>,
         account: &Arc<Account>,
         options: &RelayOptions,
         wake: Box<dyn Fn() + Send + Sync>,
-    ) -> Port {
+    ) -> StoreHandle {
         let mut relays = self.0.lock();
         let known = relays.get(account.name()).and_then(Weak::upgrade);
         let usable = known.filter(|it| !it.state.lock().link.has_ended(it.now_ms()));
@@ -122,7 +122,7 @@ impl Relays {
         let connection = state.link.new_connection();
         state.mailboxes.0.insert(connection, mailbox.clone());
         drop(state);
-        Port {
+        StoreHandle {
             relay,
             connection,
             mailbox,
@@ -130,7 +130,7 @@ impl Relays {
     }
 }
 
-impl Port {
+impl StoreHandle {
     pub fn send(&self, request: &Request<'_>) {
         let refusal = self
             .relay
@@ -144,15 +144,15 @@ impl Port {
         std::mem::take(&mut self.mailbox.events.lock())
     }
 
-    /// Whether the account's connections on this server have too much unanswered.
+    /// Whether the account's connections on this server have too many outstanding requests.
     pub fn is_congested(&self) -> bool {
         self.relay.state.lock().link.is_congested()
     }
 }
 
-impl Drop for Port {
+impl Drop for StoreHandle {
     fn drop(&mut self) {
-        // The link ignores it after another.
+        // The link ignores this if a disconnect was already sent.
         self.send(&Request::Disconnect {
             publish_will: true,
             expiry_seconds: None,
@@ -179,23 +179,25 @@ impl Relay {
     }
 
     fn receive(&self, delivery: &Delivery<'_>) {
-        // No client can name such a reply subject, or have the server name it.
+        // No client can set such a reply subject, or make the server set it.
         if !delivery.reply.starts_with(wire::mqtt::STORE.as_bytes()) {
             return;
         }
         self.update(|state| {
             if let Some(frame) = state.assembler.add(delivery.headers(), delivery.payload()) {
-                (state.link).receive(&frame, self.now_ms(), &mut state.mailboxes.tell());
+                (state.link).receive(&frame, self.now_ms(), &mut state.mailboxes.dispatcher());
             }
         });
     }
 
-    /// Takes the answer to a request to create the stream.
-    fn note_creation(&self, delivery: &Delivery<'_>) {
-        let answer: Value = serde_json::from_slice(delivery.payload()).unwrap_or_default();
-        let code = answer["error"]["err_code"].as_u64();
-        let cause = answer["error"]["description"].as_str().unwrap_or_default();
-        // A server that is only offline is waited for.
+    /// Handles the response to a request to create the stream.
+    fn handle_create_response(&self, delivery: &Delivery<'_>) {
+        let response: Value = serde_json::from_slice(delivery.payload()).unwrap_or_default();
+        let code = response["error"]["err_code"].as_u64();
+        let cause = response["error"]["description"]
+            .as_str()
+            .unwrap_or_default();
+        // If a server is only offline, wait for it instead of reducing the replicas.
         let lacks_servers =
             code == Some(NOT_CLUSTERED) || code == Some(NO_PEERS) && !cause.contains("offline");
         self.update(|state| {
@@ -210,7 +212,7 @@ impl Relay {
                     cause,
                     "cannot create the stream for MQTT sessions"
                 );
-                state.link.refuse_waiting(&mut state.mailboxes.tell());
+                state.link.refuse_waiting(&mut state.mailboxes.dispatcher());
             }
             state.link.probe();
         });
@@ -285,7 +287,11 @@ impl Task {
         };
         let listening = [
             listen(&self.carrier, &self.inbox, Relay::receive),
-            listen(&self.account, &self.create_inbox, Relay::note_creation),
+            listen(
+                &self.account,
+                &self.create_inbox,
+                Relay::handle_create_response,
+            ),
         ];
         let mut ticks = tokio::time::interval(Duration::from_millis(RETRY_MS));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -298,20 +304,20 @@ impl Task {
             let (frames, misses_store) = {
                 let state = &mut *self.relay.state.lock();
                 if state.link.has_ended(now_ms) {
-                    state.link.end(&mut state.mailboxes.tell());
+                    state.link.end(&mut state.mailboxes.dispatcher());
                     break;
                 }
                 if is_tick {
-                    state.link.tick(now_ms, &mut state.mailboxes.tell());
+                    state.link.tick(now_ms, &mut state.mailboxes.dispatcher());
                 }
                 (
                     state.link.take_frames(now_ms),
                     state.link.misses_store(now_ms),
                 )
             };
-            // With gateways a message may seem wanted although it is not, so silence counts too.
-            let is_unwanted = !self.send(frames) || now_ms >= CREATE_MS;
-            if misses_store && is_unwanted {
+            // With gateways a subject may appear to have interest when it has none, so a timeout counts too.
+            let lacks_interest = !self.send(frames) || now_ms >= CREATE_MS;
+            if misses_store && lacks_interest {
                 self.create_stream(now_ms);
             }
         }
@@ -320,9 +326,9 @@ impl Task {
         }
     }
 
-    /// False if nobody listens.
+    /// Returns `false` if the store's subject has no interest.
     fn send(&mut self, frames: Vec<Bytes>) -> bool {
-        let mut is_wanted = true;
+        let mut has_interest = true;
         for frame in frames {
             self.frames_sent += 1;
             for (headers, payload) in frame::split(frame, self.frames_sent, self.max_payload) {
@@ -333,10 +339,10 @@ impl Task {
                     payload: &payload,
                     ..Publish::default()
                 };
-                is_wanted &= self.router.publish(&self.carrier, &piece);
+                has_interest &= self.router.publish(&self.carrier, &piece);
             }
         }
-        is_wanted
+        has_interest
     }
 
     fn create_stream(&self, now_ms: u64) {

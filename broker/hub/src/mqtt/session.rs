@@ -1,4 +1,4 @@
-//! One MQTT connection on its task: the login, the store's events, and the end.
+//! The session of one MQTT connection: the login, the store's events, and closing.
 
 use std::{
     collections::VecDeque,
@@ -24,7 +24,7 @@ use routing::{
 use wire::{CloseReason, ConnectOptions};
 
 use super::{
-    edge::{Edge, Member},
+    host::{BrokerHost, Membership},
     reasons,
     relay::RelayOptions,
 };
@@ -42,28 +42,32 @@ use routing::snapshot::{Remains, snapshot};
 const CONGESTION_PAUSE: Duration = Duration::from_millis(5);
 /// Deliveries written in one turn; then the socket must take them first.
 const TURN_BYTES: usize = 256 * 1024;
-/// How long a closed connection waits for the answers to its QoS 2 publishes.
-const ANSWERS_PATIENCE: Duration = Duration::from_secs(60);
+/// How long a closed connection waits for the store's responses to its QoS 2 publishes.
+const RESPONSES_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Session {
     machine: Machine,
-    edge: Edge,
+    host: BrokerHost,
     options: Arc<MqttOptions>,
-    /// The server had `max_connections` when it came.
+    /// The server was at `max_connections` when this connection arrived.
     is_excess: bool,
-    /// Why the machine has ended the connection.
+    /// The error with which the state machine closed the connection.
     error: Option<Error>,
-    /// Events that wait for room in the socket. The window limits deliveries at QoS 1 and 2.
+    /// Events that wait for the socket to be writable. The window limits deliveries at QoS 1 and 2.
     backlog: VecDeque<Event>,
-    /// Of the QoS 0 deliveries among them, which `max_pending` limits.
+    /// The size of the QoS 0 deliveries in the backlog, which `max_pending` limits.
     backlog_bytes: usize,
-    /// Those bytes in the server's outbound budget.
+    /// The charge for those bytes in the server's outbound budget.
     charge: Charge,
 }
 
 impl Protocol for Session {
     fn inbound_budget(&self) -> InboundBudget<'_> {
-        let sender = self.edge.member.as_ref().map(|member| &member.sender);
+        let sender = self
+            .host
+            .membership
+            .as_ref()
+            .map(|membership| &membership.sender);
         sender.map_or(InboundBudget::Anonymous, |it| {
             InboundBudget::of(it.account(), &it.throttle)
         })
@@ -71,13 +75,13 @@ impl Protocol for Session {
 
     fn process(&mut self, buf: &[u8]) -> (usize, Next) {
         let before = self.machine.received();
-        let (done, step) = self.machine.receive(buf, &mut self.edge);
-        self.count(before);
-        self.watch_keep_alive();
-        protocol_log::received(&self.edge.connection, &buf[..done]);
+        let (done, step) = self.machine.receive(buf, &mut self.host);
+        self.flush_counters(before);
+        self.update_keep_alive();
+        protocol_log::received(&self.host.connection, &buf[..done]);
         let next = match step {
             Step::Read(needed) => Next::Read { needed },
-            Step::Login(credentials) => Next::Login(self.introduce(*credentials)),
+            Step::Login(credentials) => Next::Login(self.record_credentials(*credentials)),
             Step::Pause => Next::Pause,
             Step::Congested => Next::Wait(CONGESTION_PAUSE),
             Step::Throttled(pause) => Next::Wait(pause),
@@ -88,9 +92,9 @@ impl Protocol for Session {
     }
 
     async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
-        let Edge {
+        let BrokerHost {
             mqtt, connection, ..
-        } = &self.edge;
+        } = &self.host;
         let (mqtt, connection) = (mqtt.clone(), connection.clone());
         // From here on the authenticator and the store have deadlines of their own.
         connection.deadline_ms.store(u64::MAX, Ordering::Relaxed);
@@ -102,13 +106,13 @@ impl Protocol for Session {
             Ok(login) => login,
             Err(failure) => return Err(self.refuse(&failure.into())),
         };
-        if let Err(next) = self.enter(&login) {
+        if let Err(next) = self.join_account(&login) {
             login::record_rejected_login(&mqtt.shared, &connection, login);
             return Err(next);
         }
         let account = self
-            .edge
-            .member
+            .host
+            .membership
             .as_ref()
             .map(|it| it.sender.account().clone());
         login::record_login(&connection, account, options, login);
@@ -119,22 +123,22 @@ impl Protocol for Session {
 
     async fn reauthenticate(&mut self) -> Result<(), Next> {
         let Some(account) = self
-            .edge
-            .member
+            .host
+            .membership
             .as_ref()
             .map(|it| it.sender.account().clone())
         else {
             return Ok(());
         };
-        match login::reauthenticate(&self.edge.mqtt.shared, &self.edge.connection, &account).await {
+        match login::reauthenticate(&self.host.mqtt.shared, &self.host.connection, &account).await {
             Ok(login) => {
                 self.apply_login(&login);
-                batch::run(|| self.machine.recheck(&mut self.edge));
-                self.watch_keep_alive();
+                batch::run(|| self.machine.recheck(&mut self.host));
+                self.update_keep_alive();
                 Ok(())
             }
             Err(refusal) => {
-                self.machine.drop_will(&mut self.edge);
+                self.machine.drop_will(&mut self.host);
                 Err(match refusal {
                     ReauthFailure::WithError(error) => self.refuse(&error),
                     ReauthFailure::Silent => self.close(CloseReason::AuthenticationFailure),
@@ -144,37 +148,37 @@ impl Protocol for Session {
     }
 
     fn refresh_limits(&mut self) {
-        let connection = &self.edge.connection;
+        let connection = &self.host.connection;
         connection.set_trait(traits::MISSES, !self.stalls_on_slow_consumers());
         let login = connection.facts.lock().login.clone();
         if let Some(login) = login {
-            self.limit(&login);
+            self.apply_limits(&login);
         }
     }
 
     fn stalls_on_slow_consumers(&self) -> bool {
-        !self.edge.mqtt.shared.limits().no_fast_producer_stall
+        !self.host.mqtt.shared.limits().no_fast_producer_stall
     }
 
     fn events(&mut self) -> bool {
         self.collect_events();
-        let is_blocked = self.edge.connection.is_blocked();
-        let mut room = if is_blocked { 0 } else { TURN_BYTES };
+        let is_blocked = self.host.connection.is_blocked();
+        let mut remaining = if is_blocked { 0 } else { TURN_BYTES };
         while let Some(event) = self.backlog.pop_front() {
             if let Event::Deliver(delivery) = &event {
-                if room == 0 {
+                if remaining == 0 {
                     self.backlog.push_front(event);
                     break;
                 }
-                room = room.saturating_sub(delivery.message.size());
+                remaining = remaining.saturating_sub(delivery.message.size());
             }
             self.backlog_bytes -= unwindowed_bytes(&event);
-            if let Err(error) = self.machine.handle(event, &mut self.edge) {
+            if let Err(error) = self.machine.handle(event, &mut self.host) {
                 self.fail(error);
                 break;
             }
         }
-        let connection = &self.edge.connection;
+        let connection = &self.host.connection;
         self.charge.set(self.backlog_bytes);
         if self.backlog.is_empty() {
             self.backlog = VecDeque::new();
@@ -185,48 +189,51 @@ impl Protocol for Session {
         {
             connection.close(CloseReason::SlowConsumerPendingBytes);
         }
-        self.watch_keep_alive();
+        self.update_keep_alive();
         self.machine.is_paused()
     }
 
     fn has_events(&self) -> bool {
-        !self.backlog.is_empty() && !self.edge.connection.is_blocked()
+        !self.backlog.is_empty() && !self.host.connection.is_blocked()
     }
 
     fn write_final_output(&mut self) {
-        let reason = self.edge.connection.close_reason();
-        // Nothing is published in the name of a user whose login has ended.
+        let reason = self.host.connection.close_reason();
+        // No will is published for a user whose login has expired or been revoked.
         if matches!(
             reason,
             CloseReason::AuthenticationExpired | CloseReason::Revocation
         ) {
-            self.machine.drop_will(&mut self.edge);
+            self.machine.drop_will(&mut self.host);
         }
         // Feeds write nothing from now on.
-        self.edge.connection.close(reason);
+        self.host.connection.close(reason);
         let error = self.error.or_else(|| reasons::for_device(reason));
-        self.machine.close(error, &mut self.edge);
+        self.machine.close(error, &mut self.host);
     }
 
     fn end(&mut self) {
-        let Edge {
+        let BrokerHost {
             mqtt, connection, ..
-        } = &self.edge;
+        } = &self.host;
         let remains = Remains::of(connection);
-        self.edge.drop_subscriptions();
-        if let Some(member) = &self.edge.member {
-            member.sender.account().leave();
+        self.host.drop_subscriptions();
+        if let Some(membership) = &self.host.membership {
+            membership.sender.account().leave();
         }
         mqtt.shared.record_closed_client(connection, remains);
-        let mut rest = Session::new(
+        let mut closed = Session::new(
             mqtt.clone(),
             connection.clone(),
             self.options.clone(),
             false,
         );
-        std::mem::swap(self, &mut rest);
-        if rest.machine.holds_messages() {
-            tokio::spawn(tokio::time::timeout(ANSWERS_PATIENCE, rest.await_answers()));
+        std::mem::swap(self, &mut closed);
+        if closed.machine.holds_messages() {
+            tokio::spawn(tokio::time::timeout(
+                RESPONSES_TIMEOUT,
+                closed.await_responses(),
+            ));
         }
     }
 }
@@ -253,10 +260,10 @@ impl Session {
         Session {
             charge,
             machine: Machine::new(settings),
-            edge: Edge {
+            host: BrokerHost {
                 mqtt,
                 connection,
-                member: None,
+                membership: None,
             },
             options,
             is_excess,
@@ -266,37 +273,37 @@ impl Session {
         }
     }
 
-    fn introduce(&self, credentials: Credentials) -> Box<ConnectOptions> {
+    fn record_credentials(&self, credentials: Credentials) -> Box<ConnectOptions> {
         let options = Box::new(ConnectOptions {
             user: credentials.username,
             pass: String::from_utf8_lossy(&credentials.password).into_owned(),
             ..ConnectOptions::default()
         });
-        let connection = &self.edge.connection;
+        let connection = &self.host.connection;
         connection.facts.lock().mqtt_client = credentials.client_id.into();
         login::record_connect_options(connection, &options);
         options
     }
 
-    /// Joins the login's account and opens the way to its session store.
-    fn enter(&mut self, login: &Login) -> Result<(), Next> {
-        let mqtt = self.edge.mqtt.clone();
+    /// Joins the login's account and opens a handle to its session store.
+    fn join_account(&mut self, login: &Login) -> Result<(), Next> {
+        let mqtt = self.host.mqtt.clone();
         let account = mqtt.router.account(&login.account);
-        let Some((domain, is_remote)) = mqtt.store_of(&self.options, &account) else {
+        let Some((domain, is_remote)) = mqtt.store_domain(&self.options, &account) else {
             let detail = "the leafnode link to the session store is down";
             mqtt.shared.log_client_error(
-                &self.edge.connection,
+                &self.host.connection,
                 format_args!("unable to connect: {detail}"),
             );
             self.error = Some(Error::new(Reason::ServerUnavailable, detail));
             return Err(self.close(CloseReason::SessionStoreUnavailable));
         };
         if !is_remote && !mqtt.shared.authenticator().has_jetstream(account.name()) {
-            let why = format_args!(
+            let message = format_args!(
                 "unable to connect: JetStream is not enabled for account {:?}; MQTT needs that, or js_domain",
                 account.tag()
             );
-            mqtt.shared.log_client_error(&self.edge.connection, why);
+            mqtt.shared.log_client_error(&self.host.connection, message);
             let detail = "JetStream is not enabled for this account";
             self.error = Some(Error::new(Reason::ServerUnavailable, detail));
             return Err(self.close(CloseReason::SessionStoreUnavailable));
@@ -309,53 +316,54 @@ impl Session {
             timeout: self.options.api_timeout,
             max_payload: mqtt.shared.limits().max_payload,
         };
-        let connection = self.edge.connection.clone();
+        let connection = self.host.connection.clone();
         let wake = Box::new(move || connection.wish(wish::EVENTS));
         let is_configured = mqtt
             .shared
             .authenticator()
             .configured_permissions(&login.user)
             .is_some();
-        self.edge.member = Some(Member {
+        self.host.membership = Some(Membership {
             is_remote,
             source: (is_configured && !is_remote).then(|| login.user.as_str().into()),
-            port: mqtt.relays.open(&mqtt.router, &account, &relay, wake),
-            sender: Sender::new(&mqtt.router, account, self.edge.connection.clone(), login),
+            store: mqtt.relays.open(&mqtt.router, &account, &relay, wake),
+            sender: Sender::new(&mqtt.router, account, self.host.connection.clone(), login),
         });
         self.apply_login(login);
         Ok(())
     }
 
     fn apply_login(&mut self, login: &Login) {
-        if let Some(member) = &mut self.edge.member {
-            member.sender.set_login(login);
+        if let Some(membership) = &mut self.host.membership {
+            membership.sender.set_login(login);
         }
-        self.limit(login);
-        login::grant_responses(&self.edge.connection, login);
-        login::set_expiry(&self.edge.connection, login);
+        self.apply_limits(login);
+        login::grant_responses(&self.host.connection, login);
+        login::set_expiry(&self.host.connection, login);
     }
 
-    fn limit(&mut self, login: &Login) {
-        let Some(Member { sender, .. }) = &self.edge.member else {
+    fn apply_limits(&mut self, login: &Login) {
+        let Some(Membership { sender, .. }) = &self.host.membership else {
             return;
         };
         let account = sender.account();
-        let server = self.edge.mqtt.shared.limits();
-        let of_account = usize::try_from(account.limits().max_subscriptions).unwrap_or(usize::MAX);
+        let server = self.host.mqtt.shared.limits();
+        let account_limit =
+            usize::try_from(account.limits().max_subscriptions).unwrap_or(usize::MAX);
         self.machine.set_limits(Limits {
             max_payload: login::max_payload(login, Some(account), &server),
             max_subject: server.max_control_line,
-            max_subscriptions: login::max_subscriptions(login, &server).min(of_account),
+            max_subscriptions: login::max_subscriptions(login, &server).min(account_limit),
         });
     }
 
     /// Publishes the counters, once per buffer.
-    fn count(&self, before: Received) {
+    fn flush_counters(&self, before: Received) {
         let now = self.machine.received();
-        let Some(member) = self.edge.member.as_ref().filter(|_| now != before) else {
+        let Some(membership) = self.host.membership.as_ref().filter(|_| now != before) else {
             return;
         };
-        let (connection, account) = (&self.edge.connection, member.sender.account());
+        let (connection, account) = (&self.host.connection, membership.sender.account());
         connection
             .in_messages
             .store(now.messages, Ordering::Relaxed);
@@ -369,9 +377,10 @@ impl Session {
         account.in_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Tells the sweeper how long the client may be silent. Time in which it was not read does not count.
-    fn watch_keep_alive(&self) {
-        let (connection, limit_ms) = (&self.edge.connection, self.machine.silence_limit_ms());
+    /// Updates the keep-alive limit that the sweeper enforces. Time during which the client was not read does not
+    /// count.
+    fn update_keep_alive(&self) {
+        let (connection, limit_ms) = (&self.host.connection, self.machine.silence_limit_ms());
         if connection.silence_limit_ms.load(Ordering::Relaxed) != limit_ms {
             connection
                 .last_in_ms
@@ -384,10 +393,10 @@ impl Session {
 
     /// Moves the store's events to the backlog.
     fn collect_events(&mut self) {
-        let Some(member) = &self.edge.member else {
+        let Some(membership) = &self.host.membership else {
             return;
         };
-        let events = member.port.take_events();
+        let events = membership.store.take_events();
         let is_closed = matches!(events.last(), Some(Event::Closed(_)));
         self.backlog_bytes += events.iter().map(unwindowed_bytes).sum::<usize>();
         if self.backlog.is_empty() {
@@ -396,7 +405,7 @@ impl Session {
             self.backlog.extend(events);
         }
         // A device that was taken over is often gone, and its socket full.
-        if is_closed && self.edge.connection.is_blocked() {
+        if is_closed && self.host.connection.is_blocked() {
             self.backlog
                 .retain(|event| !matches!(event, Event::Deliver(_)));
             self.backlog_bytes = 0;
@@ -404,14 +413,14 @@ impl Session {
     }
 
     /// See [`Machine::holds_messages`].
-    async fn await_answers(mut self) {
+    async fn await_responses(mut self) {
         poll_fn(|cx| {
-            self.edge.connection.register(cx.waker());
+            self.host.connection.register(cx.waker());
             self.collect_events();
             batch::run(|| {
                 for event in self.backlog.drain(..) {
                     // The connection has ended already.
-                    self.machine.handle(event, &mut self.edge).ok();
+                    self.machine.handle(event, &mut self.host).ok();
                 }
             });
             match self.machine.holds_messages() {
@@ -423,24 +432,24 @@ impl Session {
     }
 
     fn fail(&mut self, error: Error) -> Next {
-        self.edge
+        self.host
             .mqtt
             .shared
-            .log_client_error(&self.edge.connection, error);
+            .log_client_error(&self.host.connection, error);
         self.error = Some(error);
         self.close(reasons::for_monitoring(error))
     }
 
     fn refuse(&self, error: &wire::Error) -> Next {
-        self.edge
+        self.host
             .mqtt
             .shared
-            .log_violation(&self.edge.connection, error);
+            .log_violation(&self.host.connection, error);
         self.close(error.close_reason())
     }
 
     fn close(&self, reason: CloseReason) -> Next {
-        self.edge.connection.close(reason);
+        self.host.connection.close(reason);
         Next::Close
     }
 }

@@ -1,4 +1,4 @@
-//! The broker as the machine of one MQTT connection sees it: its socket, its account and its permissions.
+//! The [`Host`] of one MQTT connection's state machine: its socket, its account and its permissions.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,42 +16,42 @@ use routing::{
 };
 use wire::{Error, Field, client::Publish};
 
-use super::relay::Port;
+use super::relay::StoreHandle;
 
 use super::Mqtt;
 
 /// Characters of a client id that the server assigns.
 const ASSIGNED_ID_LEN: usize = 22;
-/// Ends the sid of the subscription to `a` that the filter `a/#` needs besides `a.>`.
+/// The sid suffix of the subscription to `a`, which the filter `a/#` needs besides `a.>`.
 const PARENT_SID: &[u8] = b" parent";
 
-pub(super) struct Edge {
+pub(super) struct BrokerHost {
     pub mqtt: Arc<Mqtt>,
     pub connection: Arc<Connection>,
-    /// From the login on.
-    pub member: Option<Member>,
+    /// Present after the login.
+    pub membership: Option<Membership>,
 }
 
-/// What a connection has in its account.
-pub(super) struct Member {
+/// A connection's state within its account.
+pub(super) struct Membership {
     pub sender: Sender,
-    pub port: Port,
+    pub store: StoreHandle,
     /// The store is behind a leafnode link, where other users are configured.
     pub is_remote: bool,
     /// See [`Host::source`].
     pub source: Option<Box<str>>,
 }
 
-impl Edge {
-    /// Ends every routing subscription.
+impl BrokerHost {
+    /// Removes every routing subscription.
     pub fn drop_subscriptions(&self) {
         let subs = self.connection.subs.lock().take_all();
         subs.iter().for_each(|sub| self.remove(sub));
     }
 
     fn remove(&self, sub: &Sub) {
-        if let (true, Some(member)) = (sub.close(), &self.member) {
-            member.sender.account().remove(sub);
+        if let (true, Some(membership)) = (sub.close(), &self.membership) {
+            membership.sender.account().remove(sub);
         }
     }
 
@@ -69,11 +69,11 @@ impl Edge {
     }
 }
 
-impl Host for Edge {
+impl Host for BrokerHost {
     fn write(&mut self, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         let connection = &self.connection;
         connection.send(size, |out| {
-            // Its queue was dropped, perhaps in the middle of a packet.
+            // A slow consumer's queue was dropped, perhaps in the middle of a packet.
             if !(connection.is_closed()
                 && connection.close_reason() == wire::CloseReason::SlowConsumerPendingBytes)
             {
@@ -96,48 +96,52 @@ impl Host for Edge {
     }
 
     fn request(&mut self, request: &Request<'_>) {
-        if let Some(member) = &self.member {
-            member.port.send(request);
+        if let Some(membership) = &self.membership {
+            membership.store.send(request);
         }
     }
 
     fn is_congested(&self) -> bool {
-        let member = self.member.as_ref();
-        member.is_some_and(|member| member.port.is_congested())
+        let membership = self.membership.as_ref();
+        membership.is_some_and(|membership| membership.store.is_congested())
     }
 
     fn delay(&mut self, bytes: usize) -> Option<Duration> {
-        self.member.as_mut()?.sender.throttle.delay(b"", bytes)
+        self.membership.as_mut()?.sender.throttle.delay(b"", bytes)
     }
 
     fn map(&self, subject: &[u8]) -> Option<Vec<u8>> {
-        self.member.as_ref()?.sender.account().mapped(subject)
+        self.membership.as_ref()?.sender.account().mapped(subject)
     }
 
     #[inline]
     fn may_publish(&mut self, subject: &[u8], reply: &[u8]) -> bool {
-        let Some(member) = &self.member else {
+        let Some(membership) = &self.membership else {
             return false;
         };
-        // A mapping function may leave nothing of the subject.
+        // A mapping function may produce an empty subject.
         if subject.is_empty() {
             return self.deny(&Error::PublishDenied {
                 subject: String::new(),
             });
         }
-        match member.sender.authorize(subject, non_empty(reply)) {
+        match membership.sender.authorize(subject, non_empty(reply)) {
             Ok(()) => true,
             Err(refusal) => refusal.error().is_some_and(|error| self.deny(&error)),
         }
     }
 
     fn may_subscribe(&mut self, filter: &Filter) -> bool {
-        let Some(member) = &self.member else {
+        let Some(membership) = &self.membership else {
             return false;
         };
         let (subject, queue) = (&*filter.subject, Feed::queue(filter));
         let queue = non_empty(&queue);
-        if !member.sender.permissions().can_subscribe(subject, queue) {
+        if !membership
+            .sender
+            .permissions()
+            .can_subscribe(subject, queue)
+        {
             return self.deny(&Error::SubscribeDenied {
                 subject: text(subject),
                 queue: queue.map(text),
@@ -152,12 +156,12 @@ impl Host for Edge {
     }
 
     fn has_memory(&self) -> bool {
-        let member = self.member.as_ref();
-        member.is_some_and(|member| member.sender.account().has_memory())
+        let membership = self.membership.as_ref();
+        membership.is_some_and(|membership| membership.sender.account().has_memory())
     }
 
     fn source(&self) -> Option<&str> {
-        self.member.as_ref()?.source.as_deref()
+        self.membership.as_ref()?.source.as_deref()
     }
 
     fn is_source_allowed(&self, source: &[u8], subject: &[u8]) -> bool {
@@ -165,12 +169,14 @@ impl Host for Edge {
         let user = std::str::from_utf8(source)
             .ok()
             .and_then(|name| authenticator.configured_permissions(name));
-        self.member.as_ref().is_some_and(|member| member.is_remote)
+        self.membership
+            .as_ref()
+            .is_some_and(|membership| membership.is_remote)
             || user.is_some_and(|it| it.can_publish(subject))
     }
 
     fn may_receive(&self, subject: &[u8]) -> bool {
-        let Some(Member { sender, .. }) = &self.member else {
+        let Some(Membership { sender, .. }) = &self.membership else {
             return false;
         };
         let permissions = sender.permissions();
@@ -187,10 +193,11 @@ impl Host for Edge {
 
     #[inline]
     fn publish(&mut self, routed: &Routed<'_>) -> bool {
-        let (Some(member), Some(subject)) = (&mut self.member, Field::new(routed.subject)) else {
+        let (Some(membership), Some(subject)) = (&mut self.membership, Field::new(routed.subject))
+        else {
             return false;
         };
-        member.sender.publish_deferred(&Publish {
+        membership.sender.publish_deferred(&Publish {
             subject,
             reply: Field::new(routed.reply),
             header_len: routed.header_len,
@@ -199,13 +206,13 @@ impl Host for Edge {
     }
 
     fn subscribe(&mut self, feed: &Arc<Feed>) {
-        let Some(Member { sender, .. }) = &self.member else {
+        let Some(Membership { sender, .. }) = &self.membership else {
             return;
         };
         let (account, permissions) = (sender.account(), sender.permissions());
         let queue = Feed::queue(feed.filter());
         for (subject, sid) in feed.filter().subjects().zip(sids(feed.filter())) {
-            // `a/#` needs permission for `a.>`; without one for `a` it does not get that.
+            // `a/#` needs permission for `a.>`. Without permission for `a`, that subject is skipped.
             if !permissions.can_subscribe(subject, non_empty(&queue)) {
                 self.unsubscribe_sid(&sid);
                 continue;
@@ -252,7 +259,7 @@ impl Encoder for FeedEncoder {
     fn accepts(&self, message: &Message<'_>) -> bool {
         let origin = message.origin;
         let is_own = origin.connection == self.cid && origin.kind == OriginKind::Client;
-        // The store does not read what consumers deliver, whatever marks that was stored with.
+        // The store does not receive consumer deliveries, whatever MQTT markers they were stored with.
         self.feed.wants(&message.subject, is_own)
             && (Feed::is_plain(&message.body[..message.header_len]) || message.is_from_consumer())
     }
