@@ -14,7 +14,7 @@ use arc_swap::ArcSwapOption;
 use identity::authenticator::ConnectionKind;
 use wire::CloseReason;
 
-pub use self::info::NotAsked;
+pub use self::info::LameDuckError;
 pub(crate) use self::listener::Greeting;
 
 use crate::{

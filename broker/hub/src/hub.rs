@@ -175,7 +175,7 @@ impl Hub {
 
     /// Resolves when every connection has closed and its pending output is written. A server that shuts down should
     /// wait briefly for this.
-    pub async fn emptied(&self) {
+    pub async fn drained(&self) {
         self.shared.open.all_closed().await;
     }
 }

@@ -34,7 +34,7 @@ pub use ::websocket::Origins;
 pub use ::wire::{SubjectPermission, route::compression::Level as CompressionLevel};
 pub use address::host_and_port;
 pub use auth::{AllowAll, AuthFailure, Authenticator, ConnectRequest};
-pub use client::{Clients, NotAsked};
+pub use client::{Clients, LameDuckError};
 pub use gateway::Gateways;
 pub use hub::{
     Hub,
@@ -46,7 +46,7 @@ pub use options::{
     Admission, Advertised, ClientTls, ClusterOptions, Compression, Cookies, GatewayOptions,
     GatewayRemote, HandshakeFirst, HttpProxy, JetStreamInfo, LeafListener, LeafOptions, LeafRemote,
     LeafUrl, Limits, LinkTimeouts, Lookup, MqttOptions, Options, Proof, RemoteTerms, RouteTls,
-    RouteUrl, ServerFacts, Signer, TlsOptions, WebSocketOptions, WriteTimeout,
+    RouteUrl, ServerMetadata, Signer, TlsOptions, WebSocketOptions, WriteTimeout,
 };
 pub use route::{
     ConfiguredRoute, PeerHello, PeerStreams, RouteEvent, RouteSnapshot, RouteWatcher, Routes,

@@ -26,7 +26,7 @@ pub use wire::route::compression::Mode as Compression;
 /// Everything a hub needs to know before its first connection.
 #[derive(Clone)]
 pub struct Options {
-    pub server: ServerFacts,
+    pub server: ServerMetadata,
     pub advertised: Advertised,
     pub limits: Limits,
     /// TLS on the client port; `None` = plain text only.
@@ -51,7 +51,7 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Options {
         Options {
-            server: ServerFacts::default(),
+            server: ServerMetadata::default(),
             advertised: Advertised::default(),
             limits: Limits::default(),
             tls: None,
@@ -69,7 +69,7 @@ impl Default for Options {
 
 /// The part of an INFO line that is the same for every connection.
 #[derive(Clone, Debug)]
-pub struct ServerFacts {
+pub struct ServerMetadata {
     /// Public nkey of the server (`N…`), new at each start.
     pub server_id: String,
     /// Stable name; the same as `server_id` if none is configured.
@@ -102,12 +102,12 @@ pub struct Advertised {
     /// `host:port` put into `connect_urls` in place of the listen addresses.
     pub address: Option<String>,
     /// Advertise no server addresses to clients.
-    pub nothing: bool,
+    pub no_advertise: bool,
 }
 
-impl Default for ServerFacts {
-    fn default() -> ServerFacts {
-        ServerFacts {
+impl Default for ServerMetadata {
+    fn default() -> ServerMetadata {
+        ServerMetadata {
             server_id: String::new(),
             server_name: String::new(),
             version: "2.15.2".to_owned(),
@@ -252,7 +252,7 @@ pub struct ClusterOptions {
     /// Peers with another cluster name are refused.
     pub name: String,
     /// No name is configured: the server adopts that of the first peer that has one.
-    pub is_name_open: bool,
+    pub is_name_dynamic: bool,
     pub host: String,
     /// Cluster port; if it is 0, [`crate::Routes::serve`] uses the listener's.
     pub port: u16,
@@ -296,7 +296,7 @@ impl Default for ClusterOptions {
     fn default() -> ClusterOptions {
         ClusterOptions {
             name: "weir".to_owned(),
-            is_name_open: false,
+            is_name_dynamic: false,
             host: "0.0.0.0".to_owned(),
             port: 0,
             advertise: None,

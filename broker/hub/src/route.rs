@@ -165,8 +165,8 @@ impl Routes {
         let Some(current) = self.options() else {
             return false;
         };
-        let (name, is_name_open) = match new.is_name_open {
-            true => (current.name.clone(), current.is_name_open),
+        let (name, is_name_dynamic) = match new.is_name_dynamic {
+            true => (current.name.clone(), current.is_name_dynamic),
             false => (new.name, false),
         };
         if name != current.name {
@@ -174,7 +174,7 @@ impl Routes {
         }
         self.options.store(Some(Arc::new(ClusterOptions {
             name,
-            is_name_open,
+            is_name_dynamic,
             host: current.host.clone(),
             port: current.port,
             ..new
@@ -190,16 +190,16 @@ impl Routes {
         let Some(current) = self.options() else {
             return false;
         };
-        if current.name == info.cluster || (info.is_cluster_dynamic && !current.is_name_open) {
+        if current.name == info.cluster || (info.is_cluster_dynamic && !current.is_name_dynamic) {
             return true;
         }
-        if !current.is_name_open || info.is_cluster_dynamic || info.cluster.is_empty() {
+        if !current.is_name_dynamic || info.is_cluster_dynamic || info.cluster.is_empty() {
             return self.is_connected(&info.server_id);
         }
         tracing::info!("Cluster name is {}", info.cluster);
         self.options.store(Some(Arc::new(ClusterOptions {
             name: info.cluster.clone(),
-            is_name_open: false,
+            is_name_dynamic: false,
             ..(*current).clone()
         })));
         true

@@ -229,10 +229,10 @@ async fn tokens_may_be_elsewhere_after_a_reload() {
 
 /// A server of a cluster that has these tokens, and where others reach it.
 async fn member(id: &str, resolver: &Arc<Resolver>) -> (Arc<Hub>, RouteUrl) {
-    let server = hub::ServerFacts {
+    let server = hub::ServerMetadata {
         server_id: id.to_owned(),
         server_name: id.to_owned(),
-        ..hub::ServerFacts::default()
+        ..hub::ServerMetadata::default()
     };
     let options = hub::Options {
         server,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use hub::{Advertised, HandshakeFirst, Limits, ServerFacts, TlsOptions, WriteTimeout};
+use hub::{Advertised, HandshakeFirst, Limits, ServerMetadata, TlsOptions, WriteTimeout};
 use pki::ocsp::clients::Registry;
 use pki::tls;
 use settings::{Options, options};
@@ -16,7 +16,7 @@ pub fn hub_options(
     server_id: String,
     known: &Arc<Registry>,
 ) -> anyhow::Result<hub::Options> {
-    let server = ServerFacts {
+    let server = ServerMetadata {
         server_name: options
             .server_name
             .clone()
@@ -25,7 +25,7 @@ pub fn hub_options(
         version: NATS_VERSION.to_owned(),
         host: options.host.clone(),
         port: options.port.to_bind(),
-        ..ServerFacts::default()
+        ..ServerMetadata::default()
     };
     Ok(hub::Options {
         server,
@@ -46,7 +46,7 @@ pub fn hub_options(
 pub fn advertised(options: &Options) -> Advertised {
     Advertised {
         address: options.client_advertise.clone(),
-        nothing: options.cluster.no_advertise,
+        no_advertise: options.cluster.no_advertise,
     }
 }
 

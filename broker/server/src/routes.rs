@@ -54,7 +54,7 @@ pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOption
     };
     Ok(Some(ClusterOptions {
         name: cluster_name(options),
-        is_name_open: cluster.name.is_none(),
+        is_name_dynamic: cluster.name.is_none(),
         host: cluster.host.clone().unwrap_or(defaults.host),
         port: port.to_bind(),
         advertise: cluster.advertise.clone(),

@@ -99,7 +99,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     }
     jetstream.shutdown().await;
     hub.shutdown();
-    if timeout(GOODBYES_MAX, hub.emptied()).await.is_err() {
+    if timeout(GOODBYES_MAX, hub.drained()).await.is_err() {
         tracing::debug!("timed out waiting for connections to close");
     }
     reloader.parts().trust.known.save();

@@ -170,7 +170,7 @@ fn carry_out(shared: &Shared, server: &ServerInfo, order: Order, body: &[u8]) ->
     let outcome = match order {
         Order::Reload => (shared.reload)().map_err(|reason| (FAILED, reason)),
         Order::LameDuck => connection(body).and_then(|cid| {
-            let asked = shared.hub.clients.ask_to_leave(cid);
+            let asked = shared.hub.clients.notify_lame_duck(cid);
             asked.map_err(|error| (FAILED, error.to_string()))
         }),
         Order::Kick => connection(body).and_then(|cid| kick(shared, cid)),

@@ -126,12 +126,10 @@ fn take_in(shared: &Shared, news: News) {
             if shared.may_have_links() {
                 shared.sources.servers.hear(&server_id, Instant::now());
             }
+            shared.hub.set_remote_clients(&account, &server_id, count);
             shared
                 .hub
-                .note_clients_elsewhere(&account, &server_id, count);
-            shared
-                .hub
-                .note_leafnodes_elsewhere(&account, &server_id, leafnodes);
+                .set_remote_leafnodes(&account, &server_id, leafnodes);
         }
         News::Asked(account) => events::tell_account(shared, &account),
         News::Gone { server_id } => servers::forget(shared, &server_id),

@@ -76,7 +76,7 @@ async fn follow(shared: &Shared, greeting: &Arc<Notify>) {
                     listening.push(listen("STATSZ", Event::Heartbeat));
                 }
                 for id in servers.expire(Instant::now(), SILENCE_MAX) {
-                    shared.hub.forget_clients_of(&id);
+                    shared.hub.clear_remote_counts(&id);
                 }
             }
             Some(event) = events.recv() => match event {
@@ -127,5 +127,5 @@ async fn greet(shared: &Shared, greeting: &Notify) {
 /// A server is gone, and its connections with it.
 pub fn forget(shared: &Shared, server_id: &str) {
     shared.sources.servers.forget(server_id);
-    shared.hub.forget_clients_of(server_id);
+    shared.hub.clear_remote_counts(server_id);
 }

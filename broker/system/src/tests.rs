@@ -62,10 +62,10 @@ impl Fixture {
     }
 
     fn with(options: hub::Options) -> Fixture {
-        let server = hub::ServerFacts {
+        let server = hub::ServerMetadata {
             server_id: "NTEST".to_owned(),
             server_name: "n1".to_owned(),
-            ..hub::ServerFacts::default()
+            ..hub::ServerMetadata::default()
         };
         let options = hub::Options { server, ..options };
         let hub = Hub::new(options, Arc::new(Everybody));

@@ -86,7 +86,7 @@ impl Clients {
     /// Sends the new topology to every client that supports asynchronous INFO.
     pub(crate) fn announce(self: &Arc<Self>) {
         match self.shared.phase() {
-            Phase::Running if self.shared.advertised.load().nothing => return,
+            Phase::Running if self.shared.advertised.load().no_advertise => return,
             // Routes close one by one during shutdown. That says nothing about the other servers, and the clients are
             // closed anyway.
             Phase::Stopped => return,
@@ -115,11 +115,11 @@ impl Clients {
     }
 
     /// Sends a lame duck INFO to one client, which asks it to reconnect to another server.
-    pub fn ask_to_leave(&self, cid: u64) -> Result<(), NotAsked> {
+    pub fn notify_lame_duck(&self, cid: u64) -> Result<(), LameDuckError> {
         let client = self.router.clients.lock().get(&cid).cloned();
-        let client = client.ok_or(NotAsked::Unknown)?;
+        let client = client.ok_or(LameDuckError::UnknownClient)?;
         if !client.has_trait(traits::ASYNC_INFO) {
-            return Err(NotAsked::Deaf);
+            return Err(LameDuckError::Unsupported);
         }
         let info = ServerInfo {
             ldm: true,
@@ -132,11 +132,11 @@ impl Clients {
 
 /// The reason a lame duck INFO was not sent. The texts are nats-server's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotAsked {
+pub enum LameDuckError {
     #[error("no such client id")]
-    Unknown,
+    UnknownClient,
     #[error("client does not support Lame Duck Mode or is not ready to receive the notification")]
-    Deaf,
+    Unsupported,
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use crate::close::disconnect;
 impl Hub {
     /// Records an account's client count on another server. If the total exceeds the limit, the newest local clients
     /// are closed.
-    pub fn note_clients_elsewhere(&self, account: &str, server_id: &str, count: usize) {
+    pub fn set_remote_clients(&self, account: &str, server_id: &str, count: usize) {
         let Some(account) = self.router.existing_account(account) else {
             return;
         };
@@ -23,14 +23,14 @@ impl Hub {
 
     /// Records an account's leafnode count on another server. It counts toward the limit when another leafnode connects
     /// here.
-    pub fn note_leafnodes_elsewhere(&self, account: &str, server_id: &str, count: usize) {
+    pub fn set_remote_leafnodes(&self, account: &str, server_id: &str, count: usize) {
         if let Some(account) = self.router.existing_account(account) {
             account.leaves_elsewhere.set(server_id, count);
         }
     }
 
     /// Clears the client and leafnode counts of a server that is gone.
-    pub fn forget_clients_of(&self, server_id: &str) {
+    pub fn clear_remote_counts(&self, server_id: &str) {
         for account in self.router.accounts() {
             account.elsewhere.set(server_id, 0);
             account.leaves_elsewhere.set(server_id, 0);

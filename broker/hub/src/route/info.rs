@@ -182,7 +182,7 @@ impl Routes {
         };
         if let Some(cluster) = self.options() {
             info.cluster = cluster.name.clone();
-            info.cluster_dynamic = cluster.is_name_open;
+            info.cluster_dynamic = cluster.is_name_dynamic;
             info.host = cluster.host.clone();
             info.auth_required = cluster.user.is_some();
             info.tls_required = cluster.tls.is_some();
@@ -247,7 +247,7 @@ impl Routes {
 
     /// The URLs of this cluster's servers for one kind of client listener.
     pub(crate) fn connect_urls(&self, listener: ListenerKind) -> Vec<String> {
-        if !self.is_clustered() || self.shared.advertised.load().nothing {
+        if !self.is_clustered() || self.shared.advertised.load().no_advertise {
             return Vec::new();
         }
         let mut urls = BTreeSet::new();

@@ -60,7 +60,7 @@ impl Shared {
         port: &AtomicU64,
     ) -> Vec<String> {
         let port = port.load(Ordering::Relaxed) as u16;
-        if self.advertised.load().nothing {
+        if self.advertised.load().no_advertise {
             return Vec::new();
         }
         addresses_of(advertise, host, port)

@@ -1,6 +1,6 @@
 //! The client protocol, one verb at a time.
 
-use hub::NotAsked;
+use hub::LameDuckError;
 
 use crate::support::{MODERN, Server, Users, eventually, options};
 
@@ -471,11 +471,17 @@ async fn one_client_can_be_asked_to_leave() {
     let old = server.hub.router.connections()[0].cid;
     let mut client = server.modern().await;
     let cid = server.hub.router.connections()[1].cid;
-    assert_eq!(server.hub.clients.ask_to_leave(cid), Ok(()));
+    assert_eq!(server.hub.clients.notify_lame_duck(cid), Ok(()));
     assert_eq!(client.info().await["ldm"], true);
     client.sync().await;
-    assert_eq!(server.hub.clients.ask_to_leave(old), Err(NotAsked::Deaf));
-    assert_eq!(server.hub.clients.ask_to_leave(0), Err(NotAsked::Unknown));
+    assert_eq!(
+        server.hub.clients.notify_lame_duck(old),
+        Err(LameDuckError::Unsupported)
+    );
+    assert_eq!(
+        server.hub.clients.notify_lame_duck(0),
+        Err(LameDuckError::UnknownClient)
+    );
 }
 
 #[tokio::test]
@@ -538,7 +544,7 @@ async fn another_advertised_address_is_told_at_once() {
     let mut client = server.modern().await;
     server.hub.set_advertised(hub::Advertised {
         address: Some("example.com:999".to_owned()),
-        nothing: false,
+        no_advertise: false,
     });
     let info = client.info().await;
     assert_eq!(info["connect_urls"], serde_json::json!(["example.com:999"]));

@@ -256,7 +256,7 @@ async fn clients_on_other_servers_count_too() {
     let mut first = login(&server, "root").await;
     let mut second = login(&server, "root").await;
     let too_many = "-ERR 'maximum account active connections exceeded'\r\n";
-    server.hub.note_clients_elsewhere("A", "NOTHER", 2);
+    server.hub.set_remote_clients("A", "NOTHER", 2);
     // The youngest has to leave.
     second.expect(too_many).await;
     second.expect_end().await;
@@ -264,7 +264,7 @@ async fn clients_on_other_servers_count_too() {
     third.send("CONNECT {\"user\":\"root\"}\r\n").await;
     third.expect(too_many).await;
     first.sync().await;
-    server.hub.forget_clients_of("NOTHER");
+    server.hub.clear_remote_counts("NOTHER");
     login(&server, "root").await;
 }
 

@@ -417,7 +417,7 @@ async fn a_cluster_without_a_name_takes_that_of_others() {
         let mut options = options(id);
         options.cluster = Some(hub::ClusterOptions {
             name: "weir".to_owned(),
-            is_name_open: true,
+            is_name_dynamic: true,
             ..cluster()
         });
         Server::with(options, Users::default()).await

@@ -146,6 +146,6 @@ async fn what_is_on_its_way_arrives_when_the_server_ends() {
     }
     tokio::time::resume();
     drop((done, slow, publisher));
-    let emptied = tokio::time::timeout(DEADLINE, server.hub.emptied()).await;
-    emptied.expect("every connection has ended");
+    let drained = tokio::time::timeout(DEADLINE, server.hub.drained()).await;
+    drained.expect("every connection has ended");
 }

@@ -281,11 +281,11 @@ async fn the_leafnode_limit_counts_links_on_other_servers() {
         ..hub::AccountLimits::default()
     };
     hub.hub.update_account("A", &limits);
-    hub.hub.note_leafnodes_elsewhere("A", "NOTHER", 1);
+    hub.hub.set_remote_leafnodes("A", "NOTHER", 1);
     let _refused = spoke("refused", port).await;
     page_when(&hub, "/connz?state=closed", |page| page["total"] != 0).await;
     assert_eq!(hub.page("/leafz").await["leafnodes"], 0);
-    hub.hub.forget_clients_of("NOTHER");
+    hub.hub.clear_remote_counts("NOTHER");
     let _admitted = spoke("admitted", port).await;
     page_when(&hub, "/leafz", |page| page["leafnodes"] == 1).await;
 }

@@ -129,7 +129,7 @@ impl Drop for Server {
 
 pub fn named(id: &str, name: &str) -> hub::Options {
     hub::Options {
-        server: hub::ServerFacts {
+        server: hub::ServerMetadata {
             server_id: id.to_owned(),
             server_name: name.to_owned(),
             ..Default::default()
