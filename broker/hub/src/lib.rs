@@ -45,8 +45,9 @@ pub use link::{GatewayLink, GatewaySnapshot, LeafRemoteStatus, LeafSnapshot, Rem
 pub use options::{
     Admission, Advertised, ClientTls, ClusterOptions, Compression, Cookies, GatewayOptions,
     GatewayRemote, HandshakeFirst, HttpProxy, JetStreamInfo, LeafListener, LeafOptions, LeafRemote,
-    LeafUrl, Limits, LinkTimeouts, Lookup, MqttOptions, Options, Proof, RemoteTerms, RouteTls,
-    RouteUrl, ServerMetadata, Signer, TlsOptions, WebSocketOptions, WriteTimeout,
+    LeafUrl, Limits, LinkTimeouts, Lookup, MqttOptions, Options, RemoteSettings, RouteTls,
+    RouteUrl, ServerMetadata, SignedCredentials, Signer, TlsOptions, WebSocketOptions,
+    WriteTimeout,
 };
 pub use route::{
     ConfiguredRoute, PeerHello, PeerStreams, RouteEvent, RouteSnapshot, RouteWatcher, Routes,

@@ -8,8 +8,8 @@ mod websocket;
 pub use self::{
     gateway::{GatewayOptions, GatewayRemote},
     leaf::{
-        ClientTls, HttpProxy, LeafListener, LeafOptions, LeafRemote, LeafUrl, Proof, RemoteTerms,
-        Signer,
+        ClientTls, HttpProxy, LeafListener, LeafOptions, LeafRemote, LeafUrl, RemoteSettings,
+        SignedCredentials, Signer,
     },
     mqtt::MqttOptions,
     websocket::{Cookies, WebSocketOptions},

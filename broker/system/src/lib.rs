@@ -266,7 +266,7 @@ impl Shared {
         let mut remotes = leafnodes.remotes.iter();
         self.hub.gateways.options().is_some()
             || leafnodes.listener.is_some()
-            || remotes.any(|remote| remote.terms.account == self.system.name())
+            || remotes.any(|remote| remote.settings.account == self.system.name())
     }
 
     fn publish(&self, account: &Arc<Account>, subject: &[u8], payload: &[u8]) {

@@ -129,7 +129,7 @@ impl LeafSession {
             return Ok(());
         };
         let (remote, config) = (remote.clone(), remote.config.load_full());
-        let terms = &config.terms;
+        let settings = &config.settings;
         let denied =
             |subjects: &[String]| with_hub_account(subjects.iter(), &granted.remote_account);
         let peer = Peer {
@@ -141,17 +141,25 @@ impl LeafSession {
                 weir_link: info.weir_link,
             },
             account: granted.remote_account.clone(),
-            kind: if terms.is_hub {
+            kind: if settings.is_hub {
                 LinkKind::Spoke
             } else {
                 LinkKind::Hub
             },
             has_headers: info.headers,
-            is_isolated: terms.isolate,
+            is_isolated: settings.isolate,
             // This side's import permissions are the peer's publish permissions.
             rules: PermissionRules {
-                publish: rules(granted.import.as_ref(), &denied(&terms.deny_imports), true),
-                subscribe: rules(granted.export.as_ref(), &denied(&terms.deny_exports), false),
+                publish: rules(
+                    granted.import.as_ref(),
+                    &denied(&settings.deny_imports),
+                    true,
+                ),
+                subscribe: rules(
+                    granted.export.as_ref(),
+                    &denied(&settings.deny_exports),
+                    false,
+                ),
                 allow_responses: None,
             },
         };
@@ -163,7 +171,7 @@ impl LeafSession {
             (facts.name, facts.introduced) = (peer.server.name.as_str().into(), true);
         }
         remote.record_established();
-        self.bind(self.leaves.router.account(&terms.account), peer, None)
+        self.bind(self.leaves.router.account(&settings.account), peer, None)
     }
 
     fn check_server(&self, options: &ConnectOptions) -> Result<(), Error> {

@@ -47,9 +47,9 @@ struct State {
 impl Remote {
     pub fn status(&self) -> LeafRemoteStatus {
         let (config, state) = (self.config.load(), self.state.lock());
-        let urls = config.terms.urls.iter();
+        let urls = config.settings.urls.iter();
         LeafRemoteStatus {
-            account: config.terms.account.clone(),
+            account: config.settings.account.clone(),
             addresses: urls.map(|url| host_and_port(&url.host, url.port)).collect(),
             is_connected: state.is_connected,
             error: state.error.clone(),
@@ -71,19 +71,19 @@ impl Remote {
     /// Records the addresses of the other servers in the hub's cluster.
     pub fn discover(&self, info: &ServerInfo) {
         let config = self.config.load();
-        let Some(first) = config.terms.urls.first() else {
+        let Some(first) = config.settings.urls.first() else {
             return;
         };
         let addresses = match first.websocket_path {
             Some(_) => &info.ws_connect_urls,
             None => &info.leafnode_urls,
         };
-        if config.terms.ignore_discovered_servers || addresses.is_empty() {
+        if config.settings.ignore_discovered_servers || addresses.is_empty() {
             return;
         }
         let is_new = |(host, port): &(String, u16)| {
             config
-                .terms
+                .settings
                 .urls
                 .iter()
                 .all(|url| (&url.host, url.port) != (host, *port))
@@ -103,10 +103,10 @@ impl Remote {
     fn urls_for_round(&self) -> Vec<LeafUrl> {
         let config = self.config.load();
         let (mut urls, mut discovered) = (
-            config.terms.urls.clone(),
+            config.settings.urls.clone(),
             self.state.lock().discovered.clone(),
         );
-        if !config.terms.no_randomize {
+        if !config.settings.no_randomize {
             urls.shuffle(&mut rand::rng());
             discovered.shuffle(&mut rand::rng());
         }
@@ -131,7 +131,7 @@ impl Leaves {
         for config in wanted {
             let known = old
                 .iter()
-                .position(|remote| remote.config.load().terms == config.terms);
+                .position(|remote| remote.config.load().settings == config.settings);
             let config = Arc::new(config.clone());
             if let Some(known) = known {
                 old[known].config.store(config);
@@ -198,7 +198,7 @@ async fn keep_connected(leaves: Arc<Leaves>, remote: Arc<Remote>) {
 /// Runs one connection until it closes. Returns whether the link was established.
 async fn connect(leaves: &Arc<Leaves>, remote: &Arc<Remote>, url: &LeafUrl, round: u64) -> bool {
     let config = remote.config.load_full();
-    let configured = config.terms.urls.iter().map(|url| url.host.as_str());
+    let configured = config.settings.urls.iter().map(|url| url.host.as_str());
     let tls_name = link::tls_name(&url.host, configured, round);
     let solicited = tokio::select! {
         solicited = Box::pin(solicit(leaves, &config, url, tls_name)) => solicited,

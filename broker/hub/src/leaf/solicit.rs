@@ -12,7 +12,7 @@ use crate::{
     address::host_and_port,
     link::PROTOCOL,
     link::{self, Handshake, refused, with_timeout},
-    options::{LeafRemote, LeafUrl, Proof},
+    options::{LeafRemote, LeafUrl, SignedCredentials},
 };
 
 /// A connection on which `CONNECT` has been sent.
@@ -29,43 +29,44 @@ pub(super) async fn solicit(
     url: &LeafUrl,
     tls_name: &str,
 ) -> io::Result<Solicited> {
-    let terms = &remote.terms;
+    let settings = &remote.settings;
     if !leaves
         .shared
         .authenticator()
-        .load_account(&terms.account)
+        .load_account(&settings.account)
         .await
     {
-        return Err(refused(format!("account {:?} not found", terms.account)));
+        return Err(refused(format!("account {:?} not found", settings.account)));
     }
-    let mut handshake = match &terms.proxy {
+    let mut handshake = match &settings.proxy {
         Some(proxy) => {
             Handshake::tunnel(proxy, remote.proxy_tls.as_ref(), &url.host, url.port).await?
         }
-        None => Handshake::dial(&url.host, url.port, terms.dial_timeout).await?,
+        None => Handshake::dial(&url.host, url.port, settings.dial_timeout).await?,
     };
     let tls = || {
         let missing = || refused("the remote server requires TLS: add a tls block to the remote");
         remote.tls.as_ref().ok_or_else(missing)
     };
-    if terms.tls_first || terms.requires_tls && url.websocket_path.is_some() {
+    if settings.tls_first || settings.requires_tls && url.websocket_path.is_some() {
         handshake = handshake.connect_tls(tls()?, tls_name).await?;
     }
     if let Some(path) = &url.websocket_path {
         let request = Request {
             host: &host_and_port(&url.host, url.port),
             path: &format!("{}/leafnode", path.trim_end_matches('/')),
-            compression: terms.websocket_compression,
-            no_masking: terms.websocket_no_masking,
+            compression: settings.websocket_compression,
+            no_masking: settings.websocket_no_masking,
         };
         let upgrade = handshake.upgrade_to_websocket(&request, leaves.shared.limits().max_payload);
-        handshake = with_timeout(terms.first_info_timeout, "WebSocket handshake", upgrade).await?;
+        handshake =
+            with_timeout(settings.first_info_timeout, "WebSocket handshake", upgrade).await?;
     }
-    let mut info = handshake.read_info(terms.first_info_timeout).await?;
+    let mut info = handshake.read_info(settings.first_info_timeout).await?;
     if info.client_id == 0 || info.leafnode_urls.is_empty() && !info.info_on_connect {
         return Err(refused("attempted to connect to wrong port"));
     }
-    if (info.tls_required || terms.requires_tls)
+    if (info.tls_required || settings.requires_tls)
         && handshake.tls.is_none()
         && !handshake.is_websocket
     {
@@ -76,7 +77,7 @@ pub(super) async fn solicit(
         }
         handshake = handshake.connect_tls(tls()?, tls_name).await?;
     }
-    let compression = Negotiated::new(&terms.compression, &info.compression, &handshake);
+    let compression = Negotiated::new(&settings.compression, &info.compression, &handshake);
     if let Some(level) = &compression.level {
         let own = ServerInfo {
             compression: compression.announced().to_owned(),
@@ -85,10 +86,10 @@ pub(super) async fn solicit(
         handshake.write_info(&own).await?;
         handshake = handshake.compress(level.clone());
         info = handshake
-            .read_info(terms.first_info_timeout + super::session::ESTABLISH_TIMEOUT)
+            .read_info(settings.first_info_timeout + super::session::ESTABLISH_TIMEOUT)
             .await?;
     }
-    let proof = match remote.signer.clone() {
+    let credentials = match remote.signer.clone() {
         Some(signer) => {
             let nonce = info.nonce.clone();
             // A signed claim is JSON; a hub must not get one signed by passing it off as a nonce.
@@ -97,12 +98,12 @@ pub(super) async fn solicit(
             }
             tokio::task::spawn_blocking(move || signer(&nonce)).await??
         }
-        None => Proof::default(),
+        None => SignedCredentials::default(),
     };
     let mut line = Vec::new();
     encode::connect(
         &mut line,
-        &connect(leaves, remote, url, proof, &compression),
+        &connect(leaves, remote, url, credentials, &compression),
     );
     handshake.write(&line).await?;
     Ok(Solicited {
@@ -116,11 +117,11 @@ fn connect(
     leaves: &Leaves,
     remote: &LeafRemote,
     url: &LeafUrl,
-    proof: Proof,
+    credentials: SignedCredentials,
     compression: &Negotiated,
 ) -> ConnectOptions {
-    let (terms, server, jetstream) = (
-        &remote.terms,
+    let (settings, server, jetstream) = (
+        &remote.settings,
         &leaves.shared.options().server,
         leaves.shared.jetstream(),
     );
@@ -128,15 +129,15 @@ fn connect(
     let user = url
         .user
         .as_ref()
-        .or_else(|| terms.urls.iter().find_map(|url| url.user.as_ref()));
+        .or_else(|| settings.urls.iter().find_map(|url| url.user.as_ref()));
     let (user, password) = user.cloned().unwrap_or_default();
     ConnectOptions {
         verbose: false,
         pedantic: false,
         echo: false,
-        nkey: proof.nkey,
-        jwt: proof.jwt,
-        sig: proof.sig,
+        nkey: credentials.nkey,
+        jwt: credentials.jwt,
+        sig: credentials.sig,
         auth_token: if password.is_none() {
             user.clone()
         } else {
@@ -150,12 +151,12 @@ fn connect(
         headers: !leaves.shared.limits().no_header_support,
         server_id: server.server_id.clone(),
         cluster: leaves.cluster_name(),
-        remote_account: terms.account.clone(),
+        remote_account: settings.account.clone(),
         domain: jetstream.domain.clone(),
-        is_hub: terms.is_hub,
+        is_hub: settings.is_hub,
         jetstream: jetstream.is_on,
-        deny_pub: terms.deny_imports.clone(),
-        isolate: terms.request_isolation,
+        deny_pub: settings.deny_imports.clone(),
+        isolate: settings.request_isolation,
         compress_mode: compression.name().to_owned(),
         weir_link: link::VERSION,
         ..ConnectOptions::default()

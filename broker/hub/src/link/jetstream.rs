@@ -51,7 +51,7 @@ pub(crate) fn leaf_filter(
     let mut remotes = leafnodes.remotes.iter();
     let may_extend = !is_solicited
         || !leafnodes.never_extends
-            && remotes.any(|remote| remote.terms.account == shared.router.system_account());
+            && remotes.any(|remote| remote.settings.account == shared.router.system_account());
     if shares_domain && may_extend && remote.weir_link > 0 {
         return within_one_system(is_system);
     }

@@ -78,8 +78,8 @@ impl Default for LeafListener {
 #[derive(Clone)]
 pub struct LeafRemote {
     /// A reload that changes any of this reconnects. One that changes only the rest affects the next connection.
-    pub terms: RemoteTerms,
-    /// For servers that require TLS, and for all if `terms.requires_tls`.
+    pub settings: RemoteSettings,
+    /// For servers that require TLS, and for all if `settings.requires_tls`.
     pub tls: Option<ClientTls>,
     pub proxy_tls: Option<ClientTls>,
     pub signer: Option<Signer>,
@@ -89,7 +89,7 @@ pub struct LeafRemote {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RemoteTerms {
+pub struct RemoteSettings {
     /// The local account that the link is bound to.
     pub account: String,
     /// All are WebSocket URLs, or none.
@@ -116,9 +116,9 @@ pub struct RemoteTerms {
     pub first_info_timeout: Duration,
 }
 
-impl RemoteTerms {
-    pub fn new(account: &str, urls: Vec<LeafUrl>) -> RemoteTerms {
-        RemoteTerms {
+impl RemoteSettings {
+    pub fn new(account: &str, urls: Vec<LeafUrl>) -> RemoteSettings {
+        RemoteSettings {
             account: account.to_owned(),
             urls,
             identity: String::new(),
@@ -168,11 +168,11 @@ pub struct ClientTls {
 }
 
 /// Signs the nonce of a hub. Called for every connection, so that rotated credentials take effect; it may block.
-pub type Signer = Arc<dyn Fn(&str) -> io::Result<Proof> + Send + Sync>;
+pub type Signer = Arc<dyn Fn(&str) -> io::Result<SignedCredentials> + Send + Sync>;
 
 /// Fields of `CONNECT`.
 #[derive(Clone, Default)]
-pub struct Proof {
+pub struct SignedCredentials {
     pub jwt: String,
     pub nkey: String,
     pub sig: String,

@@ -1,7 +1,7 @@
 //! Leafnode links between hubs of this process, and with a raw socket as the leafnode.
 
 use hub::{
-    Access, Compression, CompressionLevel, Destination, Export, Import, Mapping, RemoteTerms,
+    Access, Compression, CompressionLevel, Destination, Export, Import, Mapping, RemoteSettings,
     ShareKind, Sharing,
 };
 use identity::{PermissionRules, SubjectRules};
@@ -9,8 +9,8 @@ use tokio::net::TcpStream;
 
 use crate::support::{Client, DEADLINE, Server, Users, eventually, options};
 
-async fn raw_leaf(terms: &RemoteTerms, connect: &str) -> Client<TcpStream> {
-    let stream = TcpStream::connect(("127.0.0.1", terms.urls[0].port))
+async fn raw_leaf(settings: &RemoteSettings, connect: &str) -> Client<TcpStream> {
+    let stream = TcpStream::connect(("127.0.0.1", settings.urls[0].port))
         .await
         .unwrap();
     let mut leaf = Client::new(stream);
@@ -19,8 +19,8 @@ async fn raw_leaf(terms: &RemoteTerms, connect: &str) -> Client<TcpStream> {
     leaf
 }
 
-async fn bound_leaf(terms: &RemoteTerms, connect: &str) -> Client<TcpStream> {
-    let mut leaf = raw_leaf(terms, connect).await;
+async fn bound_leaf(settings: &RemoteSettings, connect: &str) -> Client<TcpStream> {
+    let mut leaf = raw_leaf(settings, connect).await;
     assert_eq!(leaf.info().await["connect_info"], true);
     assert!(leaf.line().await.starts_with("LS+ $LDS."));
     leaf
@@ -54,14 +54,14 @@ async fn messages_cross_in_both_directions_at_every_compression() {
         Compression::Auto(Vec::new()),
     ] {
         let (hub, edge) = (Server::named("HUB").await, Server::named("EDGE").await);
-        let mut terms = hub
+        let mut settings = hub
             .accept_leaves(|options| {
                 options.listener.as_mut().unwrap().compression = Compression::Accept
             })
             .await;
-        terms.compression = mode.clone();
+        settings.compression = mode.clone();
         let (up, down) = (hub.hear("up", None), edge.hear("down", None));
-        edge.solicit(&[&terms]);
+        edge.solicit(&[&settings]);
         edge.learns("up").await;
         hub.learns("down").await;
         edge.say("up");
@@ -84,10 +84,10 @@ async fn messages_cross_in_both_directions_at_every_compression() {
 #[tokio::test]
 async fn interest_is_announced_without_the_leafnodes_own() {
     let hub = Server::named("HUB").await;
-    let terms = hub.accept_leaves(|_| {}).await;
-    let mut one = bound_leaf(&terms, r#"{"cluster":"one"}"#).await;
-    let mut sibling = bound_leaf(&terms, r#"{"cluster":"one"}"#).await;
-    let mut other = bound_leaf(&terms, r#"{"cluster":"other"}"#).await;
+    let settings = hub.accept_leaves(|_| {}).await;
+    let mut one = bound_leaf(&settings, r#"{"cluster":"one"}"#).await;
+    let mut sibling = bound_leaf(&settings, r#"{"cluster":"one"}"#).await;
+    let mut other = bound_leaf(&settings, r#"{"cluster":"other"}"#).await;
     one.send("LS+ a\r\nLS+ work q 2\r\n").await;
     other.expect("LS+ a\r\nLS+ work q 2\r\n").await;
     other.send("LS+ work q 3\r\n").await;
@@ -106,14 +106,14 @@ async fn interest_is_announced_without_the_leafnodes_own() {
 async fn isolation_holds_across_routes() {
     let first = Server::in_cluster("H1", "hub", &[]).await;
     let second = Server::in_cluster("H2", "hub", &[&first]).await;
-    let terms = (
+    let settings = (
         first.accept_leaves(|_| {}).await,
         second.accept_leaves(|options| options.isolate = true).await,
     );
     let (edge, isolated) = (Server::named("EDGE").await, Server::named("ISOLATED").await);
     edge.hear("of.edge", None);
-    edge.solicit(&[&terms.0]);
-    isolated.solicit(&[&terms.1]);
+    edge.solicit(&[&settings.0]);
+    isolated.solicit(&[&settings.1]);
     second.learns("of.edge").await;
     first.hear("of.hub", None);
     isolated.learns("of.hub").await;
@@ -123,7 +123,7 @@ async fn isolation_holds_across_routes() {
 #[tokio::test]
 async fn a_clustered_leafnode_gets_a_mapped_message_once() {
     let hub = Server::named("HUB").await;
-    let terms = hub.accept_leaves(|_| {}).await;
+    let settings = hub.accept_leaves(|_| {}).await;
     let first = Server::in_cluster("E1", "edge", &[]).await;
     let second = Server::in_cluster("E2", "edge", &[&first]).await;
     let heard = second.hear("inside", None);
@@ -134,7 +134,7 @@ async fn a_clustered_leafnode_gets_a_mapped_message_once() {
             .router
             .set_mappings("$G", &[mapping("outside", "inside")])
             .unwrap();
-        server.solicit(&[&terms]);
+        server.solicit(&[&settings]);
     }
     first.learns("inside").await;
     eventually("both links", || {
@@ -171,7 +171,7 @@ async fn a_clustered_leafnode_gets_a_mapped_message_once() {
 #[tokio::test]
 async fn a_server_of_a_clustered_leafnode_answers_while_its_own_link_is_down() {
     let hub = Server::named("HUB").await;
-    let terms = hub.accept_leaves(|_| {}).await;
+    let settings = hub.accept_leaves(|_| {}).await;
     let linked = Server::in_cluster("E1", "edge", &[]).await;
     let unlinked = Server::in_cluster("E2", "edge", &[&linked]).await;
     // A client that is there before would be told of the route.
@@ -185,7 +185,7 @@ async fn a_server_of_a_clustered_leafnode_answers_while_its_own_link_is_down() {
         .router
         .set_mappings("$G", &[mapping("outside", "inside")])
         .unwrap();
-    linked.solicit(&[&terms]);
+    linked.solicit(&[&settings]);
     hub.learns("outside").await;
     let mut requester = hub.modern().await;
     requester
@@ -242,13 +242,13 @@ async fn an_imported_stream_reaches_a_leafnode_once_under_its_new_name() {
 #[tokio::test]
 async fn a_loop_is_named_and_broken() {
     let (one, two) = (Server::named("ONE").await, Server::named("TWO").await);
-    let terms = (
+    let settings = (
         one.accept_leaves(|_| {}).await,
         two.accept_leaves(|_| {}).await,
     );
     let three = Server::named("THREE").await;
-    two.solicit(&[&terms.0]);
-    three.solicit(&[&terms.0, &terms.1]);
+    two.solicit(&[&settings.0]);
+    three.solicit(&[&settings.0, &settings.1]);
     eventually("the loop is found", || {
         let remotes = [two.hub.leaves.remotes(), three.hub.leaves.remotes()].concat();
         remotes.iter().any(|remote| {
@@ -278,11 +278,11 @@ async fn a_leafnode_reaches_only_what_its_user_may() {
         },
     )
     .await;
-    let terms = hub.accept_leaves(|_| {}).await;
+    let settings = hub.accept_leaves(|_| {}).await;
     let heard = hub.hear(">", None);
     hub.hear("secret", None);
     let mut leaf = bound_leaf(
-        &terms,
+        &settings,
         r#"{"user":"edge","is_hub":true,"deny_pub":["down.no"]}"#,
     )
     .await;
@@ -320,7 +320,7 @@ async fn a_refused_leafnode_is_told_why() {
         },
     )
     .await;
-    let terms = hub
+    let settings = hub
         .accept_leaves(|options| {
             options.listener.as_mut().unwrap().min_version = Some("2.10.0".to_owned())
         })
@@ -369,13 +369,13 @@ async fn a_refused_leafnode_is_told_why() {
             "Unknown Protocol Operation",
         ),
     ] {
-        let mut leaf = raw_leaf(&terms, &format!("{{{connect}}}")).await;
+        let mut leaf = raw_leaf(&settings, &format!("{{{connect}}}")).await;
         leaf.send(then).await;
         let error = error_of(leaf).await;
         assert!(error.starts_with(reason), "{connect} {then}: {error}");
     }
     let edge = Server::named("EDGE").await;
-    let mut wrong = terms.clone();
+    let mut wrong = settings.clone();
     wrong.urls[0].port = hub.clients.port();
     edge.solicit(&[&wrong]);
     eventually("the reason", || {
@@ -387,20 +387,20 @@ async fn a_refused_leafnode_is_told_why() {
 #[tokio::test]
 async fn a_reconnecting_leafnode_replaces_its_stale_link() {
     let hub = Server::named("HUB").await;
-    let terms = hub.accept_leaves(|_| {}).await;
+    let settings = hub.accept_leaves(|_| {}).await;
     let limits = hub::AccountLimits {
         max_leafnodes: 1,
         ..Default::default()
     };
     hub.hub.update_account("$G", &limits);
     let connect = r#"{"name":"edge","remote_account":"$G"}"#;
-    let stale = bound_leaf(&terms, connect).await;
-    let _fresh = bound_leaf(&terms, connect).await;
+    let stale = bound_leaf(&settings, connect).await;
+    let _fresh = bound_leaf(&settings, connect).await;
     assert_eq!(
         error_of(stale).await,
         "Duplicate Remote LeafNode Connection"
     );
-    let another = raw_leaf(&terms, r#"{"name":"other"}"#).await;
+    let another = raw_leaf(&settings, r#"{"name":"other"}"#).await;
     assert_eq!(
         error_of(another).await,
         "maximum account active connections exceeded"
@@ -411,7 +411,7 @@ async fn a_reconnecting_leafnode_replaces_its_stale_link() {
 async fn a_leafnode_moves_to_a_discovered_server() {
     let first = Server::in_cluster("H1", "hub", &[]).await;
     let second = Server::in_cluster("H2", "hub", &[&first]).await;
-    let terms = first.accept_leaves(|_| {}).await;
+    let settings = first.accept_leaves(|_| {}).await;
     let port = second.accept_leaves(|_| {}).await.urls[0].port;
     eventually("the route has told the listener", || {
         first
@@ -422,7 +422,7 @@ async fn a_leafnode_moves_to_a_discovered_server() {
     })
     .await;
     let edge = Server::named("EDGE").await;
-    edge.solicit(&[&terms]);
+    edge.solicit(&[&settings]);
     let hub_name = || {
         edge.hub
             .leaves
@@ -438,8 +438,8 @@ async fn a_leafnode_moves_to_a_discovered_server() {
 #[tokio::test]
 async fn a_leafnode_that_goes_silent_is_closed_as_stale() {
     let hub = Server::named("HUB").await;
-    let terms = hub.accept_leaves(|_| {}).await;
-    let mut leaf = bound_leaf(&terms, "{}").await;
+    let settings = hub.accept_leaves(|_| {}).await;
+    let mut leaf = bound_leaf(&settings, "{}").await;
     leaf.answer_ping().await;
     // Ordinary pings would take longer than the test's deadline.
     let error = tokio::time::timeout(DEADLINE, error_of(leaf)).await;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hub::{Delivery, LeafListener, LeafOptions, LeafRemote, LeafUrl, Publish, RemoteTerms};
+use hub::{Delivery, LeafListener, LeafOptions, LeafRemote, LeafUrl, Publish, RemoteSettings};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
@@ -86,8 +86,8 @@ impl Server {
         eventually(subject, || self.has_interest(subject)).await;
     }
 
-    /// Opens the leafnode listener, and returns the terms of a remote for it.
-    pub async fn accept_leaves(&self, change: impl FnOnce(&mut LeafOptions)) -> RemoteTerms {
+    /// Opens the leafnode listener, and returns the settings of a remote for it.
+    pub async fn accept_leaves(&self, change: impl FnOnce(&mut LeafOptions)) -> RemoteSettings {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = LeafUrl {
             host: "127.0.0.1".to_owned(),
@@ -104,15 +104,15 @@ impl Server {
         self.hub.leaves.set_options(options);
         let hub = self.hub.clone();
         tokio::spawn(async move { hub.leaves.serve(listener).await });
-        RemoteTerms {
+        RemoteSettings {
             first_info_timeout: crate::support::DEADLINE,
-            ..RemoteTerms::new("$G", vec![url])
+            ..RemoteSettings::new("$G", vec![url])
         }
     }
 
-    pub fn solicit(&self, remotes: &[&RemoteTerms]) {
-        let remote = |terms: &&RemoteTerms| LeafRemote {
-            terms: (*terms).clone(),
+    pub fn solicit(&self, remotes: &[&RemoteSettings]) {
+        let remote = |settings: &&RemoteSettings| LeafRemote {
+            settings: (*settings).clone(),
             tls: None,
             proxy_tls: None,
             signer: None,

@@ -114,16 +114,16 @@ pub(super) fn leaf(sources: &Sources) -> LeafVarz {
 }
 
 fn leaf_remote(remote: &LeafRemote) -> LeafRemoteVarz {
-    let terms = &remote.terms;
-    let denies = !terms.deny_exports.is_empty() || !terms.deny_imports.is_empty();
-    let urls = terms.urls.iter();
+    let settings = &remote.settings;
+    let denies = !settings.deny_exports.is_empty() || !settings.deny_imports.is_empty();
+    let urls = settings.urls.iter();
     LeafRemoteVarz {
-        local_account: terms.account.clone(),
-        tls_timeout: tls_timeout(remote.tls.as_ref().filter(|_| terms.requires_tls)),
+        local_account: settings.account.clone(),
+        tls_timeout: tls_timeout(remote.tls.as_ref().filter(|_| settings.requires_tls)),
         urls: urls.map(|url| host_and_port(&url.host, url.port)).collect(),
         deny: denies.then(|| DenyRules {
-            exports: terms.deny_exports.clone(),
-            imports: terms.deny_imports.clone(),
+            exports: settings.deny_exports.clone(),
+            imports: settings.deny_imports.clone(),
         }),
     }
 }

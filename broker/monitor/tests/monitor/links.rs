@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use hub::{
-    GatewayOptions, GatewayRemote, LeafListener, LeafOptions, LeafRemote, LeafUrl, RemoteTerms,
+    GatewayOptions, GatewayRemote, LeafListener, LeafOptions, LeafRemote, LeafUrl, RemoteSettings,
     RouteUrl,
 };
 use serde_json::{Value, json};
@@ -74,11 +74,11 @@ async fn spoke(name: &str, port: u16) -> Server {
         user: Some(("edge".to_owned(), Some(PASSWORD.to_owned()))),
         websocket_path: None,
     };
-    let mut terms = RemoteTerms::new("A", vec![url]);
-    terms.deny_exports = vec!["private.>".to_owned()];
+    let mut settings = RemoteSettings::new("A", vec![url]);
+    settings.deny_exports = vec!["private.>".to_owned()];
     server.hub.leaves.set_options(LeafOptions {
         remotes: vec![LeafRemote {
-            terms,
+            settings,
             tls: None,
             proxy_tls: None,
             signer: None,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hub::{ClientTls, HttpProxy, LeafRemote, LeafUrl, Proof, RemoteTerms, Signer};
+use hub::{ClientTls, HttpProxy, LeafRemote, LeafUrl, RemoteSettings, SignedCredentials, Signer};
 use identity::creds::Creds;
 use identity::nkey::KeyPair;
 use pki::ocsp::clients::Registry;
@@ -46,7 +46,7 @@ pub fn of(leafnodes: &Leafnodes, known: &Arc<Registry>) -> anyhow::Result<Vec<Le
             .transpose()?
             .unzip();
         anyhow::Ok(LeafRemote {
-            terms: terms(configured, leafnodes, identity.unwrap_or_default())?,
+            settings: terms(configured, leafnodes, identity.unwrap_or_default())?,
             tls: Some(client_tls(configured.tls.as_ref()).context("tls")?),
             proxy_tls: proxy_tls.transpose().context("proxy tls")?,
             signer,
@@ -63,7 +63,7 @@ fn terms(
     remote: &options::LeafRemote,
     leafnodes: &Leafnodes,
     identity: String,
-) -> anyhow::Result<RemoteTerms> {
+) -> anyhow::Result<RemoteSettings> {
     let asks_for_tls = |url: &String| matches!(scheme_of(url).as_str(), "tls" | "wss");
     let tls = remote.tls.as_ref();
     let dial_timeout = remote.dial_timeout.unwrap_or(leafnodes.dial_timeout);
@@ -77,7 +77,7 @@ fn terms(
             timeout: configured.timeout.unwrap_or(dial_timeout),
         })
     });
-    Ok(RemoteTerms {
+    Ok(RemoteSettings {
         account: remote.account.clone(),
         urls: remote
             .urls
@@ -120,10 +120,10 @@ fn signer(credentials: &RemoteCredentials) -> anyhow::Result<(String, Signer)> {
             file.display().to_string(),
             Arc::new(move |nonce| {
                 let creds = read_credentials(&file)?;
-                Ok(Proof {
+                Ok(SignedCredentials {
                     sig: sign(&creds.key, nonce),
                     jwt: creds.jwt,
-                    ..Proof::default()
+                    ..SignedCredentials::default()
                 })
             }),
         ),
@@ -132,10 +132,10 @@ fn signer(credentials: &RemoteCredentials) -> anyhow::Result<(String, Signer)> {
             (
                 key.public_key(),
                 Arc::new(move |nonce| {
-                    Ok(Proof {
+                    Ok(SignedCredentials {
                         sig: sign(&key, nonce),
                         nkey: key.public_key(),
-                        ..Proof::default()
+                        ..SignedCredentials::default()
                     })
                 }),
             )
