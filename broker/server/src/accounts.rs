@@ -1,7 +1,5 @@
 //! The accounts of the configuration: what they share, map and may use.
 
-mod users;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -15,24 +13,7 @@ use settings::{Options, options};
 use wire::CloseReason;
 
 use crate::domain::Domain;
-use crate::sharing;
-
-pub use users::{has_plain_passwords, listener_rules, permissions, rules};
-
-/// The name of the system account unless one is configured.
-pub const SYSTEM_ACCOUNT: &str = "$SYS";
-
-pub fn system_account(options: &Options) -> String {
-    options
-        .system_account
-        .clone()
-        .unwrap_or_else(|| SYSTEM_ACCOUNT.to_owned())
-}
-
-/// Whether there is a system account, in which servers tell about themselves. JetStream needs one.
-pub fn has_system_account(options: &Options) -> bool {
-    !options.no_system_account || options.system_account.is_some() || options.jetstream.enabled
-}
+use crate::{sharing, system_account};
 
 /// Creates the configured accounts with their limits, what they share and what they map.
 pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
@@ -44,7 +25,7 @@ pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
     };
     hub.router.account(GLOBAL_ACCOUNT);
     map(GLOBAL_ACCOUNT, &Sharing::default(), &options.mappings)?;
-    let system = system_account(options);
+    let system = system_account::name(options);
     hub.router.account(&system);
     let has_claims = !options.operators.is_empty() || !options.trusted_keys.is_empty();
     if !has_claims && options.accounts.iter().all(|one| one.name != system) {
@@ -142,7 +123,7 @@ pub fn update(
         names.collect()
     };
     let mut gone = &names(before) - &names(after);
-    gone.remove(&system_account(after));
+    gone.remove(&system_account::name(after));
     for account in gone {
         if let Some(engine) = engine {
             engine.remove_account(&account);
@@ -154,7 +135,7 @@ pub fn update(
 
 /// Lets accounts use JetStream that has just started. Those with tokens are told by [`crate::claims`].
 pub fn admit(options: &Options, engine: &Engine) {
-    engine.enable_system_account(&system_account(options));
+    engine.enable_system_account(&system_account::name(options));
     if options.operators.is_empty() && options.trusted_keys.is_empty() {
         grant_jetstream(options, engine);
     }
@@ -163,7 +144,7 @@ pub fn admit(options: &Options, engine: &Engine) {
 /// Gives configured accounts the JetStream they may use, and has the others told that they have none.
 pub fn grant_jetstream(options: &Options, engine: &Engine) {
     let granted = with_jetstream(options);
-    let system = system_account(options);
+    let system = system_account::name(options);
     for account in &options.accounts {
         if account.name != system && granted.iter().all(|(name, _)| *name != account.name) {
             let imports = sharing::imported_services(&sharing::configured(account));
@@ -177,7 +158,7 @@ pub fn grant_jetstream(options: &Options, engine: &Engine) {
 
 /// The configured accounts that may use JetStream. Without accounts it is the global one.
 fn with_jetstream(options: &Options) -> Vec<(String, JetStreamLimits)> {
-    let system = system_account(options);
+    let system = system_account::name(options);
     let others = options
         .accounts
         .iter()
@@ -209,19 +190,4 @@ fn jetstream_limits(configured: &options::AccountJetStream) -> JetStreamLimits {
 
 fn limit(configured: Option<u64>) -> i64 {
     configured.map_or(-1, |limit| i64::try_from(limit).unwrap_or(i64::MAX))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn jetstream_has_a_system_account_also_where_nobody_wants_one() {
-        let mut options = Options::default();
-        assert!(has_system_account(&options));
-        options.no_system_account = true;
-        assert!(!has_system_account(&options));
-        options.jetstream.enabled = true;
-        assert!(has_system_account(&options));
-    }
 }

@@ -282,7 +282,7 @@ mod tests {
     use settings::Options;
 
     use super::*;
-    use crate::accounts;
+    use crate::auth_rules;
 
     /// Of some password, with the least work that there is.
     const HASH: &str = "$2a$04$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
@@ -290,7 +290,7 @@ mod tests {
     async fn gate(token: &str) -> Gate {
         let mut options = Options::default();
         options.authorization.token = Some(token.to_owned());
-        let rules = Authenticator::new(accounts::rules(&options, Vec::new()));
+        let rules = Authenticator::new(auth_rules::rules(&options, Vec::new()));
         let rules: CurrentRules = Arc::new(arc_swap::ArcSwap::from_pointee(rules));
         let accounts = Resolver::open(&options, rules.clone()).await.unwrap();
         let key = KeyPair::from_entropy(Kind::Server, [0; 32]);

@@ -9,7 +9,7 @@ use settings::options::{OcspMode, Resolver};
 use settings::{Options, Source};
 
 use crate::trust::Trust;
-use crate::{accounts, archive, logging, monitoring, operators, routes, start};
+use crate::{accounts, archive, logging, monitoring, operators, routes, start, warnings};
 
 /// A configuration that start-up accepts.
 pub struct Valid {
@@ -25,7 +25,7 @@ pub fn configuration(flags: &Flags, source: &Source<'_>) -> anyhow::Result<Valid
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let warnings = start::warnings(&options).collect();
+    let warnings = warnings::of(&options).collect();
     runtime.block_on(dry_run(options.clone()))?;
     if let Some(file) = &flags.test_reload {
         let flags = Flags {

@@ -13,7 +13,7 @@ use wire::CloseReason;
 use crate::accounts;
 use crate::domain::Domain;
 use crate::limits::allowance_of_claims;
-use crate::sharing;
+use crate::{sharing, system_account};
 
 /// Has the hub and JetStream follow the account tokens.
 pub struct Claims {
@@ -35,7 +35,7 @@ impl Claims {
             hub: Arc::downgrade(hub),
             jetstream: jetstream.clone(),
             domain: ArcSwap::from_pointee(Domain::of(options)),
-            system_account: accounts::system_account(options),
+            system_account: system_account::name(options),
         });
         let following = claims.clone();
         resolver.on_change(Box::new(move |account, claims| match claims {

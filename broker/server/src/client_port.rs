@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use hub::{Advertised, HandshakeFirst, Limits, ServerMetadata, TlsOptions, WriteTimeout};
+use hub::{Advertised, Limits, ServerMetadata, TlsOptions, WriteTimeout};
 use pki::ocsp::clients::Registry;
-use pki::tls;
-use settings::{Options, options};
+use settings::Options;
 
-use crate::{NATS_VERSION, accounts, gateways, leafnodes, mqtt, routes, websocket};
+use crate::{
+    NATS_VERSION, gateways, leafnodes, mqtt, routes, system_account, transport, websocket,
+};
 
 /// Everything the hub is told when it starts.
 pub fn hub_options(
@@ -37,7 +38,7 @@ pub fn hub_options(
         gateway: gateways::hub_options(options)?,
         websocket: websocket::hub_options(options, known)?,
         mqtt: mqtt::hub_options(options, known)?,
-        system_account: accounts::system_account(options),
+        system_account: system_account::name(options),
         no_match_cache: options.disable_sublist_cache,
         memory: crate::sizing::connections(crate::memory::limit_bytes()),
     })
@@ -80,7 +81,7 @@ pub fn limits(options: &Options) -> Limits {
         ping_interval: configured.ping_interval,
         ping_max: configured.max_pings_out,
         write_deadline: configured.write_deadline,
-        write_timeout: routes::write_timeout(configured.write_timeout, WriteTimeout::Close),
+        write_timeout: transport::write_timeout(configured.write_timeout, WriteTimeout::Close),
         auth_timeout: options.authentication_timeout(),
         max_closed_clients: configured.max_closed_clients,
         no_fast_producer_stall: options.no_fast_producer_stall,
@@ -104,25 +105,6 @@ pub fn tls_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<O
     };
     Ok(Some(TlsOptions {
         allow_non_tls: options.allow_non_tls,
-        ..accepting_tls(configured, known).context("tls")?
+        ..transport::accepting_tls(configured, known).context("tls")?
     }))
-}
-
-/// Mandatory TLS on a listener for clients or leafnodes.
-pub fn accepting_tls(
-    configured: &options::Tls,
-    known: &Arc<Registry>,
-) -> anyhow::Result<TlsOptions> {
-    Ok(TlsOptions {
-        config: tls::for_clients(configured, known)?,
-        verify: configured.verify || configured.verify_and_map,
-        timeout: configured.timeout,
-        handshake_first: match configured.handshake_first {
-            options::HandshakeFirst::No => HandshakeFirst::No,
-            options::HandshakeFirst::Always => HandshakeFirst::Yes,
-            options::HandshakeFirst::Fallback(wait) => HandshakeFirst::Auto(wait),
-        },
-        allow_non_tls: false,
-        connection_rate_limit: configured.connection_rate_limit,
-    })
 }

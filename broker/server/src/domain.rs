@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use hub::{Destination, Mapping, Sharing};
 use settings::Options;
 
-use crate::accounts::system_account;
 use crate::sharing::imported_services;
+use crate::system_account;
 
 /// What follows `$JS.<domain>.API.`, and where it goes.
 const SUBJECTS: &[(&str, &str)] = &[
@@ -38,7 +38,7 @@ impl Domain {
         let name = options.jetstream.domain.clone();
         Domain {
             name: name.filter(|name| options.jetstream.enabled && !name.is_empty()),
-            system_account: system_account(options),
+            system_account: system_account::name(options),
             defaults: options.default_jetstream_domain.clone(),
         }
     }

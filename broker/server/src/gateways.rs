@@ -8,8 +8,8 @@ use pki::tls;
 use settings::{Options, options};
 use tokio::net::TcpListener;
 
-use crate::routes;
 use crate::server_url::ServerUrl;
+use crate::{routes, transport};
 
 /// The port of gateways whose URL names none.
 const DEFAULT_PORT: u16 = 7222;
@@ -52,16 +52,16 @@ pub fn hub_options(options: &Options) -> anyhow::Result<Option<GatewayOptions>> 
         advertise: gateway.advertise.clone(),
         user: gateway.user.clone().map(|user| (user, password)),
         tls: tls
-            .map(|tls| routes::route_tls(tls, &known))
+            .map(|tls| transport::route_tls(tls, &known))
             .transpose()
             .context("gateway tls")?,
-        admits: tls.and_then(|tls| routes::admission(tls, &known, gateway.user.as_deref())),
+        admits: tls.and_then(|tls| transport::admission(tls, &known, gateway.user.as_deref())),
         remotes,
         reject_unknown: gateway.reject_unknown,
         connect_retries: gateway.connect_retries,
         connect_backoff: gateway.connect_backoff,
         auth_timeout: gateway.authentication_timeout(),
-        timeouts: routes::link_timeouts(&gateway.timeouts),
+        timeouts: transport::link_timeouts(&gateway.timeouts),
         connect_error_reports: options.connect_error_reports,
         reconnect_error_reports: options.reconnect_error_reports,
     }))

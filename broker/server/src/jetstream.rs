@@ -26,11 +26,11 @@ use storage::wal::{self, SyncPolicy, Wal};
 
 use crate::archive;
 use crate::bus::HubBus;
+use crate::fencing::Superseded;
 use crate::links::{Calls, Links, Presence};
 use crate::sizing::Sizing;
-use crate::{memory, routes};
+use crate::{memory, routes, system_account};
 
-pub mod bootstrap;
 mod default_store;
 mod federation;
 mod foreign;
@@ -39,7 +39,6 @@ mod recovery;
 pub use default_store::DefaultStore;
 pub use federation::federate;
 use recovery::Step;
-pub use recovery::{Fenced, Superseded};
 
 /// How long the first servers wait for the rest once a majority is there.
 const FOUNDING_SETTLE: Duration = Duration::from_secs(1);
@@ -135,7 +134,7 @@ impl JetStream {
             random: Random::new(rand::random()),
             level,
             // Before any stream leads: session stores and the targets of moves listen there.
-            system: crate::accounts::system_account(options).into(),
+            system: system_account::name(options).into(),
             archive: archive.transpose().context("jetstream archive")?,
         };
         let (engine, start) = Engine::new(env)?;

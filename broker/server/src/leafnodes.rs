@@ -6,15 +6,13 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use hub::{Hub, LeafListener, LeafOptions, host_and_port};
-use identity::Permissions;
-use identity::authenticator::{ConnectionKind, GLOBAL_ACCOUNT, LeafRules, Secret, User};
 use pki::ocsp::clients::Registry;
 use pki::tls;
 use settings::Options;
 use settings::options::Port;
 use tokio::net::TcpListener;
 
-use crate::{client_port, routes};
+use crate::transport;
 
 /// Where leafnodes are accepted.
 pub fn host(options: &Options) -> &str {
@@ -41,7 +39,7 @@ pub fn hub_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<L
         remotes: remotes::of(leafnodes, known)?,
         reconnect: leafnodes.reconnect,
         isolate: leafnodes.isolate,
-        timeouts: routes::link_timeouts(&leafnodes.timeouts),
+        timeouts: transport::link_timeouts(&leafnodes.timeouts),
         open_jetstream_accounts: open.map(|(account, _)| account.clone()).collect(),
         never_extends: options.jetstream.never_extends(),
         connect_error_reports: options.connect_error_reports,
@@ -52,7 +50,7 @@ pub fn hub_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<L
 fn listener(options: &Options, port: Port, known: &Arc<Registry>) -> anyhow::Result<LeafListener> {
     let leafnodes = &options.leafnodes;
     let configured = leafnodes.tls.as_ref();
-    let encryption = configured.map(|tls| client_port::accepting_tls(tls, known));
+    let encryption = configured.map(|tls| transport::accepting_tls(tls, known));
     Ok(LeafListener {
         host: host(options).to_owned(),
         port: port.to_bind(),
@@ -61,39 +59,7 @@ fn listener(options: &Options, port: Port, known: &Arc<Registry>) -> anyhow::Res
         tls: encryption.transpose().context("leafnodes tls")?,
         accepts: configured.map(tls::pin_check),
         auth_timeout: leafnodes.authentication_timeout(),
-        compression: routes::compression(&leafnodes.compression),
+        compression: transport::compression(&leafnodes.compression),
         min_version: leafnodes.min_version.clone(),
     })
-}
-
-/// How leafnodes log in. A single user takes precedence over a key.
-pub fn rules(options: &Options) -> LeafRules {
-    let configured = &options.leafnodes.authorization;
-    let user = |name: &String, secret, account: &Option<String>, proxy_required| User {
-        name: name.clone(),
-        secret,
-        account: account.as_deref().unwrap_or(GLOBAL_ACCOUNT).to_owned(),
-        permissions: Permissions::default(),
-        allowed_connections: vec![ConnectionKind::LeafNode, ConnectionKind::LeafNodeWs],
-        proxy_required: proxy_required || configured.proxy_required,
-        rates: identity::Rates::default(),
-    };
-    let password = Secret::Password(configured.password.clone().unwrap_or_default());
-    let single = match (&configured.user, &configured.nkey) {
-        (Some(name), _) => Some(user(name, password, &configured.account, false)),
-        (None, Some(key)) => Some(user(key, Secret::Nkey, &configured.account, false)),
-        (None, None) => None,
-    };
-    let listed = configured.users.iter().map(|one| {
-        let password = Secret::Password(one.password.clone());
-        user(&one.user, password, &one.account, one.proxy_required)
-    });
-    let tls = options.leafnodes.tls.as_ref();
-    let tls = tls.filter(|_| options.leafnodes.port.is_some());
-    LeafRules {
-        map_certificates: single.is_none() && tls.is_some_and(|tls| tls.verify_and_map),
-        users: single.into_iter().chain(listed).collect(),
-        require_connection_type: options.leafnodes.require_connection_type,
-        account: configured.account.clone(),
-    }
 }

@@ -25,7 +25,8 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::jetstream::{Fenced, Superseded, bootstrap};
+use crate::bootstrap;
+use crate::fencing::{Fenced, Superseded};
 
 /// How often somebody is looked for where a server was that lost its connections.
 const KNOCKS: usize = 5;

@@ -16,7 +16,6 @@ use monitor::jsz::JetStreamLimits;
 use monitor::{CertificateEnds, JetStreamFacts, Listener, ServerFacts, Sources, Unready, claims};
 use pki::ocsp;
 use pki::tls;
-use serde_json::{Map, Value, json};
 use settings::Options;
 use settings::options::{self, SyncInterval, WriteTimeout};
 use tokio::net::TcpListener;
@@ -292,21 +291,4 @@ pub async fn profile(
 fn stopped(hub: &Arc<Hub>) -> impl Future<Output = ()> + Send + 'static {
     let hub = hub.clone();
     async move { hub.shared.reached(Phase::Stopped).await }
-}
-
-/// A JSON object without the fields that Go's `omitempty` leaves out.
-pub fn omit_empty(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Map<String, Value> {
-    let empty = [Value::Null, json!(false), json!(0), json!([])];
-    let fields = fields
-        .into_iter()
-        .filter(|(_, value)| !empty.contains(value));
-    fields.map(|(key, value)| (key.to_owned(), value)).collect()
-}
-
-/// Seconds as Go writes them: whole ones without a fraction.
-pub fn seconds(duration: Duration) -> Value {
-    match duration.subsec_nanos() {
-        0 => json!(duration.as_secs()),
-        _ => json!(duration.as_secs_f64()),
-    }
 }

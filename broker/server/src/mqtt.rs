@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use hub::{Hub, MqttOptions, TlsOptions, host_and_port};
-use identity::authenticator::ListenerRules;
 use mqtt::limits::Limits;
 use pki::ocsp;
 use pki::ocsp::clients::Registry;
@@ -14,7 +13,7 @@ use settings::Options;
 use settings::options::{MqttLimits, Tls};
 use tokio::net::TcpListener;
 
-use crate::{accounts, monitoring};
+use crate::varz;
 
 /// Where MQTT clients are accepted. The default does not follow the client host.
 pub fn host(options: &Options) -> &str {
@@ -88,11 +87,6 @@ fn tls_options(
     })
 }
 
-/// How MQTT clients log in, if the configuration has rules of their own for them.
-pub fn rules(options: &Options) -> Option<ListenerRules> {
-    accounts::listener_rules(&options.mqtt.authorization, &options.mqtt.no_auth_user)
-}
-
 /// The limits of the session stores that this server leads.
 pub fn limits(configured: &MqttLimits) -> Limits {
     let default = Limits::default();
@@ -120,16 +114,16 @@ pub fn varz(options: &Options) -> Map<String, Value> {
         return Map::new();
     };
     let tls = tls(options);
-    let auth_timeout = configured.authorization.timeout.map(monitoring::seconds);
+    let auth_timeout = configured.authorization.timeout.map(varz::seconds);
     let tls_timeout = tls.map_or(Tls::default().timeout, |tls| tls.timeout);
     let ack_wait_ns = configured.ack_wait.map(|wait| wait.as_nanos() as u64);
-    monitoring::omit_empty([
+    varz::omit_empty([
         ("host", json!(host(options))),
         ("port", json!(port.to_bind())),
         ("no_auth_user", json!(configured.no_auth_user)),
         ("auth_timeout", json!(auth_timeout)),
         ("tls_map", json!(tls.is_some_and(|tls| tls.verify_and_map))),
-        ("tls_timeout", monitoring::seconds(tls_timeout)),
+        ("tls_timeout", varz::seconds(tls_timeout)),
         ("tls_pinned_certs", json!(tls.map(|tls| &tls.pinned_certs))),
         ("js_domain", json!(configured.js_domain)),
         ("ack_wait", json!(ack_wait_ns)),

@@ -30,12 +30,11 @@ use crate::claims::Claims;
 use crate::files::Files;
 use crate::https::{self, Certificates};
 use crate::logging::Log;
-use crate::start::tell_warnings;
 use crate::switch::Switch;
 use crate::trust::Trust;
 use crate::{
-    accounts, archive, client_port, gateways, jetstream, leafnodes, monitoring, mqtt, operators,
-    routes, websocket, with_source,
+    accounts, archive, auth_rules, client_port, gateways, jetstream, leafnodes, monitoring, mqtt,
+    operators, routes, system_account, warnings, websocket, with_source,
 };
 
 /// The parts of a running server that follow its configuration.
@@ -176,7 +175,7 @@ impl Reloader {
             Err(error) => tracing::warn!("Can't restart OCSP features: {error:#}"),
         }
         trust.known.reload(&after);
-        tell_warnings(&new);
+        warnings::log(&new);
         for change in &plan.changes {
             tracing::info!("Reloaded: {}", change.text);
         }
@@ -307,8 +306,8 @@ impl Reloader {
         if is_switched {
             self.parts.claims.follow_jetstream(after, &trust.resolver);
         }
-        if is_moved && accounts::has_system_account(after) {
-            let system_account = accounts::system_account(after);
+        if is_moved && system_account::is_enabled(after) {
+            let system_account = system_account::name(after);
             let resolver = trust.resolver.clone();
             ClaimsService::start(resolver, hub, &self.parts.sources, &system_account);
         }
@@ -344,7 +343,7 @@ fn prepare(options: &Options, plan: &Plan, known: &Arc<Registry>) -> anyhow::Res
     let rules = match plan.parts().contains(&Part::Accounts) {
         true => {
             let operators = operators::read(options)?;
-            Some(Authenticator::new(accounts::rules(options, operators)))
+            Some(Authenticator::new(auth_rules::rules(options, operators)))
         }
         false => None,
     };

@@ -2,20 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use hub::{
-    Admission, ClusterOptions, Compression, CompressionLevel, LinkTimeouts, RouteTls, RouteUrl,
-    WriteTimeout,
-};
-use pki::tls;
+use hub::{ClusterOptions, RouteUrl, WriteTimeout};
 use settings::Options;
-use settings::options::{self, RoutePool, Tls};
+use settings::options::RoutePool;
 
-use crate::accounts;
 use crate::server_url::ServerUrl;
+use crate::{auth_rules, transport};
 
 /// The name of clusters that nobody named.
 const DEFAULT_NAME: &str = "weir";
@@ -60,10 +55,11 @@ pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOption
         advertise: cluster.advertise.clone(),
         user,
         tls: tls
-            .map(|tls| route_tls(tls, &hosts))
+            .map(|tls| transport::route_tls(tls, &hosts))
             .transpose()
             .context("cluster tls")?,
-        admits: tls.and_then(|tls| admission(tls, &hosts, authorization.user.as_deref())),
+        admits: tls
+            .and_then(|tls| transport::admission(tls, &hosts, authorization.user.as_deref())),
         ping_interval: cluster.ping_interval,
         auth_timeout: authorization.timeout.unwrap_or(defaults.auth_timeout),
         retry_max: Duration::from_secs(if cluster.connect_backoff { 30 } else { 1 }),
@@ -72,76 +68,20 @@ pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOption
         reconnect_error_reports: options.reconnect_error_reports,
         ping_max: cluster.max_pings_out,
         write_deadline: cluster.write_deadline,
-        write_timeout: write_timeout(cluster.write_timeout, WriteTimeout::Retry),
+        write_timeout: transport::write_timeout(cluster.write_timeout, WriteTimeout::Retry),
         pool_size: match cluster.pool {
             RoutePool::Disabled => 0,
             RoutePool::Connections(size) => size,
         },
         accounts: cluster.accounts.clone(),
-        compression: compression(&cluster.compression),
+        compression: transport::compression(&cluster.compression),
         permissions: authorization
             .permissions
             .as_ref()
-            .map(accounts::permissions)
+            .map(auth_rules::permissions)
             .unwrap_or_default(),
         ..ClusterOptions::default()
     }))
-}
-
-pub fn route_tls(configured: &Tls, hosts: &[String]) -> anyhow::Result<RouteTls> {
-    Ok(RouteTls {
-        server: tls::for_servers(configured)?,
-        client: tls::between_servers(configured, hosts)?,
-        accepts: tls::pin_check(configured),
-        timeout: configured.timeout,
-    })
-}
-
-/// Who may dial a route or gateway, if certificates tell: servers whose certificate is for one of the configured
-/// `hosts` (`verify_cert_and_check_known_urls`) or names the `user` (`verify_and_map`).
-pub fn admission(tls: &Tls, hosts: &[String], user: Option<&str>) -> Option<Admission> {
-    let (by_url, by_user) = (tls.verify_cert_and_check_known_urls, tls.verify_and_map);
-    if !by_url && !by_user {
-        return None;
-    }
-    let hosts = if by_url { hosts.to_vec() } else { Vec::new() };
-    let user = user.filter(|_| by_user).map(str::to_owned);
-    Some(Arc::new(move |certificates| {
-        let Some(own) = certificates.first() else {
-            return false;
-        };
-        let is_known = |user: &String| tls::names(own).contains(user);
-        hosts.iter().any(|host| tls::is_for_host(own, host)) || user.as_ref().is_some_and(is_known)
-    }))
-}
-
-/// What a configured `write_timeout` means where it is `default` for this kind of connections.
-pub fn write_timeout(configured: options::WriteTimeout, default: WriteTimeout) -> WriteTimeout {
-    match configured {
-        options::WriteTimeout::Default => default,
-        options::WriteTimeout::Close => WriteTimeout::Close,
-        options::WriteTimeout::Retry => WriteTimeout::Retry,
-    }
-}
-
-pub fn link_timeouts(configured: &options::LinkTimeouts) -> LinkTimeouts {
-    LinkTimeouts {
-        ping_interval: configured.ping_interval,
-        ping_max: configured.max_pings_out,
-        write_deadline: configured.write_deadline,
-        write_timeout: write_timeout(configured.write_timeout, WriteTimeout::Retry),
-    }
-}
-
-pub fn compression(configured: &options::Compression) -> Compression {
-    match configured {
-        options::Compression::Off => Compression::Off,
-        options::Compression::Accept => Compression::Accept,
-        options::Compression::S2Fast => Compression::Always(CompressionLevel::Fast),
-        options::Compression::S2Better => Compression::Always(CompressionLevel::Better),
-        options::Compression::S2Best => Compression::Always(CompressionLevel::Best),
-        options::Compression::S2Auto(thresholds) => Compression::Auto(thresholds.clone()),
-    }
 }
 
 /// The configured routes.

@@ -8,10 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use identity::nkey::{KeyPair, Kind};
-use pki::tls;
 use resolver::service::ClaimsService;
 use settings::flags::Flags;
-use settings::options::{Limits, Tls};
 use settings::{Options, unserved};
 use system::{self, SystemServices};
 use tokio::time::timeout;
@@ -25,10 +23,10 @@ use crate::reload::{Bound, Parts, Reloader};
 use crate::signals::{Signals, Wish};
 use crate::switch::Switch;
 use crate::trust::Trust;
-use crate::{NATS_VERSION, accounts, client_port, descriptors, leafnodes, monitoring};
-
-/// Payloads over this size hold up others on the same connection for long.
-const ADVISABLE_PAYLOAD_BYTES: u32 = 8 * 1024 * 1024;
+use crate::{
+    NATS_VERSION, accounts, auth_rules, client_port, descriptors, leafnodes, monitoring,
+    system_account, warnings,
+};
 
 /// How long the end of the server may wait for its connections.
 const GOODBYES_MAX: Duration = Duration::from_secs(2);
@@ -109,7 +107,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
 }
 
 pub(crate) fn refuse_unserved(options: &Options) -> anyhow::Result<()> {
-    tell_warnings(options);
+    warnings::log(options);
     if let Some(reason) = unserved::find(options) {
         bail!(reason);
     }
@@ -135,54 +133,6 @@ pub(crate) fn refuse_missing_system_account(
     bail!("error resolving system account: account missing: {name:?}; {remedy}")
 }
 
-/// Logs what is odd about a configuration and keeps nothing from working.
-pub(crate) fn tell_warnings(options: &Options) {
-    warnings(options).for_each(|warning| tracing::warn!("{warning}"));
-}
-
-pub(crate) fn warnings(options: &Options) -> impl Iterator<Item = String> {
-    let of_file = options.warnings.iter().map(ToString::to_string);
-    of_file
-        .chain(unserved::without_effect(options))
-        .chain(tls::without_effect(options))
-        .chain(risks(options).map(str::to_owned))
-}
-
-/// What works and is not advisable.
-fn risks(options: &Options) -> impl Iterator<Item = &'static str> {
-    let payload = options.limits.max_payload_bytes;
-    let has_large_payloads =
-        payload > ADVISABLE_PAYLOAD_BYTES && payload != Limits::NO_PAYLOAD_LIMIT;
-    let payloads = "Maximum payloads over 8.00 MB are generally discouraged and could lead to poor performance";
-    let between_servers = options.cluster.tls.as_ref();
-    let is_nobody = between_servers.is_some_and(|tls| !tls::has_certificate(tls));
-    let nobody = "cluster tls has no certificate, so other servers will reject routes from this one: set cert_file and key_file";
-    let trusts_anyone = between_servers.is_some_and(|tls| tls.insecure);
-    let routes = "TLS certificate chain and hostname of solicited routes will not be verified. DO NOT USE IN PRODUCTION!";
-    let is_insecure = |tls: &Option<Tls>| tls.as_ref().is_some_and(|tls| tls.insecure);
-    let trusts_any_hub = options
-        .leafnodes
-        .enabled_remotes()
-        .any(|hub| is_insecure(&hub.tls));
-    let hubs = "TLS certificate chain and hostname of solicited leafnodes will not be verified. DO NOT USE IN PRODUCTION!";
-    let gateway = &options.gateway;
-    let trusts_any_gateway = is_insecure(&gateway.tls)
-        || gateway
-            .remotes
-            .iter()
-            .any(|remote| is_insecure(&remote.tls));
-    let gateways = "TLS certificate chain and hostname of solicited gateways will not be verified. DO NOT USE IN PRODUCTION!";
-    let all = [
-        (has_large_payloads, payloads),
-        (is_nobody, nobody),
-        (trusts_anyone, routes),
-        (trusts_any_hub, hubs),
-        (trusts_any_gateway, gateways),
-    ];
-    let real = all.into_iter().filter(|(is_real, _)| *is_real);
-    real.map(|(_, text)| text)
-}
-
 fn say_hello(options: &Options, server_id: &str) {
     tracing::info!("Starting nats-server");
     tracing::info!(
@@ -201,7 +151,7 @@ fn say_hello(options: &Options, server_id: &str) {
             options.config_digest
         );
     }
-    if accounts::has_plain_passwords(options) {
+    if auth_rules::has_plain_passwords(options) {
         tracing::warn!("Plaintext passwords detected, use nkeys or bcrypt");
     }
 }
@@ -224,7 +174,7 @@ fn ports(
 
 /// Starts what is asked in the system account, if there is one and nothing was started before.
 fn start_services(system: &OnceLock<SystemServices>, options: &Options, reloader: &Arc<Reloader>) {
-    if !accounts::has_system_account(options) {
+    if !system_account::is_enabled(options) {
         return;
     }
     system.get_or_init(|| services(options, reloader));
@@ -237,7 +187,7 @@ fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
         sources,
         ..
     } = reloader.parts();
-    let system_account = accounts::system_account(options);
+    let system_account = system_account::name(options);
     if !options.operators.is_empty() || !options.trusted_keys.is_empty() {
         ClaimsService::start(trust.resolver.clone(), hub, sources, &system_account);
     }
@@ -354,23 +304,5 @@ mod tests {
             assert_eq!(check(&options, false), is_there, "{name}");
             assert!(check(&options, true), "{name}");
         }
-    }
-
-    #[test]
-    fn what_is_not_advisable_is_said() {
-        let mut options = Options::default();
-        assert_eq!(risks(&options).count(), 0);
-        options.limits.max_payload_bytes = ADVISABLE_PAYLOAD_BYTES + 1;
-        options.cluster.tls = Some(Tls {
-            insecure: true,
-            ..Tls::default()
-        });
-        assert_eq!(risks(&options).count(), 3);
-        if let Some(tls) = &mut options.cluster.tls {
-            tls.cert_file = Some("server.pem".into());
-        }
-        assert_eq!(risks(&options).count(), 2);
-        options.limits.max_payload_bytes = Limits::NO_PAYLOAD_LIMIT;
-        assert_eq!(risks(&options).count(), 1);
     }
 }

@@ -12,8 +12,9 @@ use settings::Options;
 use settings::options::Cipher;
 use tokio::sync::Mutex;
 
-use crate::accounts;
-use crate::jetstream::{DefaultStore, JetStream, Superseded, bootstrap, federate};
+use crate::fencing::Superseded;
+use crate::jetstream::{DefaultStore, JetStream, federate};
+use crate::{accounts, bootstrap};
 
 /// How long tasks and readers of a JetStream that was turned off may keep its files open.
 const REMAINS_MAX: Duration = Duration::from_secs(10);

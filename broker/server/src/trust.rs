@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 
 use crate::auth::Gate;
 use crate::callout::Callouts;
-use crate::{accounts, client_port, operators};
+use crate::{auth_rules, client_port, operators};
 
 /// The parts of a server that decide who may connect. They follow its configuration while it runs.
 pub struct Trust {
@@ -40,7 +40,7 @@ impl Trust {
     pub async fn open(options: &mut Options, server_key: KeyPair) -> anyhow::Result<Trust> {
         let operators = operators::read(options)?;
         operators::complete(options, &operators)?;
-        let rules = Authenticator::new(accounts::rules(options, operators));
+        let rules = Authenticator::new(auth_rules::rules(options, operators));
         let rules: CurrentRules = Arc::new(ArcSwap::from_pointee(rules));
         let resolver = Resolver::open(options, rules.clone()).await?;
         let revoked = Arc::new(Notify::new());

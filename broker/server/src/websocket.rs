@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use hub::{Cookies, Hub, Origins, TlsOptions, WebSocketOptions};
-use identity::authenticator::ListenerRules;
 use pki::ocsp;
 use pki::ocsp::clients::Registry;
 use pki::tls;
@@ -14,7 +13,7 @@ use settings::Options;
 use settings::options::{Port, Tls};
 use tokio::net::TcpListener;
 
-use crate::{accounts, listen, monitoring};
+use crate::{listen, varz};
 
 /// Time for TLS and the request where none is configured.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -93,12 +92,6 @@ fn tls_options(configured: &Tls, known: &Arc<Registry>) -> anyhow::Result<TlsOpt
     })
 }
 
-/// How WebSocket clients log in, if the configuration has rules of their own for them.
-pub fn rules(options: &Options) -> Option<ListenerRules> {
-    let configured = &options.websocket;
-    accounts::listener_rules(&configured.authorization, &configured.no_auth_user)
-}
-
 /// The listener as `varz` shows it.
 pub fn varz(options: &Options) -> Map<String, Value> {
     let configured = &options.websocket;
@@ -143,7 +136,7 @@ pub fn varz(options: &Options) -> Map<String, Value> {
             json!(tls.is_some_and(ocsp::clients::asks)),
         ),
     ];
-    monitoring::omit_empty(shown)
+    varz::omit_empty(shown)
 }
 
 /// `ws`, or `wss` with TLS.

@@ -22,9 +22,9 @@ const LAYERS: [(&str, &str); 4] = [
     ),
     (
         "server",
-        "archive bus callout descriptors files https limits listen logging memory operators server_url sharing signals sizing \
-         uplinks auth accounts + client_port + domain + gateways + jetstream + leafnodes + links + monitoring + mqtt + routes + \
-         switch + websocket claims listeners trust reload + start check lib main",
+        "archive bootstrap bus callout descriptors fencing files https limits listen logging memory operators server_url sharing \
+         signals sizing system_account transport uplinks varz warnings mqtt websocket auth_rules auth domain accounts routes \
+         gateways leafnodes client_port links jetstream switch monitoring claims listeners trust reload start check lib main",
     ),
 ];
 

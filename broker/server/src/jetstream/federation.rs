@@ -3,11 +3,11 @@
 use engine::{Engine, Membership};
 use settings::Options;
 
-use crate::accounts::system_account;
+use crate::system_account;
 
 /// Does nothing on a server without gateways, a leafnode listener or a remote for the system account.
 pub fn federate(options: &Options, engine: &Engine) {
-    let system = system_account(options);
+    let system = system_account::name(options);
     let has_gateway = options.gateway.port.is_some();
     let remotes = options.leafnodes.enabled_remotes();
     let shared: Vec<_> = remotes

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
 
 use anyhow::Context;
 use consensus::NodeId;
@@ -11,17 +10,8 @@ use consensus::formation::{ClusterId, Identity};
 use engine::peer::Lineage;
 use settings::Options;
 use storage::fs::{DiskFs, FileSystem};
-use tokio::sync::watch;
 
-/// What peers have reported as fenced while this process ran.
-pub type Superseded = Arc<watch::Sender<BTreeSet<Fenced>>>;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fenced {
-    /// Every store of a cluster.
-    Cluster(ClusterId),
-    Store(NodeId),
-}
+use crate::fencing::{Fenced, Superseded};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {

@@ -10,7 +10,7 @@ use engine::foreign::ForeignStore;
 use tokio::time::Instant;
 
 use super::Links;
-use crate::jetstream::Fenced;
+use crate::fencing::Fenced;
 
 const POLL: Duration = Duration::from_millis(250);
 /// How long a server counts after it has left. A survivor leaves while it restarts for its recovery.

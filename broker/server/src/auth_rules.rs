@@ -2,16 +2,15 @@
 
 use identity::authenticator::callout::Callout;
 use identity::authenticator::{
-    ANYBODY, Alias, ConnectionKind, GLOBAL_ACCOUNT, ListenerRules, Presented, Rules, Secret,
-    SharedSecret, User, is_bcrypt,
+    ANYBODY, Alias, ConnectionKind, GLOBAL_ACCOUNT, LeafRules, ListenerRules, Presented, Rules,
+    Secret, SharedSecret, User, is_bcrypt,
 };
 use identity::jwt::OperatorClaims;
 use identity::{PermissionRules, Permissions, ResponseRules, SubjectRules};
 use settings::Options;
 use settings::options::{self, Credentials, LoginProof};
 
-use super::system_account;
-use crate::{leafnodes, mqtt, websocket};
+use crate::{mqtt, system_account};
 
 /// The rules of authentication that the configuration states.
 pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
@@ -73,9 +72,9 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
         proxy_required: authorization.proxy_required,
         callout: authorization.auth_callout.as_ref().map(callout),
         accounts: names(options),
-        websocket: websocket::rules(options),
-        mqtt: mqtt::rules(options),
-        leafnodes: leafnodes::rules(options),
+        websocket: websocket_rules(options),
+        mqtt: mqtt_rules(options),
+        leafnodes: leafnode_rules(options),
     }
 }
 
@@ -109,13 +108,56 @@ fn callout(configured: &options::AuthCallout) -> Callout {
 
 /// The accounts there are without operators.
 fn names(options: &Options) -> Vec<String> {
-    let always = [GLOBAL_ACCOUNT.to_owned(), system_account(options)];
+    let always = [GLOBAL_ACCOUNT.to_owned(), system_account::name(options)];
     let configured = options.accounts.iter().map(|account| account.name.clone());
     always.into_iter().chain(configured).collect()
 }
 
+/// How WebSocket clients log in, if the configuration has rules of their own for them.
+fn websocket_rules(options: &Options) -> Option<ListenerRules> {
+    let configured = &options.websocket;
+    listener_rules(&configured.authorization, &configured.no_auth_user)
+}
+
+/// How MQTT clients log in, if the configuration has rules of their own for them.
+fn mqtt_rules(options: &Options) -> Option<ListenerRules> {
+    listener_rules(&options.mqtt.authorization, &options.mqtt.no_auth_user)
+}
+
+/// How leafnodes log in. A single user takes precedence over a key.
+fn leafnode_rules(options: &Options) -> LeafRules {
+    let configured = &options.leafnodes.authorization;
+    let user = |name: &String, secret, account: &Option<String>, proxy_required| User {
+        name: name.clone(),
+        secret,
+        account: account.as_deref().unwrap_or(GLOBAL_ACCOUNT).to_owned(),
+        permissions: Permissions::default(),
+        allowed_connections: vec![ConnectionKind::LeafNode, ConnectionKind::LeafNodeWs],
+        proxy_required: proxy_required || configured.proxy_required,
+        rates: identity::Rates::default(),
+    };
+    let password = Secret::Password(configured.password.clone().unwrap_or_default());
+    let single = match (&configured.user, &configured.nkey) {
+        (Some(name), _) => Some(user(name, password, &configured.account, false)),
+        (None, Some(key)) => Some(user(key, Secret::Nkey, &configured.account, false)),
+        (None, None) => None,
+    };
+    let listed = configured.users.iter().map(|one| {
+        let password = Secret::Password(one.password.clone());
+        user(&one.user, password, &one.account, one.proxy_required)
+    });
+    let tls = options.leafnodes.tls.as_ref();
+    let tls = tls.filter(|_| options.leafnodes.port.is_some());
+    LeafRules {
+        map_certificates: single.is_none() && tls.is_some_and(|tls| tls.verify_and_map),
+        users: single.into_iter().chain(listed).collect(),
+        require_connection_type: options.leafnodes.require_connection_type,
+        account: configured.account.clone(),
+    }
+}
+
 /// How one listener's clients log in, if it has rules of its own.
-pub fn listener_rules(
+fn listener_rules(
     own: &options::ListenerAuthorization,
     no_auth_user: &Option<String>,
 ) -> Option<ListenerRules> {
@@ -166,7 +208,7 @@ fn only_system_account(options: &Options) -> bool {
     without_operator
         && !authorization.has_block
         && !has_flags
-        && matches!(options.accounts.as_slice(), [only] if only.name == system_account(options))
+        && matches!(options.accounts.as_slice(), [only] if only.name == system_account::name(options))
 }
 
 fn user(
