@@ -13,19 +13,19 @@ use std::{
 use arc_swap::ArcSwapOption;
 use budget::{Holding, Share};
 use parking_lot::{Mutex, RwLock};
-use subject::{Generation, Matches, Sublist};
+use subject::{Generation, MatchCache, Matches, Sublist};
 
 use self::index::Index;
 use crate::{
     delivery::WatchId,
     elsewhere::Elsewhere,
-    ingress::RateLimits,
-    lookups::Caches,
+    lookups::{Caches, Lookups},
     mappings::Mappings,
     memory::{CONNECTION_BYTES, Memory},
     mesh::Mesh,
     policy::LinkKind,
-    reply_routes::ReplyRoutes,
+    rate_limits::RateLimits,
+    reply_routes::{self, ReplyRoutes},
     sharing::{Begun, Links, Shadows, responses::Responses},
     subscription::Sub,
     trace::request::MessageTrace,
@@ -248,7 +248,7 @@ impl Account {
     /// The subject by which this server recognises its own interest when leafnode links form a loop.
     pub fn loop_marker(&self) -> &str {
         self.loop_marker.get_or_init(|| {
-            let id: [u8; 22] = crate::reply_routes::digest(&rand::random::<[u8; 32]>());
+            let id: [u8; 22] = reply_routes::digest(&rand::random::<[u8; 32]>());
             String::from_utf8_lossy(&[crate::reserved::LOOP_MARKER, &id].concat()).into_owned()
         })
     }
@@ -272,6 +272,39 @@ impl Account {
     pub fn match_into(&self, subject: &[u8], out: &mut Matches<Sub>) {
         self.uncached_matches.fetch_add(1, Ordering::Relaxed);
         self.index.read().list.match_into(subject, out);
+    }
+
+    /// Remembers up to so many recent matches for somebody who publishes into this account.
+    pub fn match_cache(&self, slots_max: usize) -> MatchCache<Sub> {
+        let cache = MatchCache::new(slots_max);
+        self.caches.lock().add(cache.tally().clone());
+        cache
+    }
+
+    pub fn lookups(&self) -> Lookups {
+        let generation = self.generation();
+        let (inserts, removes) = self.changes();
+        let of_caches = self.caches.lock().lookups(generation);
+        Lookups {
+            inserts,
+            removes,
+            matches: of_caches.matches + self.uncached_matches.load(Ordering::Relaxed),
+            ..of_caches
+        }
+    }
+
+    /// Whether a subscription for this reply subject is too new for other clusters to know of it.
+    pub(crate) fn has_new_interest(&self, reply: &[u8]) -> bool {
+        let now = reply_routes::ticks();
+        if !reply_routes::is_recent(self.last_subscribed.load(Ordering::Relaxed), now) {
+            return false;
+        }
+        let mut matches = Matches::default();
+        self.with_list(|list| list.match_into(reply, &mut matches));
+        let members = matches.queues().iter();
+        let members = members.flat_map(|queue| queue.members.iter().chain(&queue.remote));
+        let mut all = matches.plain().iter().chain(members);
+        all.any(|sub| reply_routes::is_recent(sub.since.load(Ordering::Relaxed), now))
     }
 
     /// Runs `f` with the list, which does not change meanwhile.

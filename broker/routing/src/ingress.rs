@@ -10,10 +10,7 @@ mod throttle;
 use identity::Permissions;
 use wire::headers::SERVICE_REPLY;
 
-pub use self::{
-    sender::Sender,
-    throttle::{RateLimits, Throttle},
-};
+pub use self::{sender::Sender, throttle::Throttle};
 use crate::{
     connection::Connection,
     link::{Link, message},

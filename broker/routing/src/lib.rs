@@ -28,6 +28,7 @@ pub mod policy;
 pub mod protocol_log;
 pub mod publisher;
 pub mod rate;
+pub mod rate_limits;
 pub mod reply_routes;
 pub mod reserved;
 mod router;

@@ -1,10 +1,8 @@
 //! How often it was looked up who is interested in a subject, and how often it was known already.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
-use subject::{CacheTally, Cached, MatchCache};
-
-use crate::{account::Account, subscription::Sub};
+use subject::{CacheTally, Cached};
 
 /// Caches that are remembered before it is looked which of them are gone.
 const CACHES_MIN: usize = 4;
@@ -52,12 +50,29 @@ pub struct Caches {
 }
 
 impl Caches {
-    fn add(&mut self, cache: Arc<CacheTally>) {
+    pub(crate) fn add(&mut self, cache: Arc<CacheTally>) {
         if self.known.len() == self.known.capacity() {
             self.retire();
             self.known.reserve(self.known.len().max(CACHES_MIN));
         }
         self.known.push(cache);
+    }
+
+    /// The counters of all caches, and their contents in this generation of the index.
+    pub(crate) fn lookups(&mut self, generation: u64) -> Lookups {
+        self.retire();
+        let sum = |count: fn(&CacheTally) -> u64| {
+            self.known.iter().map(|cache| count(cache)).sum::<u64>()
+        };
+        let hits = self.past_hits + sum(CacheTally::hits);
+        let misses = self.past_misses + sum(CacheTally::misses);
+        let cached = self.known.iter().map(|cache| cache.cached(generation));
+        Lookups {
+            matches: hits + misses,
+            hits,
+            cached: cached.fold(Cached::default(), together),
+            ..Lookups::default()
+        }
     }
 
     /// Keeps of caches that are gone only what they counted.
@@ -71,34 +86,5 @@ impl Caches {
             }
             !is_gone
         });
-    }
-}
-
-impl Account {
-    /// Remembers up to so many recent matches for somebody who publishes into this account.
-    pub fn match_cache(&self, slots_max: usize) -> MatchCache<Sub> {
-        let cache = MatchCache::new(slots_max);
-        self.caches.lock().add(cache.tally().clone());
-        cache
-    }
-
-    pub fn lookups(&self) -> Lookups {
-        let generation = self.generation();
-        let (inserts, removes) = self.changes();
-        let mut caches = self.caches.lock();
-        caches.retire();
-        let sum = |count: fn(&CacheTally) -> u64| {
-            caches.known.iter().map(|cache| count(cache)).sum::<u64>()
-        };
-        let hits = caches.past_hits + sum(CacheTally::hits);
-        let misses = caches.past_misses + sum(CacheTally::misses);
-        let cached = caches.known.iter().map(|cache| cache.cached(generation));
-        Lookups {
-            inserts,
-            removes,
-            matches: hits + misses + self.uncached_matches.load(Ordering::Relaxed),
-            hits,
-            cached: cached.fold(Cached::default(), together),
-        }
     }
 }

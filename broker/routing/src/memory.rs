@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use budget::Budget;
 
-use crate::subscription::Sub;
-
 /// An idle client: its task, session and socket.
 pub(crate) const CONNECTION_BYTES: u64 = 2048;
 /// A subscription and its entry in the index, and each level of the index that it may add.
@@ -35,11 +33,12 @@ impl Default for Memory {
     }
 }
 
-pub(crate) fn subscription_bytes(sub: &Sub) -> u64 {
-    let text = sub.subject().len() + sub.queue().map_or(0, <[u8]>::len) + sub.sid().len();
-    let levels = match subject::is_literal(sub.subject()) {
+/// The estimated memory of a subscription whose queue and sid together are `other_bytes` long.
+pub(crate) fn subscription_bytes(filter: &[u8], other_bytes: usize) -> u64 {
+    let text = filter.len() + other_bytes;
+    let levels = match subject::is_literal(filter) {
         true => 0,
-        false => subject::tokens(sub.subject()).count(),
+        false => subject::tokens(filter).count(),
     };
     (SUBSCRIPTION_BYTES + 2 * text + levels * WILDCARD_TOKEN_BYTES) as u64
 }

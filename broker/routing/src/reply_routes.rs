@@ -18,9 +18,8 @@ use std::{
 
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use subject::Matches;
 
-use crate::{account::Account, reserved};
+use crate::reserved;
 
 /// How long a subscription counts as new, and how long a prefix is remembered.
 const WINDOW: Duration = Duration::from_secs(2);
@@ -83,30 +82,20 @@ impl ReplyPrefix {
     }
 }
 
+/// The subject that permissions are about.
+#[inline]
+pub fn without_gateway_prefix(subject: &[u8]) -> &[u8] {
+    ReplyPrefix::split(subject).map_or(subject, |(_, plain)| plain)
+}
+
 /// Tenths of a second on a clock of this process that starts above 0.
 pub(crate) fn ticks() -> u32 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     (START.elapsed().as_millis() / 100) as u32 + 1
 }
 
-fn is_recent(tick: u32, now: u32) -> bool {
+pub(crate) fn is_recent(tick: u32, now: u32) -> bool {
     tick > 0 && u128::from(now.saturating_sub(tick)) <= WINDOW.as_millis() / 100
-}
-
-impl Account {
-    /// Whether a subscription for this reply subject is too new for other clusters to know of it.
-    pub(crate) fn has_new_interest(&self, reply: &[u8]) -> bool {
-        let now = ticks();
-        if !is_recent(self.last_subscribed.load(Ordering::Relaxed), now) {
-            return false;
-        }
-        let mut matches = Matches::default();
-        self.with_list(|list| list.match_into(reply, &mut matches));
-        let members = matches.queues().iter();
-        let members = members.flat_map(|queue| queue.members.iter().chain(&queue.remote));
-        let mut all = matches.plain().iter().chain(members);
-        all.any(|sub| is_recent(sub.since.load(Ordering::Relaxed), now))
-    }
 }
 
 /// The prefixes that recent requests of one account arrived with.

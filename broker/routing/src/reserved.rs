@@ -70,12 +70,6 @@ pub fn is_link_control(subject: &[u8]) -> bool {
     subject.starts_with(LOOP_MARKER) && subject::is_literal(subject) || is_gateway_reply(subject)
 }
 
-/// The subject that permissions are about.
-#[inline]
-pub fn without_gateway_prefix(subject: &[u8]) -> &[u8] {
-    crate::reply_routes::ReplyPrefix::split(subject).map_or(subject, |(_, plain)| plain)
-}
-
 /// What follows `$JS.API.` or `$JS.<domain>.API.`.
 fn api_call(subject: &[u8]) -> Option<&[u8]> {
     let rest = subject.strip_prefix(JETSTREAM)?;

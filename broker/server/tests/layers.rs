@@ -3,6 +3,9 @@
 use std::path::Path;
 
 /// Each module may use those before it. Those that a `+` joins are one layer, and may use each other.
+///
+/// Only the core of `routing` is such a layer, by design. `Account`, `Sub`, `Connection` and `Link` point to each other,
+/// and delivery re-enters itself: imports and trace reports publish new messages.
 const LAYERS: [(&str, &str); 4] = [
     (
         "engine",
@@ -16,9 +19,9 @@ const LAYERS: [(&str, &str); 4] = [
     ),
     (
         "routing",
-        "claimed elsewhere liveness outbound permission policy rate traffic account + backlog + batch + connection + deliver + \
-         delivery + ingress + interest + link + lookups + mappings + memory + mesh + protocol_log + publisher + reply_routes + \
-         reserved + router + sharing + snapshot + subs + subscription + trace lib",
+        "claimed elsewhere liveness lookups memory outbound permission policy rate rate_limits reserved reply_routes traffic \
+         account + backlog + batch + connection + deliver + delivery + ingress + interest + link + mappings + mesh + \
+         protocol_log + publisher + router + sharing + snapshot + subs + subscription + trace lib",
     ),
     (
         "server",

@@ -128,7 +128,7 @@ impl Account {
             sub.since.store(now, Ordering::Relaxed);
             self.last_subscribed.store(now, Ordering::Relaxed);
         }
-        self.memory.add(subscription_bytes(sub));
+        self.memory.add(memory_of(sub));
         let mut index = self.index.write();
         index.enter(sub);
         self.count(&mut index, Change::of(sub, i64::from(sub.weight)));
@@ -145,7 +145,7 @@ impl Account {
         }
         self.count(&mut index, Change::of(sub, -i64::from(sub.weight)));
         drop(index);
-        self.memory.release(subscription_bytes(sub));
+        self.memory.release(memory_of(sub));
         self.drop_shadows(sub);
         self.notify_watchers(sub.subject());
         true
@@ -271,6 +271,13 @@ impl Account {
     pub fn leaves(&self) -> Vec<Arc<Link>> {
         self.index.read().leaves.clone()
     }
+}
+
+fn memory_of(sub: &Sub) -> u64 {
+    subscription_bytes(
+        sub.subject(),
+        sub.queue().map_or(0, <[u8]>::len) + sub.sid().len(),
+    )
 }
 
 /// Subject and queue in one piece: neither can contain a space.

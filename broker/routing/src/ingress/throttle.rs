@@ -1,58 +1,21 @@
-//! Rate limits of accounts and users on this server. A connection that exceeds one is not read for a while.
+//! Applies rate limits to a connection. One that exceeds a limit is not read for a while.
 
 use std::{
-    collections::HashMap,
-    sync::{
-        Arc, LazyLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::{Duration, Instant},
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
 };
 
-use budget::{Cost, Limiter, Rates};
+use budget::{Cost, Limiter};
 use identity::Login;
-use parking_lot::Mutex;
 
-use crate::{account::Account, reserved};
+use crate::{
+    account::Account,
+    rate_limits::{RateLimits, now},
+    reserved,
+};
 
 /// Acknowledgements and answers to flow control are free up to this size: delaying them only causes redeliveries.
 const FREE_ACK_BYTES: usize = 256;
-
-fn now() -> Duration {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    START.elapsed()
-}
-
-/// The limiters of an account and its users.
-#[derive(Default)]
-pub struct RateLimits {
-    account: Limiter,
-    users: Mutex<HashMap<String, Arc<Limiter>>>,
-    throttled_ns: AtomicU64,
-}
-
-impl RateLimits {
-    pub fn set(&self, rates: Rates) {
-        self.account.set_rates(rates);
-    }
-
-    /// How long the account's connections have had to wait, together.
-    pub fn throttled(&self) -> Duration {
-        Duration::from_nanos(self.throttled_ns.load(Relaxed))
-    }
-
-    /// A user's limiter outlives its connections, so that reconnecting gains nothing.
-    fn of_user(&self, login: &Login) -> Option<Arc<Limiter>> {
-        let rates = Some(login.limits.rates).filter(|rates| !rates.is_unlimited())?;
-        let mut users = self.users.lock();
-        if users.len() == users.capacity() {
-            users.retain(|_, limiter| Arc::strong_count(limiter) > 1 || !limiter.is_idle(now()));
-        }
-        let limiter = users.entry(login.user.clone()).or_default();
-        limiter.set_rates(rates);
-        Some(limiter.clone())
-    }
-}
 
 /// The limits as one connection meets them.
 pub struct Throttle {

@@ -2,7 +2,7 @@
 
 use identity::Permissions;
 
-use crate::reserved;
+use crate::{reply_routes, reserved};
 
 /// The default lets everything cross.
 #[derive(Clone, Default)]
@@ -21,7 +21,7 @@ impl Filter {
     /// Whether a message may be sent for a plain subscription of the peer, or for this queue group.
     #[inline]
     pub fn allows_outbound(&self, subject: &[u8], queue: Option<&[u8]>) -> bool {
-        let subject = reserved::without_gateway_prefix(subject);
+        let subject = reply_routes::without_gateway_prefix(subject);
         if self.is_blocked(subject) || covers(&self.inbound_only, subject) {
             return false;
         }

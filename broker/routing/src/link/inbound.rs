@@ -12,7 +12,7 @@ use crate::{
     delivery::Origin,
     ingress::{Envelope, Principal, Refusal, authorize},
     policy::{LinkKind, Source},
-    reply_routes::ReplyPrefix,
+    reply_routes::{self, ReplyPrefix},
     reserved,
     router::Router,
     sharing,
@@ -73,7 +73,7 @@ impl Inbound {
         let traffic = account.link_traffic(link.kind);
         traffic.inbound.add(1, received.message.len() as u64);
         let fields = message::decode(link, received);
-        let plain_subject = reserved::without_gateway_prefix(&received.subject);
+        let plain_subject = reply_routes::without_gateway_prefix(&received.subject);
         let envelope = Envelope {
             subject: plain_subject,
             reply: fields.reply.as_deref(),
