@@ -1,4 +1,4 @@
-//! The accounts of the configuration: what they share, map and may use.
+//! Applies the configured accounts: their limits, imports, exports, mappings and JetStream quotas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use wire::CloseReason;
 use crate::domain::Domain;
 use crate::{sharing, system_account};
 
-/// Creates the configured accounts with their limits, what they share and what they map.
+/// Creates the configured accounts with their limits, imports, exports and mappings.
 pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
     let domain = Domain::of(options);
     let map = |account: &str, sharing: &Sharing, configured: &[options::Mapping]| {
@@ -89,7 +89,7 @@ pub fn claimed_mappings(claims: &AccountClaims) -> Vec<Mapping> {
     .collect()
 }
 
-/// How an account's claims have it follow what is traced elsewhere.
+/// The settings in an account's claims for tracing messages that carry a `traceparent` header.
 pub fn claimed_message_trace(claims: &AccountClaims) -> Option<MessageTrace> {
     let trace = claims.body.trace.as_ref()?;
     (!trace.destination.is_empty()).then(|| MessageTrace {
@@ -98,7 +98,7 @@ pub fn claimed_message_trace(claims: &AccountClaims) -> Option<MessageTrace> {
     })
 }
 
-/// Makes the accounts those of the new options. Whoever uses one that is gone is disconnected.
+/// Applies the accounts of a reloaded configuration. Clients of a removed account are disconnected.
 pub fn update(
     before: &Options,
     after: &Options,
@@ -133,7 +133,7 @@ pub fn update(
     Ok(())
 }
 
-/// Lets accounts use JetStream that has just started. Those with tokens are told by [`crate::claims`].
+/// Enables accounts on a newly started engine. Accounts with JWTs are enabled by [`crate::claims`].
 pub fn admit(options: &Options, engine: &Engine) {
     engine.enable_system_account(&system_account::name(options));
     if options.operators.is_empty() && options.trusted_keys.is_empty() {
@@ -141,7 +141,8 @@ pub fn admit(options: &Options, engine: &Engine) {
     }
 }
 
-/// Gives configured accounts the JetStream they may use, and has the others told that they have none.
+/// Enables JetStream for the configured accounts that have it, and disables it for the others so that their requests
+/// get an error.
 pub fn grant_jetstream(options: &Options, engine: &Engine) {
     let granted = with_jetstream(options);
     let system = system_account::name(options);

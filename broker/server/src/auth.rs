@@ -1,4 +1,4 @@
-//! Answers the hub's question who a connection is.
+//! Authenticates connections for the hub.
 
 mod hashing;
 
@@ -21,7 +21,7 @@ use wire::ConnectOptions;
 use self::hashing::HashQueue;
 use crate::callout::Callouts;
 
-/// The configured rules, the accounts they may refer to, and the services they may leave it to.
+/// Authenticates by the configured rules, account JWTs and auth callout services.
 pub struct Gate {
     hashing: HashQueue,
     rules: CurrentRules,
@@ -109,7 +109,7 @@ impl Gate {
         decided.await.unwrap_or_else(refused)
     }
 
-    /// The trusted proxy that a client came through.
+    /// The trusted proxy that a client connected through.
     fn proxy(&self, request: &ConnectRequest) -> Option<String> {
         let certified = Certified::default();
         let rules = self.rules.load();
@@ -117,7 +117,7 @@ impl Gate {
         proxy.map(str::to_owned)
     }
 
-    /// Whether an account is known now that was missing for a login.
+    /// Fetches the account whose absence failed a login. Returns whether it was found.
     async fn learns(&self, error: &AuthError) -> bool {
         match error.missing_account() {
             Some(account) => self.accounts.fetch(account).await,
@@ -155,7 +155,7 @@ impl Gate {
     }
 }
 
-/// Who a client is by its certificate, where that counts.
+/// The identity in a client's certificate, if the listener maps certificates to users.
 #[derive(Default)]
 struct Certified {
     names: Vec<String>,
@@ -198,7 +198,7 @@ impl hub::Authenticator for Gate {
     }
 
     fn has_jetstream(&self, account: &str) -> bool {
-        // A server without JetStream cannot tell for the others of its cluster.
+        // Without a local engine the answer is unknown: other servers of the cluster may run JetStream.
         let engine = self.jetstream.get();
         engine.is_none_or(|engine| engine.accounts().allowance(account).is_some())
     }
@@ -226,7 +226,7 @@ impl hub::Authenticator for Gate {
             let judged = judged.map(|login| Login { proxy, ..login });
             judged.map_err(|error| {
                 match &error {
-                    // People who run a service must see what it does wrong.
+                    // A warning, so that the operators of a callout service see its faults.
                     AuthError::Service(_) => tracing::warn!(%peer, %error, "authentication failed"),
                     AuthError::AccountNotPinned(_) => {
                         self.accounts.unpinned.fetch_add(1, Ordering::Relaxed);
@@ -284,7 +284,7 @@ mod tests {
     use super::*;
     use crate::auth_rules;
 
-    /// Of some password, with the least work that there is.
+    /// A bcrypt hash of an arbitrary password, at the minimum cost.
     const HASH: &str = "$2a$04$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
 
     async fn gate(token: &str) -> Gate {
@@ -315,18 +315,18 @@ mod tests {
         }
     }
 
-    /// Whether a login is decided while as many others as may are compared with hashes.
+    /// Whether a login completes while all hashing permits are taken.
     async fn is_decided(token: &str) -> bool {
         let gate = gate(token).await;
         let cores = std::thread::available_parallelism().unwrap().get();
         let _others =
             futures::future::join_all((0..cores).map(|_| gate.hashing.turn("", true))).await;
         let mut login = hub::Authenticator::authenticate(&gate, stranger());
-        // The comparison may be over before anybody looks.
+        // The comparison may finish before the first poll.
         if let Poll::Ready(decided) = poll!(&mut login) {
             return decided.is_err();
         }
-        // There is one thread for what takes long, so that this comes after all that was begun.
+        // The blocking pool has one thread, so this runs after every task spawned before it.
         tokio::task::spawn_blocking(|| ()).await.unwrap();
         matches!(poll!(&mut login), Poll::Ready(Err(_)))
     }

@@ -1,4 +1,4 @@
-//! Who may connect, by the configuration: users, their secrets and what they may do.
+//! Builds the authentication rules from the configuration: users, credentials and permissions.
 
 use identity::authenticator::callout::Callout;
 use identity::authenticator::{
@@ -12,7 +12,7 @@ use settings::options::{self, Credentials, LoginProof};
 
 use crate::{mqtt, system_account};
 
-/// The rules of authentication that the configuration states.
+/// The authentication rules of the configuration.
 pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
     let authorization = &options.authorization;
     let of_server = authorization.default_permissions.as_ref();
@@ -32,7 +32,7 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
     }
     let mut no_auth_user = options.no_auth_user.clone();
     if no_auth_user.is_none() && only_system_account(options) {
-        // Users of the system account alone do not close the door to everybody else.
+        // If only the system account has users, anonymous clients are still admitted.
         no_auth_user = Some(ANYBODY.to_owned());
         users.push(User {
             name: ANYBODY.to_owned(),
@@ -51,7 +51,7 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
     );
     let mut pinned_accounts = options.resolver_pinned_accounts.clone();
     if !pinned_accounts.is_empty() {
-        // Those who look after the servers can always connect.
+        // The system account is always pinned, so that administrators can connect.
         pinned_accounts.extend(options.system_account.clone());
     }
     let websocket = &options.websocket;
@@ -106,25 +106,25 @@ fn callout(configured: &options::AuthCallout) -> Callout {
     }
 }
 
-/// The accounts there are without operators.
+/// The account names outside operator mode.
 fn names(options: &Options) -> Vec<String> {
     let always = [GLOBAL_ACCOUNT.to_owned(), system_account::name(options)];
     let configured = options.accounts.iter().map(|account| account.name.clone());
     always.into_iter().chain(configured).collect()
 }
 
-/// How WebSocket clients log in, if the configuration has rules of their own for them.
+/// The authentication rules of the WebSocket listener, if it has its own.
 fn websocket_rules(options: &Options) -> Option<ListenerRules> {
     let configured = &options.websocket;
     listener_rules(&configured.authorization, &configured.no_auth_user)
 }
 
-/// How MQTT clients log in, if the configuration has rules of their own for them.
+/// The authentication rules of the MQTT listener, if it has its own.
 fn mqtt_rules(options: &Options) -> Option<ListenerRules> {
     listener_rules(&options.mqtt.authorization, &options.mqtt.no_auth_user)
 }
 
-/// How leafnodes log in. A single user takes precedence over a key.
+/// The authentication rules of leafnodes. A single user takes precedence over a key.
 fn leafnode_rules(options: &Options) -> LeafRules {
     let configured = &options.leafnodes.authorization;
     let user = |name: &String, secret, account: &Option<String>, proxy_required| User {
@@ -156,7 +156,7 @@ fn leafnode_rules(options: &Options) -> LeafRules {
     }
 }
 
-/// How one listener's clients log in, if it has rules of its own.
+/// The authentication rules of one listener, if it has its own.
 fn listener_rules(
     own: &options::ListenerAuthorization,
     no_auth_user: &Option<String>,
@@ -168,8 +168,8 @@ fn listener_rules(
     (rules.no_auth_user.is_some() || rules.shared.is_some()).then_some(rules)
 }
 
-/// One secret for everybody, if one is configured. A user without a password has an empty one.
-/// Flags can set both a user and a token; the token wins.
+/// The credentials shared by all clients, if configured. A user without a password has an empty one. Flags can set both
+/// a user and a token; the token wins.
 fn shared_secret(
     user: &Option<String>,
     password: &Option<String>,
@@ -185,7 +185,7 @@ fn shared_secret(
     }
 }
 
-/// Whether somebody who reads the configuration learns a password.
+/// Whether the configuration contains a password or token that is not hashed.
 pub fn has_plain_passwords(options: &Options) -> bool {
     let authorization = &options.authorization;
     let shared = [&authorization.password, &authorization.token];
@@ -196,11 +196,11 @@ pub fn has_plain_passwords(options: &Options) -> bool {
         Credentials::Nkey(_) => None,
     });
     let mut all = passwords.chain(shared.into_iter().flatten());
-    // Users that are found by their certificate have none.
+    // Users that are mapped from a certificate have no password.
     all.any(|password| !password.is_empty() && !is_bcrypt(password))
 }
 
-/// Whether the system account is all that the configuration says about authentication.
+/// Whether the system account is the only authentication setting in the configuration.
 fn only_system_account(options: &Options) -> bool {
     let without_operator = options.operators.is_empty() && options.trusted_keys.is_empty();
     let authorization = &options.authorization;

@@ -14,13 +14,13 @@ use serde_json::Value;
 /// The hub as a [`Bus`].
 pub struct HubBus {
     hub: Arc<Hub>,
-    /// `None` once nothing may be listened to any more.
+    /// `None` after JetStream has stopped listening.
     listening: Mutex<Option<Listening>>,
-    /// Accounts looked up before: publishing happens far too often to ask the hub each time.
+    /// A cache: publishing is too frequent to look the account up in the hub each time.
     accounts: RwLock<HashMap<String, Arc<Account>>>,
 }
 
-/// What JetStream listens to, so that nothing stays behind however it ends.
+/// JetStream's subscriptions and interest watches, so that all are removed however it stops.
 #[derive(Default)]
 struct Listening {
     subscriptions: HashSet<hub::SubscriptionId>,
@@ -62,7 +62,7 @@ impl HubBus {
         SubscriptionId(id.0)
     }
 
-    /// Changes what is known to be listened to. False if nothing may be any more.
+    /// Records a change of the registrations. False if JetStream has stopped listening.
     fn note(&self, change: impl FnOnce(&mut Listening) -> bool) -> bool {
         self.listening.lock().as_mut().is_some_and(change)
     }
@@ -236,7 +236,7 @@ fn incoming<'a>(delivery: &Delivery<'a>, trace: Option<&'a Followed<'a>>) -> Inc
     }
 }
 
-/// A message that the hub follows.
+/// The trace of a message, adapted for the engine.
 #[derive(Debug)]
 struct Followed<'a>(&'a Arc<hub::Trace>);
 

@@ -1,6 +1,6 @@
-//! Asks the services that decide who may connect.
+//! Auth callout: delegates logins to external services.
 //!
-//! Each question has a reply subject of its own; one subscription for each account hears all answers.
+//! Each request has its own reply subject; one subscription per account receives all responses.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock, Weak};
@@ -26,20 +26,20 @@ use tokio::sync::oneshot;
 /// Characters in a line of PEM.
 const PEM_LINE: usize = 64;
 
-/// The questions of this server to authentication services.
+/// This server's client of the auth callout services.
 pub struct Callouts {
     server_key: KeyPair,
     xkey: XKey,
-    /// What every reply subject begins with.
+    /// The prefix of every reply subject.
     inbox: String,
     hub: OnceLock<Weak<Hub>>,
     waiting: Arc<Mutex<HashMap<String, oneshot::Sender<Bytes>>>>,
-    /// Accounts in which answers are heard.
+    /// The accounts in which the reply inbox is subscribed.
     heard: Mutex<HashSet<String>>,
     tags: RwLock<Vec<String>>,
 }
 
-/// An answer, and the user key that the question was about.
+/// A response, and the user key of its request.
 pub struct Answered {
     bytes: Bytes,
     user: String,
@@ -58,22 +58,22 @@ impl Callouts {
         }
     }
 
-    /// The public key that answers can be sealed for.
+    /// The public key that responses can be encrypted for.
     pub fn xkey(&self) -> String {
         self.xkey.public_key()
     }
 
-    /// The tags that services are told.
+    /// Sets the server tags that requests carry.
     pub fn set_tags(&self, tags: &[String]) {
         *self.tags.write() = tags.to_vec();
     }
 
-    /// Questions can be asked from now on.
+    /// Must be called before the first request.
     pub fn attach(&self, hub: &Arc<Hub>) {
         self.hub.get_or_init(|| Arc::downgrade(hub));
     }
 
-    /// Asks, and waits for the answer at most as long as a client may take to log in.
+    /// Sends an authorization request, and waits for the response until the authentication timeout.
     pub async fn ask(
         &self,
         delegation: &Delegation,
@@ -96,8 +96,8 @@ impl Callouts {
             payload: &question.payload,
             ..Publish::default()
         };
-        // A service that starts only now may still hear the next question: whoever asks waits as long
-        // as for one that is slow.
+        // Without a responder the caller still waits for the timeout, as for a slow one: a service that is just
+        // starting may then receive the next request.
         let is_heard = hub.router.publish(&account, &publish);
         drop(hub);
         let answer = tokio::time::timeout(timeout, answer).await;
@@ -112,7 +112,7 @@ impl Callouts {
         }
     }
 
-    /// The answer as the rules judge it.
+    /// The response in the form that the authenticator validates.
     pub fn answer<'a>(&'a self, answered: &'a Answered, server: &'a str) -> Answer<'a> {
         Answer {
             bytes: &answered.bytes,
@@ -122,7 +122,7 @@ impl Callouts {
         }
     }
 
-    /// The people who run the service of `account` are told of those it does not let in.
+    /// Records a refusal, so that the operators of the service in `account` are notified of it.
     pub fn note_refusal(&self, cid: u64, account: &str, reason: &AuthError) {
         if let Some(hub) = self.hub.get().and_then(Weak::upgrade) {
             let reason = match reason {
@@ -133,7 +133,7 @@ impl Callouts {
         }
     }
 
-    /// The public key of the server that asks.
+    /// The public key of this server.
     pub fn server(&self) -> String {
         self.server_key.public_key()
     }
@@ -146,7 +146,7 @@ impl Callouts {
         let handler = move |delivery: &Delivery<'_>| {
             let subject = String::from_utf8_lossy(delivery.subject);
             if let Some(asker) = waiting.lock().remove(&*subject) {
-                // Whoever asked may have gone.
+                // The requester may have stopped waiting.
                 asker.send(Bytes::copy_from_slice(delivery.payload())).ok();
             }
         };
@@ -216,7 +216,7 @@ struct Question {
     payload: Vec<u8>,
 }
 
-/// Takes a question off the list, however its waiting ends.
+/// Removes a pending request when dropped, however the wait ends.
 struct Waits<'a> {
     waiting: &'a Mutex<HashMap<String, oneshot::Sender<Bytes>>>,
     reply: &'a str,
@@ -286,7 +286,7 @@ fn presented_options(delegation: &Delegation, request: &ConnectRequest) -> Prese
     }
 }
 
-/// What a service learns of TLS. A handshake accepts a certificate only after verifying it.
+/// The TLS details of a request. The chain counts as verified, because the handshake accepts no other.
 fn presented_tls(request: &ConnectRequest) -> Option<PresentedTls> {
     let tls = request.tls.as_ref()?;
     let chain: Vec<String> = tls.certificates.iter().map(|der| pem(der)).collect();

@@ -14,7 +14,7 @@ use crate::{accounts, archive, logging, monitoring, operators, routes, start, wa
 /// A configuration that start-up accepts.
 pub struct Valid {
     pub digest: String,
-    /// What start-up would log as warnings.
+    /// The warnings that start-up would log.
     pub warnings: Vec<String>,
 }
 

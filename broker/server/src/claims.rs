@@ -1,4 +1,4 @@
-//! Gives accounts what their tokens grant them, now and whenever tokens change.
+//! Applies the limits, imports, exports and mappings of account JWTs, at start-up and whenever a JWT changes.
 
 use std::sync::{Arc, Weak};
 
@@ -15,7 +15,7 @@ use crate::domain::Domain;
 use crate::limits::allowance_of_claims;
 use crate::{sharing, system_account};
 
-/// Has the hub and JetStream follow the account tokens.
+/// Keeps the hub and JetStream in step with the account JWTs.
 pub struct Claims {
     hub: Weak<Hub>,
     jetstream: Running,
@@ -24,7 +24,7 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// Begins with the tokens that are known.
+    /// Applies the JWTs that the resolver already has, and every later change.
     pub fn follow(
         options: &Options,
         hub: &Arc<Hub>,
@@ -45,7 +45,7 @@ impl Claims {
         claims
     }
 
-    /// JetStream was turned on or off: what the tokens grant of it is given anew.
+    /// Applies all JWTs again after JetStream was turned on or off.
     pub fn follow_jetstream(&self, options: &Options, resolver: &Resolver) {
         self.domain.store(Arc::new(Domain::of(options)));
         resolver.tell_all();
@@ -93,7 +93,7 @@ impl Claims {
                 None => engine.disable_account(account, imports),
             }
         }
-        // Users may have been revoked, permissions and limits may be others.
+        // Users may have been revoked, and permissions or limits changed.
         hub.reauthenticate(account);
     }
 

@@ -1,4 +1,4 @@
-//! The client port as the configuration describes it, in the hub's terms.
+//! Converts the options of the client port into the hub's types.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::{
     NATS_VERSION, gateways, leafnodes, mqtt, routes, system_account, transport, websocket,
 };
 
-/// Everything the hub is told when it starts.
+/// All options that the hub starts with.
 pub fn hub_options(
     options: &Options,
     server_id: String,
@@ -51,7 +51,7 @@ pub fn advertised(options: &Options) -> Advertised {
     }
 }
 
-/// As in nats-server 2.15.4, logins with tokens may be longer than other lines, unless those were limited further.
+/// As in nats-server 2.15.4, a CONNECT with a JWT may exceed the control line limit, unless that limit was lowered.
 fn max_connect_line(options: &Options) -> Option<usize> {
     const WITH_TOKENS_BYTES: usize = 64 * 1024;
     if let Some(bytes) = options.max_connect_line_bytes {
@@ -92,13 +92,13 @@ pub fn limits(options: &Options) -> Limits {
     }
 }
 
-/// Has the log show of the protocol what these options say.
+/// Applies the options of the protocol trace log.
 pub fn log_protocol(options: &Options) {
     let max = options.limits.max_traced_message_bytes.unwrap_or(0);
     hub::set_protocol_log(max, options.logging.trace_headers);
 }
 
-/// TLS with the certificates as they are on the disk now.
+/// The TLS options, with the certificates read from disk again.
 pub fn tls_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<Option<TlsOptions>> {
     let Some(configured) = &options.tls else {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! How many files and connections the system lets this process have.
+//! The process's limit on file descriptors.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -11,8 +11,7 @@ const UNLIMITED_SOFT_MAX: Option<u64> = if cfg!(target_os = "macos") {
     None
 };
 
-/// Raises the limit as far as the system allows, and says what it is. Warns if it is lower than what
-/// the configured number of connections takes.
+/// Raises the limit as far as the system allows, and logs it. Warns if it is too low for `max_connections`.
 pub fn raise_limit(max_connections: u64) {
     let mut limit = getrlimit(Resource::Nofile);
     let most = Rlimit {

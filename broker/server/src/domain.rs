@@ -1,5 +1,5 @@
-//! Lets clients reach JetStream by the name of its domain: what they publish to `$JS.<domain>.API.…`
-//! is mapped to `$JS.API.…`, and the keys of buckets with it.
+//! Lets clients reach JetStream by the name of its domain: `$JS.<domain>.API.…` is mapped to `$JS.API.…`, and the
+//! subjects of buckets likewise.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use settings::Options;
 use crate::sharing::imported_services;
 use crate::system_account;
 
-/// What follows `$JS.<domain>.API.`, and where it goes.
+/// The suffixes of `$JS.<domain>.API.`, each with the subject that it maps to.
 const SUBJECTS: &[(&str, &str)] = &[
     ("INFO", "$JS.API.INFO"),
     ("STREAM.>", "$JS.API.STREAM.>"),
@@ -43,8 +43,8 @@ impl Domain {
         }
     }
 
-    /// The mappings of an account with those of the domain. What the account maps itself stays, and one
-    /// that uses another account's JetStream has no other.
+    /// Adds the domain's mappings to those of an account, whose own take precedence. An account that imports another
+    /// account's JetStream gets none.
     pub fn add_to(
         &self,
         account: &str,

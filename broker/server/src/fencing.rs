@@ -7,7 +7,7 @@ use consensus::NodeId;
 use consensus::formation::ClusterId;
 use tokio::sync::watch;
 
-/// What peers have reported as fenced while this process ran.
+/// The clusters and stores that peers have reported as fenced since this process started.
 pub type Superseded = Arc<watch::Sender<BTreeSet<Fenced>>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

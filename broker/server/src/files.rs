@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use settings::Options;
 
-/// URLs at which this server can be reached, as the ports file tells them.
+/// The URLs of this server, as listed in the ports file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Ports {
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -90,7 +90,7 @@ impl Files {
         }
         if let Some(file) = &wanted.ports_file {
             let ports = serde_json::to_string(&self.ports)?;
-            // Whoever waits for it finds out, and clients do without.
+            // Not fatal: a launcher that waits for the file notices, and clients do not need it.
             if let Err(error) = std::fs::write(file, ports) {
                 tracing::error!("Error writing ports file {}: {error}", file.display());
             }
@@ -119,7 +119,7 @@ impl Files {
 
 fn remove(file: Option<PathBuf>) {
     if let Some(file) = file {
-        // It may be gone already, which is what is wanted.
+        // The file may already be gone.
         std::fs::remove_file(file).ok();
     }
 }

@@ -1,4 +1,4 @@
-//! The `gateway` block in the hub's terms.
+//! Converts the `gateway` block into the hub's types.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::{routes, transport};
 /// The port of gateways whose URL names none.
 const DEFAULT_PORT: u16 = 7222;
 
-/// Where gateway connections are accepted.
+/// The host that the gateway listener binds to.
 pub fn host(options: &Options) -> &str {
     options.gateway.host.as_deref().unwrap_or("0.0.0.0")
 }

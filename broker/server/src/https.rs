@@ -19,11 +19,11 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// Handshakes that are under way at the same time; further connections wait for them.
+/// Limit on concurrent handshakes; further connections wait.
 const MAX_HANDSHAKES: usize = 64;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The certificates of the client port, as they are now. Whoever looks at a server need not have one.
+/// The current certificates of the client port. Monitoring clients need no certificate.
 pub type Certificates = Arc<ArcSwap<ServerConfig>>;
 
 pub fn config(configured: Option<&Tls>) -> anyhow::Result<Arc<ServerConfig>> {
@@ -36,7 +36,7 @@ pub fn config(configured: Option<&Tls>) -> anyhow::Result<Arc<ServerConfig>> {
     })
 }
 
-/// Connections whose handshake is done. Who is slow with theirs holds up nobody.
+/// Yields connections that have finished their handshake, so that a slow handshake blocks no other client.
 pub struct HttpsListener {
     address: SocketAddr,
     ready: mpsc::Receiver<(TlsStream<TcpStream>, SocketAddr)>,
@@ -69,7 +69,7 @@ async fn shake_hands(
         let ready = ready.clone();
         tokio::spawn(async move {
             match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
-                // Nobody takes it any more once the service has ended.
+                // The receiver is gone once the service has stopped.
                 Ok(Ok(stream)) => drop(ready.send((stream, peer)).await),
                 Ok(Err(error)) => tracing::debug!(%peer, %error, "monitoring: TLS handshake error"),
                 Err(_) => tracing::debug!(%peer, "monitoring: TLS handshake timed out"),
@@ -112,13 +112,13 @@ mod tests {
             ca_file: Some(cert_file.clone()),
             cert_file: Some(cert_file),
             key_file: Some(key_file),
-            // Clients must show a certificate; who monitors need not.
+            // NATS clients must present a certificate; monitoring clients need not.
             verify: true,
             ..Tls::default()
         }
     }
 
-    /// Whether somebody who trusts one certificate gets through a handshake.
+    /// Whether a client that trusts only this certificate completes a handshake.
     async fn is_shown(address: SocketAddr, trusted: &Tls) -> bool {
         let trusting = Tls {
             cert_file: None,

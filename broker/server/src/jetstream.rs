@@ -40,7 +40,7 @@ pub use default_store::DefaultStore;
 pub use federation::federate;
 use recovery::Step;
 
-/// How long the first servers wait for the rest once a majority is there.
+/// How long bootstrap waits for the remaining servers once a majority is connected.
 const FOUNDING_SETTLE: Duration = Duration::from_secs(1);
 /// Folder of the write-ahead log in the store directory.
 const LOG_DIR: &str = "wal";
@@ -49,17 +49,16 @@ const LOG_DIR: &str = "wal";
 pub struct JetStream {
     pub engine: Engine,
     log: OpenLog,
-    /// In a cluster.
+    /// `None` on a standalone server.
     presence: Option<Presence>,
     is_join_only: bool,
 }
 
 impl JetStream {
-    /// Starts JetStream with everything it stored. In a cluster it becomes ready later, once the
-    /// cluster is formed.
+    /// Starts JetStream from its store. In a cluster it becomes ready later, once the cluster is formed.
     ///
     /// # Errors
-    /// Nothing runs then, and no file is open.
+    /// After an error nothing is running and no file is open.
     pub async fn start(
         options: &Options,
         hub: &Arc<Hub>,
@@ -163,7 +162,7 @@ impl JetStream {
         Ok(jetstream)
     }
 
-    /// Whether only a new start of JetStream can do what a forced recovery asks of this server.
+    /// Whether a forced recovery requires JetStream to restart on this server.
     pub fn needs_restart(&self, options: &Options, superseded: &Superseded) -> bool {
         let lineage = self.engine.lineage().borrow().clone();
         match Step::of(options, superseded, self.engine.env().node(), &lineage) {
@@ -173,7 +172,7 @@ impl JetStream {
         }
     }
 
-    /// Hands over all leaderships and makes everything durable. Clients are not served any more.
+    /// Transfers all leaderships and makes everything durable. Clients are no longer served.
     pub async fn shutdown(self) {
         self.engine.shutdown().await;
         if let Some(presence) = self.presence {
@@ -252,12 +251,12 @@ impl OpenLog {
 
 impl Drop for OpenLog {
     fn drop(&mut self) {
-        // Whoever cares for errors has closed it before. The thread ends by itself.
+        // Callers that need the error use `close`. The writer thread exits by itself.
         self.wal.close().ok();
     }
 }
 
-/// The disk, which encrypts what is stored if there is a key.
+/// The file system of the store, encrypted if a key is configured.
 fn disk(options: &options::JetStream, store_dir: &Path) -> anyhow::Result<Arc<dyn FileSystem>> {
     let secrets = options.encryption_key.as_ref().map(|key| Secrets {
         key: key.clone(),
@@ -290,7 +289,7 @@ fn open_wal(
         SyncInterval::Every(interval) => SyncPolicy::Interval(interval),
     };
     if options.cluster.port.is_none() {
-        // Entries are kept in memory for replicas that are behind; here there are none.
+        // The cache serves lagging replicas, and a standalone server has none.
         settings.cache_limit_bytes = 0;
     }
     settings.on_fatal = Arc::new(|error: &wal::Error| {
@@ -344,7 +343,7 @@ fn first_offer(options: &Options, fs: &dyn FileSystem, store_dir: &Path) -> Offe
     offer(options, dynamic)
 }
 
-/// What a server with these options offers. Sizes that they leave open stay.
+/// The capacity that these options offer to the cluster. Sizes that they leave unset keep their current value.
 pub fn offer(options: &Options, now: Offer) -> Offer {
     let jetstream = &options.jetstream;
     Offer {
@@ -368,7 +367,7 @@ fn ceilings(options: &options::JetStream, of_mqtt: &options::MqttLimits) -> Ceil
         duplicate_window_ns: i64::try_from(window.as_nanos()).unwrap_or(i64::MAX),
         max_consumers: ceiling(limits.default_max_consumers),
         max_replicated_streams: count(limits.max_ha_assets.unwrap_or(0)),
-        // What is in the archive is not on the disk.
+        // Archived data takes no disk space.
         max_stored_bytes: match options.archive {
             None => options.max_store_bytes.unwrap_or(0),
             Some(_) => 0,

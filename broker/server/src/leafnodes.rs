@@ -1,4 +1,4 @@
-//! The `leafnodes` block in the hub's terms.
+//! Converts the `leafnodes` block into the hub's types.
 
 mod remotes;
 
@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 
 use crate::transport;
 
-/// Where leafnodes are accepted.
+/// The host that the leafnode listener binds to.
 pub fn host(options: &Options) -> &str {
     options.leafnodes.host.as_deref().unwrap_or("0.0.0.0")
 }

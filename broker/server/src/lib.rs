@@ -1,9 +1,8 @@
-//! The broker: joins all parts, reads flags and signals.
+//! The broker: assembles all parts, and handles flags and signals.
 //!
-//! Nothing is decided here that belongs to one of the parts. [`run`] is the program; `start` puts a
-//! server together; the other modules adapt one part to another: `bus` joins JetStream to live
-//! connections, `links` gives consensus the peers that routes discover, and `auth` asks the
-//! `identity` crate for the hub.
+//! Logic that belongs to a part stays in that part. [`run`] is the program; `start` assembles a server; the other
+//! modules adapt one part to another: `bus` joins JetStream to live connections, `links` gives consensus the peers that
+//! routes discover, and `auth` joins the hub to the `identity` crate.
 
 mod accounts;
 mod archive;
@@ -57,8 +56,7 @@ use settings::{Options, Source};
 /// The nats-server version whose behaviour this server has.
 pub const NATS_VERSION: &str = ::jetstream::level::VERSION;
 
-/// Runs the server with the given command line (without the program's name) until it is told to
-/// stop.
+/// Runs the server with the given command line (without the program's name) until it is stopped.
 pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
     let action = match flags::parse(arguments) {
         Ok(action) => action,
@@ -130,7 +128,7 @@ fn serve(flags: Flags, options: Options) -> ExitCode {
     }
 }
 
-/// Lets `read` read files and variables of this process.
+/// Calls `read` with access to the file system and this process's environment.
 fn with_source<T>(read: impl FnOnce(&Source<'_>) -> T) -> T {
     let read_file = |path: &Path| std::fs::read_to_string(path);
     let environment = |name: &str| std::env::var(name).ok();

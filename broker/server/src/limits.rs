@@ -1,10 +1,10 @@
-//! What claims allow accounts to use of JetStream.
+//! The JetStream quotas in account claims.
 
 use engine::Allowance;
 use identity::jwt::{AccountClaims, JetStreamLimits};
 use jetstream::api::account::AccountLimits;
 
-/// What an account's claims allow it to use; `None` without JetStream.
+/// The JetStream quota in an account's claims; `None` without JetStream.
 pub fn allowance_of_claims(claims: &AccountClaims) -> Option<Allowance> {
     let granted = &claims.body.limits;
     if granted.tiered_limits.is_empty() {
@@ -12,7 +12,7 @@ pub fn allowance_of_claims(claims: &AccountClaims) -> Option<Allowance> {
         return limits.is_enabled().then(|| limits_of(limits).into());
     }
     let tiers = granted.tiered_limits.iter().filter_map(|(name, limits)| {
-        // Other names are of no use to anybody.
+        // A tier that is not named `R<replicas>` can match no stream.
         let replicas = name.strip_prefix('R')?.parse().ok()?;
         Some((replicas, limits_of(limits)))
     });

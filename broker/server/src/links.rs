@@ -1,5 +1,4 @@
-//! Which server of the cluster is where: node ids, as consensus knows servers, to the addresses
-//! their routes are known by.
+//! Tracks the JetStream peers of the cluster: maps the node ids that consensus uses to the addresses of their routes.
 
 mod foreign;
 
@@ -28,18 +27,18 @@ use tokio::task::JoinSet;
 use crate::bootstrap;
 use crate::fencing::{Fenced, Superseded};
 
-/// How often somebody is looked for where a server was that lost its connections.
+/// Connection attempts to the address of a disconnected server, to detect that its process has exited.
 const KNOCKS: usize = 5;
 const KNOCK_TIMEOUT: Duration = Duration::from_millis(250);
 const KNOCK_AGAIN: Duration = Duration::from_millis(20);
 
-/// The servers there is a route to.
+/// The peers that this server has a route to.
 #[derive(Clone)]
 pub struct Links {
     hub: Arc<Hub>,
     here: NodeId,
     level: ActiveLevel,
-    /// What the engine said of the store last.
+    /// The store's lineage, as the engine last reported it.
     lineage: Arc<RwLock<Lineage>>,
     store: watch::Sender<StoreState>,
     /// The clusters that the configuration fences.
@@ -50,7 +49,7 @@ pub struct Links {
     max_rtt: Duration,
 }
 
-/// Where servers are reached.
+/// The addresses and announced state of the peers.
 #[derive(Default)]
 struct Places {
     connected: BTreeMap<NodeId, Place>,
@@ -58,7 +57,7 @@ struct Places {
 }
 
 struct Place {
-    /// Of the process: one that starts anew, perhaps on another machine, has another.
+    /// Identifies the process: it changes with a restart, perhaps on another machine.
     server_id: String,
     server_name: String,
     address: String,
@@ -79,7 +78,7 @@ impl Place {
 }
 
 impl Places {
-    /// Whether the server was elsewhere before.
+    /// Returns whether the node was known under another server id or address.
     fn come(&mut self, node: NodeId, place: Place) -> bool {
         let known = self.connected.get(&node).is_some_and(|known| {
             known.server_id != place.server_id || known.address != place.address
@@ -93,8 +92,8 @@ impl Places {
         Some(self.connected.get(&node)?.address.clone())
     }
 
-    /// Which server is gone with a process or its route. None is when it was an earlier process: routes of a
-    /// machine that lost its power end by a timeout, long after it is back.
+    /// Removes the node of a server id whose process or route has ended. `None` if the id is of an earlier process: the
+    /// routes of a machine that lost power time out long after it is back.
     fn go(&mut self, server_id: &str) -> Option<NodeId> {
         let mut known = self.connected.iter();
         let (node, _) = known.find(|(_, place)| place.server_id == server_id)?;
@@ -155,7 +154,7 @@ impl Links {
         stores.chain(places.departed.foreign_to(own)).collect()
     }
 
-    /// Whether a peer is on the same side of every forced recovery. One of the first release cannot tell.
+    /// Whether a peer is on the same side of every forced recovery. A peer of the first release announces no lineage.
     fn shares_lineage(&self, node: NodeId, peer: Option<&Lineage>) -> bool {
         let ours = self.lineage.read();
         let Some(theirs) = peer else {
@@ -243,7 +242,7 @@ impl Links {
         self.detector.unwatch(node);
     }
 
-    /// Tells JetStream who has come, and who is gone.
+    /// Notifies JetStream of peers that connect and disconnect.
     fn follow(&self, event: &RouteEvent, engine: &Engine, peers: &Peers) {
         match Hello::decode(&event.extra) {
             Some(Hello {
@@ -272,7 +271,7 @@ impl Links {
                 let has_moved = places.come(node, place);
                 drop(places);
                 if is_known && !has_moved {
-                    // It only announced something new about itself.
+                    // The peer only updated its announcement.
                     return;
                 }
                 if has_moved {
@@ -287,7 +286,7 @@ impl Links {
                 };
                 self.disconnect(node, engine, peers);
                 if event.up {
-                    // Who introduces itself no more has turned JetStream off.
+                    // A connected peer that withdraws its hello has turned JetStream off.
                     engine.peer_ended(node);
                 } else {
                     let (links, address) = (self.clone(), event.address.clone());
@@ -297,13 +296,12 @@ impl Links {
         }
     }
 
-    /// JetStream is also told when a server's process has ended, so that it need not wait for anything of
-    /// it.
+    /// Notifies JetStream if a peer's process has exited, so that it need not wait for that peer's timeouts.
     async fn tell_if_ended(self, node: NodeId, address: String, engine: Engine) {
         if !has_ended(&address).await {
             return;
         }
-        // It may be back already.
+        // The peer may have reconnected meanwhile.
         let places = self.places.read();
         if !places.connected.contains_key(&node) {
             engine.peer_ended(node);
@@ -333,7 +331,7 @@ impl Links {
     }
 }
 
-/// What JetStream of this server is to the other servers of the cluster: one that answers, and is told of them.
+/// The cluster side of this server's JetStream: serves peer RPCs and tracks the peers.
 pub struct Presence {
     links: Links,
     peers: Peers,
@@ -342,7 +340,7 @@ pub struct Presence {
 }
 
 impl Presence {
-    /// Serves the requests of the other servers, introduces this one, and follows who comes and goes.
+    /// Serves peer RPCs, announces this server, and watches routes connect and disconnect.
     pub fn begin(links: Links, peers: Peers, engine: Engine) -> Presence {
         let (hub, max_rtt) = (links.hub.clone(), links.max_rtt);
         *links.lineage.write() = engine.lineage().borrow().clone();
@@ -370,7 +368,7 @@ impl Presence {
         }
     }
 
-    /// Has the others know that JetStream has ended here, and ends everything that served it.
+    /// Announces that JetStream has stopped here, and stops all tasks and peer connections.
     pub async fn end(mut self) {
         self.tasks.shutdown().await;
         let hub = &self.links.hub;
@@ -383,7 +381,7 @@ impl Presence {
     }
 }
 
-/// Whether nobody listens any more where a server was.
+/// Whether a server's last address refuses connections.
 async fn has_ended(address: &str) -> bool {
     for _ in 0..KNOCKS {
         let knock = tokio::time::timeout(KNOCK_TIMEOUT, TcpStream::connect(address));
@@ -392,7 +390,7 @@ async fn has_ended(address: &str) -> bool {
         {
             return true;
         }
-        // A process that ends closes one thing after the other.
+        // An exiting process may close its listener after its routes.
         tokio::time::sleep(KNOCK_AGAIN).await;
     }
     false
@@ -415,7 +413,7 @@ impl Dialer for Links {
     }
 }
 
-/// JetStream's questions to other servers.
+/// Sends JetStream's RPCs to peers.
 pub struct Calls {
     pub links: Links,
     pub peers: Peers,
@@ -451,7 +449,7 @@ impl PeerCalls for Calls {
     }
 }
 
-/// Answers consensus and JetStream requests of peers.
+/// Serves the consensus and JetStream RPCs of peers.
 struct Answers(Engine, Links);
 
 impl Service for Answers {
@@ -505,7 +503,7 @@ mod tests {
         let node = NodeId(2);
         assert!(!places.come(node, place("FIRST", "10.0.0.1:6222")));
         assert!(!places.come(node, place("FIRST", "10.0.0.1:6222")));
-        // Back after its machine lost its power, before anybody noticed.
+        // The node restarts after a power loss, before its old route times out.
         assert!(places.come(node, place("SECOND", "10.0.0.2:6222")));
         assert_eq!(places.go("FIRST"), None);
         assert!(places.connected.contains_key(&node));

@@ -1,4 +1,4 @@
-//! Sockets that wait for connections.
+//! Listening sockets.
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -8,7 +8,7 @@ use settings::options::Port;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpListener;
 
-/// Connections that wait to be accepted, as when a fleet of devices reconnects. Linux caps it at `net.core.somaxconn`.
+/// The accept backlog, sized for a fleet of devices that reconnects. Linux caps it at `net.core.somaxconn`.
 const BACKLOG: i32 = 65_535;
 
 /// A bound socket that refuses connections until [`Reserved::listen`] is called.
@@ -30,8 +30,8 @@ pub async fn bind(host: &str, port: Port, purpose: &str) -> anyhow::Result<TcpLi
     reserve(host, port, purpose).await?.listen()
 }
 
-/// Binds to a host, which may be in brackets. The wildcard address of either family covers both:
-/// whoever configures `0.0.0.0` expects IPv6 clients to be served.
+/// Binds to a host, which may be in brackets. The wildcard address of either family covers both: users who configure
+/// `0.0.0.0` expect IPv6 clients to be served.
 pub async fn reserve(host: &str, port: Port, purpose: &str) -> anyhow::Result<Reserved> {
     let host = host.trim_matches(['[', ']']);
     let host = if host.is_empty() { "0.0.0.0" } else { host };
@@ -49,8 +49,7 @@ pub async fn reserve(host: &str, port: Port, purpose: &str) -> anyhow::Result<Re
     })
 }
 
-/// A name can have addresses of both families. IPv4 is preferred: that is where clients of
-/// `localhost` look.
+/// A name can have addresses of both families. IPv4 is preferred, because clients of `localhost` try it.
 async fn bind_host(host: &str, port: u16) -> io::Result<Socket> {
     let mut addresses: Vec<SocketAddr> = tokio::net::lookup_host((host, port)).await?.collect();
     addresses.sort_by_key(SocketAddr::is_ipv6);

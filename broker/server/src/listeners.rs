@@ -11,7 +11,7 @@ use crate::files::{self, Ports};
 use crate::listen::Reserved;
 use crate::{gateways, leafnodes, listen, mqtt, routes, websocket};
 
-/// Everything that serves messages; monitoring has sockets of its own.
+/// The listeners that carry messages; monitoring has its own.
 pub struct Listeners<Socket> {
     clients: Socket,
     routes: Option<Socket>,
@@ -22,8 +22,8 @@ pub struct Listeners<Socket> {
 }
 
 impl Listeners<Reserved> {
-    /// Binds the configured ports, so that a conflict shows before the store is opened. The options
-    /// learn the ports that the system chose.
+    /// Binds the configured ports, so that a conflict shows before the store is opened. Ports that the system chose are
+    /// written back to `options`.
     pub async fn reserve(options: &mut Options) -> anyhow::Result<Self> {
         let clients = listen::reserve(&options.host, options.port, "client connections").await?;
         options.port = Port::Fixed(clients.address.port());
@@ -61,7 +61,7 @@ impl Listeners<Reserved> {
 }
 
 impl Listeners<TcpListener> {
-    /// Where they are reached.
+    /// The URLs of the listeners, for the ports file.
     pub fn ports(&self, options: &Options) -> anyhow::Result<Ports> {
         let urls = |scheme: &str, listener: &TcpListener| {
             anyhow::Ok(files::urls(scheme, listener.local_addr()?))
@@ -81,7 +81,7 @@ impl Listeners<TcpListener> {
         })
     }
 
-    /// Serves whoever connects until the hub stops, and connects this server with the others.
+    /// Accepts connections until the hub stops, and dials the other servers.
     pub fn serve(self, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
         if let Some(listener) = self.gateways {
             gateways::serve(listener, options, hub)?;

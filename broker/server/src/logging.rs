@@ -1,5 +1,4 @@
-//! Log lines in nats-server's form: `[pid] date time [INF] text`, which people and test harnesses
-//! look for.
+//! Log lines in nats-server's format, `[pid] date time [INF] text`, which users and test harnesses search for.
 
 mod file;
 mod syslog;
@@ -28,7 +27,7 @@ use file::LogFile;
 use syslog::{Address, Header, Severity, Syslog};
 use tracing_subscriber::{Layer, Registry, reload};
 
-/// Where log lines go and how they look. All of it can change while the server runs.
+/// The log's destination, style and levels. All can change while the server runs.
 #[derive(Clone)]
 pub struct Log {
     target: Arc<Mutex<Target>>,
@@ -42,7 +41,7 @@ enum Target {
     Syslog(Syslog),
 }
 
-/// How a line looks.
+/// The format of a line.
 #[derive(Debug, Clone)]
 struct Look {
     time: bool,
@@ -61,7 +60,7 @@ impl Log {
         }
     }
 
-    /// Logs as these options say from now on. If their file cannot be opened nothing changes.
+    /// Applies new options. If their file cannot be opened, nothing changes.
     pub fn apply(&self, options: &Logging) -> anyhow::Result<()> {
         let target = Target::new(options)?;
         self.look.store(Arc::new(Look::new(options, &target)));
@@ -75,7 +74,7 @@ impl Log {
 }
 
 impl Target {
-    /// The file comes first, then a remote service.
+    /// A file takes precedence over remote syslog, and that over local syslog.
     fn new(options: &Logging) -> anyhow::Result<Self> {
         let address = match (&options.file, &options.remote_syslog) {
             (Some(path), _) => {
@@ -105,8 +104,7 @@ impl Look {
     }
 }
 
-/// What is logged beside information, warnings and errors. Debugging and tracing are independent of
-/// each other.
+/// The levels enabled in addition to info, warning and error. Debug and trace are independent of each other.
 #[derive(Debug, Clone, Copy)]
 struct Levels {
     debug: bool,
@@ -132,11 +130,11 @@ impl Levels {
     }
 }
 
-/// Libraries that speak to their own developers; openraft reports each election as a warning.
+/// Libraries whose logs are meant for their own developers; openraft reports each election as a warning.
 const FOREIGN: [&str; 5] = ["openraft", "rustls", "tokio", "hyper", "mio"];
 
-/// A filter of all that is logged, not of one layer: those lose the line after one that a library
-/// only asked for (tokio-rs/tracing issue 2519).
+/// A global filter, not a per-layer one: those drop the event that follows a library's `enabled` check
+/// (tokio-rs/tracing issue 2519).
 impl<S: Subscriber> Layer<S> for Levels {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         match self.has(metadata) {

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-/// Many small buffers of all sizes come and go: mimalloc hands their memory back sooner.
-/// Without huge pages (`no_thp`), which hold half of the memory of a server for a few touched bytes.
+/// The server allocates many short-lived buffers of all sizes, and mimalloc returns their memory sooner. Huge pages are
+/// off (`no_thp`): they would pin half of a server's memory for a few touched bytes.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

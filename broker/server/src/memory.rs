@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
-/// The limit in bytes, as it was when first asked for.
+/// The limit in bytes, read once at the first call.
 pub fn limit_bytes() -> u64 {
     static LIMIT: LazyLock<u64> = LazyLock::new(|| {
         let machine = machine_bytes();

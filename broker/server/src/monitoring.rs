@@ -1,4 +1,4 @@
-//! Starts what tells people how the server is: the HTTP endpoints and the system services.
+//! Starts the HTTP monitoring endpoints, and collects the facts that they and the system services report.
 
 use std::fmt::Debug;
 use std::io;
@@ -24,11 +24,11 @@ use crate::https::{self, Certificates, HttpsListener};
 use crate::switch::Switch;
 use crate::{listen, mqtt, routes, websocket};
 
-/// Where monitoring is served.
+/// The monitoring listener.
 pub struct Endpoint {
     listener: TcpListener,
     port: u16,
-    /// `None` = without encryption.
+    /// `None` without TLS.
     certificates: Option<Certificates>,
 }
 
@@ -49,7 +49,7 @@ impl Endpoint {
     }
 }
 
-/// Collects what monitoring shows beyond the live parts.
+/// Collects the data sources of monitoring.
 pub fn sources(
     options: &Options,
     hub: &Arc<Hub>,
@@ -81,7 +81,7 @@ pub fn sources(
     Sources::new(hub.clone(), running, facts, healthy)
 }
 
-/// What monitoring shows once these options are in force. Ports stay as they are.
+/// The server facts after a reload to these options. Ports are unchanged.
 pub fn reloaded_facts(sources: &Sources, hub: &Hub, options: &Options) -> ServerFacts {
     let now = sources.facts();
     let engine = sources.engine();
@@ -99,7 +99,7 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
     let operators = options.operators.iter();
     let operators: Vec<&str> = operators.map(|operator| token_in(&operator.text)).collect();
     ServerFacts {
-        // Also where clients are not told so, because one of the users is for those that present nothing.
+        // True also if INFO does not announce it because there is a `no_auth_user`.
         auth_required: hub.shared.is_auth_required() || has_users(options),
         tls_required: tls.is_some() && !options.allow_non_tls,
         tls_verify: tls.is_some_and(|tls| tls.verify || tls.verify_and_map),

@@ -1,4 +1,4 @@
-//! The listener for MQTT clients, as the configuration states it.
+//! The MQTT listener and its options.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 
 use crate::varz;
 
-/// Where MQTT clients are accepted. The default does not follow the client host.
+/// The host that the MQTT listener binds to. The default does not follow the client host.
 pub fn host(options: &Options) -> &str {
     options.mqtt.host.as_deref().unwrap_or("0.0.0.0")
 }
@@ -42,7 +42,7 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow
     Ok(())
 }
 
-/// What the hub is told about it.
+/// The hub's options for this listener.
 pub fn hub_options(
     options: &Options,
     known: &Arc<Registry>,
@@ -80,7 +80,7 @@ fn tls_options(
         config: tls::for_clients(configured, known).context("mqtt tls")?,
         verify: configured.verify || configured.verify_and_map,
         timeout: configured.timeout,
-        // There is nothing before the handshake on this port.
+        // The TLS handshake always comes first on this port.
         handshake_first: hub::HandshakeFirst::Yes,
         allow_non_tls,
         connection_rate_limit: configured.connection_rate_limit,

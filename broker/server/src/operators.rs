@@ -1,4 +1,4 @@
-//! What operators say of the servers that trust them.
+//! Reads the operator JWTs and applies their settings.
 
 use anyhow::{Context, bail};
 use identity::jwt::{OperatorClaims, UserClaims, UserLimits};
@@ -8,7 +8,7 @@ use settings::options::Resolver;
 
 use crate::NATS_VERSION;
 
-/// Where `nsc` puts tokens on an account server.
+/// The path under which `nsc` stores JWTs on an account server.
 const ACCOUNTS_PATH: &str = "accounts";
 
 /// The claims of the configured operators.
@@ -23,7 +23,7 @@ pub fn read(options: &Options) -> anyhow::Result<Vec<OperatorClaims>> {
     operators.collect()
 }
 
-/// Takes from the operator what the configuration leaves to it, and refuses what contradicts it.
+/// Fills unset options from the operator's claims, and rejects options that contradict them.
 pub fn complete(options: &mut Options, operators: &[OperatorClaims]) -> anyhow::Result<()> {
     if operators.is_empty() {
         return Ok(());
@@ -75,7 +75,7 @@ fn check_accounts(options: &Options, operators: &[OperatorClaims]) -> anyhow::Re
     }
 }
 
-/// The operator may ask for servers that are not older.
+/// An operator may require a minimum server version.
 fn check_version(asserted: &str) -> anyhow::Result<()> {
     let parse = |version: &str| -> Option<Vec<u32>> {
         let parts = version.split('.').map(|part| part.parse().ok());
@@ -94,12 +94,12 @@ fn check_version(asserted: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Nobody signs a nonce for clients that present nothing.
+/// The sentinel must be a bearer token: a client without credentials cannot sign the nonce.
 fn check_sentinel(sentinel: &str) -> anyhow::Result<()> {
     let user = UserClaims::decode(sentinel).context("default sentinel JWT not valid")?;
     let is_scoped =
         !user.body.issuer_account.is_empty() && user.body.limits == UserLimits::default();
-    // What a scope says is only known once there is the account.
+    // A scoped user's limits are unknown until its account is loaded.
     if !user.body.limits.bearer_token && !is_scoped {
         bail!("default sentinel must be a bearer token");
     }

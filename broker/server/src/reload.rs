@@ -37,7 +37,7 @@ use crate::{
     operators, routes, system_account, warnings, websocket, with_source,
 };
 
-/// The parts of a running server that follow its configuration.
+/// The parts of a running server that a reload updates.
 pub struct Parts {
     pub hub: Arc<Hub>,
     pub trust: Trust,
@@ -46,20 +46,20 @@ pub struct Parts {
     pub sources: Arc<Sources>,
     pub files: Files,
     pub log: Log,
-    /// Those of monitoring, if it is served over HTTPS.
+    /// The monitoring certificates, if it is served over HTTPS.
     pub monitoring: Option<Certificates>,
 }
 
-/// Reloads the configuration, as often as it is asked to.
+/// Reloads the configuration on request.
 pub struct Reloader {
     flags: Flags,
     bound: Bound,
     parts: Parts,
-    /// The options in force, as they were read. Locked while a reload is under way.
+    /// The current options, as they were read. Locked during a reload.
     configured: Mutex<Options>,
 }
 
-/// What became of options when the server started, and stays.
+/// The option values that were resolved at start-up and survive reloads.
 #[derive(Debug, Clone)]
 pub struct Bound {
     pub port: Port,
@@ -72,7 +72,7 @@ pub struct Bound {
 }
 
 impl Bound {
-    /// Takes them from the options that the server started with, once it listens.
+    /// Must be called once the ports are bound.
     pub fn of(options: &Options) -> Self {
         Bound {
             port: options.port,
@@ -85,7 +85,7 @@ impl Bound {
         }
     }
 
-    /// The options as the server runs with them.
+    /// Overrides `options` with these values.
     pub fn apply(&self, mut options: Options) -> Options {
         options.port = self.port;
         options.cluster.port = self.cluster_port;
@@ -98,7 +98,7 @@ impl Bound {
     }
 }
 
-/// Everything that was made of the new options and that could have failed.
+/// The results of all fallible steps of a reload.
 struct Prepared {
     rules: Option<Authenticator>,
     tls: Option<TlsOptions>,
@@ -109,7 +109,7 @@ struct Prepared {
     routes: Vec<RouteUrl>,
     leafnodes: LeafOptions,
     gateway: Option<GatewayOptions>,
-    /// Where account tokens are from now on, if it is elsewhere.
+    /// The new source of account JWTs, if it has changed.
     place: Option<Place>,
 }
 
@@ -132,8 +132,7 @@ impl Reloader {
         self.bound.apply(self.configured.lock().clone())
     }
 
-    /// Reads the configuration and makes the server follow it. Logs the outcome; the error is for
-    /// who asked.
+    /// Reads and applies the configuration. Logs the outcome, and also returns the error for the requester.
     pub fn reload(&self) -> Result<(), String> {
         let outcome = self.try_reload();
         outcome.map_err(|error| {
@@ -205,7 +204,7 @@ impl Reloader {
         claims.follow_jetstream(options, &trust.resolver);
     }
 
-    /// Turns JetStream on or off, if these options want that. They learn whether it is on. Returns whether it was
+    /// Turns JetStream on or off as `options` say, and writes the resulting state back to them. Returns whether it was
     /// restarted for a forced recovery.
     fn switch_jetstream(&self, options: &mut Options) -> bool {
         let jetstream = &self.parts.jetstream;
@@ -286,7 +285,7 @@ impl Reloader {
         place: Option<Place>,
     ) {
         let Parts { hub, trust, .. } = &self.parts;
-        // What can be wrong with accounts was found when the options were read.
+        // The accounts were validated when the options were read.
         let complain = |updated: anyhow::Result<()>| {
             if let Err(error) = updated {
                 tracing::error!("cannot apply all account changes: {error:#}");
@@ -331,7 +330,7 @@ impl Reloader {
     }
 }
 
-/// Waits on this thread, which others of the runtime stand in for.
+/// Blocks this thread on `work`; the runtime moves its other tasks to other threads.
 fn wait_for<T>(work: impl Future<Output = T>) -> T {
     tokio::task::block_in_place(|| Handle::current().block_on(work))
 }

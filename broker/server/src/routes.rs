@@ -1,4 +1,4 @@
-//! The cluster as the configuration describes it.
+//! Converts the `cluster` block into the hub's types.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
@@ -12,7 +12,7 @@ use settings::options::RoutePool;
 use crate::server_url::ServerUrl;
 use crate::{auth_rules, transport};
 
-/// The name of clusters that nobody named.
+/// The name of a cluster without a configured one.
 const DEFAULT_NAME: &str = "weir";
 /// The port of routes whose URL names none.
 const DEFAULT_PORT: u16 = 6222;
@@ -25,19 +25,19 @@ pub fn cluster_name(options: &Options) -> String {
         .unwrap_or_else(|| DEFAULT_NAME.to_owned())
 }
 
-/// Where routes are accepted.
+/// The host that the route listener binds to.
 pub fn host(options: &Options) -> &str {
     options.cluster.host.as_deref().unwrap_or("0.0.0.0")
 }
 
-/// The hub's side of the configured cluster, if there is one.
+/// The hub's options for the cluster, if one is configured.
 pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOptions>> {
     let cluster = &options.cluster;
     let Some(port) = cluster.port else {
         return Ok(None);
     };
     let authorization = &cluster.authorization;
-    // A user without a password has an empty one, and does not open the cluster to everybody.
+    // A user without a password has an empty one; authentication is still required.
     let password = authorization.password.clone().unwrap_or_default();
     let user = authorization.user.clone().map(|user| (user, password));
     let tls = cluster.tls.as_ref();
@@ -94,8 +94,8 @@ pub fn urls(options: &Options) -> anyhow::Result<Vec<RouteUrl>> {
         .collect()
 }
 
-/// How many servers the cluster has at first: the distinct routes, or the servers behind one of them, and this
-/// server if it is not one of them.
+/// The initial cluster size: the distinct routes, or the servers behind one of them, and this server if it is not one
+/// of them.
 pub fn expected_servers(options: &Options) -> usize {
     let routes = urls(options).unwrap_or_default();
     let distinct: BTreeSet<(String, u16)> = routes
@@ -109,7 +109,7 @@ pub fn expected_servers(options: &Options) -> usize {
     distinct.len().max(behind_one.max().unwrap_or(0)) + usize::from(!includes_self)
 }
 
-/// How many servers have a name. Each may have an address of both kinds.
+/// The number of servers that a host name resolves to. Each may have both an IPv4 and an IPv6 address.
 fn servers_at(host: &str, port: u16) -> usize {
     let addresses = (host, port).to_socket_addrs().into_iter().flatten();
     let distinct: BTreeSet<SocketAddr> = addresses.collect();

@@ -3,7 +3,7 @@
 use anyhow::Context;
 use hub::RouteUrl;
 
-/// `[scheme://][user[:password]@]host[:port][/path]`, taken apart.
+/// A parsed `[scheme://][user[:password]@]host[:port][/path]`.
 pub struct ServerUrl {
     /// In lower case; empty if there is none.
     pub scheme: String,

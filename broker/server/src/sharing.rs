@@ -1,4 +1,4 @@
-//! What accounts share, from the configuration and from their claims.
+//! Converts the imports and exports of accounts, from the configuration and from claims.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub fn imported_services(sharing: &Sharing) -> Vec<String> {
         .collect()
 }
 
-/// What a configured account shares.
+/// The imports and exports of a configured account.
 pub fn configured(account: &options::Account) -> Sharing {
     Sharing {
         exports: account.exports.iter().map(configured_export).collect(),
@@ -80,7 +80,7 @@ fn prefixed(prefix: &str, subject: &str) -> String {
     format!("{}.{subject}", prefix.trim_end_matches('.'))
 }
 
-/// What an account's claims let it share.
+/// The imports and exports in an account's claims.
 pub fn claimed(claims: &AccountClaims) -> Sharing {
     let exports = claims.body.exports.iter();
     let imports = claims.body.imports.iter();
@@ -109,7 +109,7 @@ fn claimed_export(claims: &AccountClaims, export: &jwt::Export) -> Export {
         "chunked" => ResponseKind::Chunked,
         _ => ResponseKind::Singleton,
     };
-    // Who answers more than once is not measured.
+    // Latency is measured only for services with a single response.
     let latency = export.service_latency.as_ref();
     let latency = latency.filter(|_| responses == ResponseKind::Singleton);
     Export {
@@ -131,7 +131,7 @@ fn claimed_export(claims: &AccountClaims, export: &jwt::Export) -> Export {
     }
 }
 
-/// An import, unless its proof is none.
+/// `None` if the import's activation token cannot be decoded.
 fn claimed_import(claims: &AccountClaims, import: &jwt::Import) -> Option<Import> {
     let activation = match import.token.as_str() {
         "" => None,

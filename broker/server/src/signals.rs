@@ -1,4 +1,4 @@
-//! Signals: what this server does on them, and sending them to another server.
+//! Receives this server's signals, and sends signals to another server.
 
 use std::os::unix::fs::MetadataExt;
 
@@ -7,12 +7,12 @@ use rustix::process::{Pid, Signal as Number, kill_process};
 use settings::flags::{Signal, SignalCommand};
 use tokio::signal::unix::{Signal as Stream, SignalKind, signal};
 
-/// What a signal asks for.
+/// The action that a signal requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Wish {
     /// Stop at once.
     Quit,
-    /// Stop, unless the server is about to anyway.
+    /// Stop, unless the server is already in lame duck mode.
     Stop,
     Reopen,
     Reload,
@@ -88,7 +88,7 @@ fn targets(target: Option<&str>) -> anyhow::Result<Vec<i32>> {
     Ok(vec![pid])
 }
 
-/// The servers of this machine; one, unless a prefix of their ids is given.
+/// The process ids of the local servers. Several are an error, unless a prefix of their ids is given.
 fn running(prefix: Option<&str>) -> anyhow::Result<Vec<i32>> {
     let mut found = Vec::new();
     let processes = std::fs::read_dir("/proc")
@@ -110,14 +110,14 @@ fn running(prefix: Option<&str>) -> anyhow::Result<Vec<i32>> {
     }
 }
 
-/// Whether a process is one of these servers. They may be installed as `nats-server`, but not all that have this name
-/// are: those run the program that asks.
+/// Whether a process is a Weir server. One may be installed as `nats-server`, but that name proves nothing, so the
+/// executable is compared with this one.
 fn is_server(pid: i32) -> bool {
     let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     name.trim() == "weir-server" || runs_this_program(pid)
 }
 
-/// Whether a process runs the file that this one runs, or the one that was in its place before an upgrade.
+/// Whether a process runs this executable, or the one that an upgrade replaced at the same path.
 fn runs_this_program(pid: i32) -> bool {
     let file = |process: &str| {
         let file = std::fs::metadata(format!("/proc/{process}/exe")).ok()?;
@@ -152,7 +152,7 @@ mod tests {
             let program = dir.join(name);
             std::os::unix::fs::symlink("/bin/sh", &program).unwrap();
             let mut command = Command::new(&program);
-            // It waits for a line. Only once it has said something does it surely have its name.
+            // The shell waits for input. Its first output proves that `exec` has set its name.
             command.args(["-c", "echo here; read line"]);
             let waiting = command.stdin(Stdio::piped()).stdout(Stdio::piped());
             let mut process = waiting.spawn().unwrap();

@@ -15,7 +15,7 @@ pub struct Sizing {
     pub max_file_store: Option<u64>,
 }
 
-/// What all connections together may have unsent.
+/// The limit on the unsent bytes of all connections together.
 pub fn outbound_bytes(memory_bytes: u64) -> usize {
     (memory_bytes / 6) as usize
 }
@@ -55,7 +55,7 @@ impl Sizing {
         }
     }
 
-    /// What may wait for one connection to a peer.
+    /// The limit on the bytes queued for one connection to a peer.
     pub fn peer_queue_bytes(&self) -> usize {
         (self.memory_bytes / 16).min(256 * MIB) as usize
     }

@@ -1,4 +1,4 @@
-//! Puts a server together, runs it until it is told to stop, and takes it apart in order.
+//! Assembles a server, runs it until it is stopped, and shuts it down in order.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -28,7 +28,7 @@ use crate::{
     system_account, warnings,
 };
 
-/// How long the end of the server may wait for its connections.
+/// How long shutdown waits for connections to close.
 const GOODBYES_MAX: Duration = Duration::from_secs(2);
 
 /// Runs a server with these options until a signal ends it.
@@ -114,7 +114,7 @@ pub(crate) fn refuse_unserved(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Without the account that is named nobody could ask the server anything.
+/// Fails if the configured system account does not exist: no system request could reach the server.
 pub(crate) fn refuse_missing_system_account(
     options: &Options,
     has_token: impl Fn(&str) -> bool,
@@ -156,7 +156,7 @@ fn say_hello(options: &Options, server_id: &str) {
     }
 }
 
-/// Where the whole server is reached, given where messages are.
+/// Adds the monitoring and profiling URLs to those of the message listeners.
 fn ports(
     of_messages: Ports,
     monitoring: Option<&Endpoint>,
@@ -172,7 +172,7 @@ fn ports(
     })
 }
 
-/// Starts what is asked in the system account, if there is one and nothing was started before.
+/// Starts the system services, if there is a system account and they are not running yet.
 fn start_services(system: &OnceLock<SystemServices>, options: &Options, reloader: &Arc<Reloader>) {
     if !system_account::is_enabled(options) {
         return;
@@ -195,7 +195,7 @@ fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
     let reload = Box::new(move || reload.reload());
     let services = system::start(sources.clone(), hub, &system_account, reload);
     services.tell_of_certificates(&trust.known);
-    // Who logs in to an account that was fetched for it may ask who it is at once.
+    // A client whose login fetched its account may request its user info at once.
     let serve = services.account_watcher();
     trust.resolver.on_change(Box::new(move |_, claims| {
         if claims.is_some() {
@@ -205,7 +205,7 @@ fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
     services
 }
 
-/// What signals speak to.
+/// Acts on signals and on fencing reports until the server must stop.
 struct Following<'a> {
     system: &'a OnceLock<SystemServices>,
     reloader: &'a Arc<Reloader>,
@@ -220,7 +220,7 @@ impl Following<'_> {
             ..
         } = self.reloader.parts();
         let mut superseded = jetstream.superseded().subscribe();
-        // A peer may have said so since the routes were opened.
+        // A peer may have reported fencing since the routes were opened.
         if !superseded.borrow().is_empty() {
             superseded.mark_changed();
         }
@@ -249,12 +249,12 @@ impl Following<'_> {
                 },
                 Wish::Reload => {
                     let reloader = self.reloader.clone();
-                    // It reads files. What came of it is in the log.
+                    // Reloading reads files, so it blocks. It logs its own outcome.
                     let reloaded = tokio::task::spawn_blocking(move || {
                         reloader.reload().ok();
                         reloader.in_force()
                     });
-                    // JetStream, which may have been turned on, comes with the system account.
+                    // The reload may have turned JetStream on, which brings a system account.
                     if let Ok(options) = reloaded.await {
                         start_services(self.system, &options, self.reloader);
                     }
@@ -264,7 +264,7 @@ impl Following<'_> {
         }
     }
 
-    /// Lame duck mode, to its end.
+    /// Runs lame duck mode to completion.
     async fn leave(&self) {
         tracing::info!("Entering lame duck mode, stop accepting new clients");
         if let Some(system) = self.system.get() {

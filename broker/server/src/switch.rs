@@ -1,4 +1,4 @@
-//! Turns JetStream on and off: when the server starts and ends, and when its configuration says something else.
+//! Turns JetStream on and off: at start-up, at shutdown, and on reloads.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,9 +22,9 @@ const REMAINS_MAX: Duration = Duration::from_secs(10);
 /// JetStream of this server, if it is on.
 pub struct Switch {
     hub: Arc<Hub>,
-    /// Where everybody else finds the engine.
+    /// Publishes the engine to the other parts of the server.
     running: Running,
-    /// Whether it could not be turned on when it should have been.
+    /// Whether the last attempt to turn it on failed.
     has_failed: AtomicBool,
     superseded: Superseded,
     /// Locked while it is being turned on or off.
@@ -34,9 +34,9 @@ pub struct Switch {
 #[derive(Default)]
 struct State {
     jetstream: Option<JetStream>,
-    /// What is left of the one before.
+    /// Tracks the tasks and readers of the previous engine.
     remains: ShutdownGuard,
-    /// The server ends.
+    /// The server is shutting down.
     is_over: bool,
     /// Kept while JetStream is off, so that it comes back with the same store.
     default_store: Option<DefaultStore>,
@@ -57,7 +57,7 @@ impl State {
 }
 
 impl Switch {
-    /// JetStream that is off. `running` shows the engine while it is on.
+    /// Starts with JetStream off. `running` holds the engine while it is on.
     pub fn new(hub: &Arc<Hub>, running: Running) -> Switch {
         Switch {
             hub: hub.clone(),
@@ -77,11 +77,10 @@ impl Switch {
         self.has_failed.load(Ordering::Relaxed)
     }
 
-    /// Starts JetStream with everything it stored, and lets the accounts of the configuration use it. Does nothing
-    /// if it is on.
+    /// Starts JetStream from its store, and enables the configured accounts. Does nothing if it is on.
     ///
     /// # Errors
-    /// It stays off then, and may be turned on later.
+    /// After an error it stays off, and may be turned on later.
     pub async fn turn_on(&self, options: &Options) -> anyhow::Result<()> {
         let mut state = self.state.lock().await;
         if state.jetstream.is_some() || state.is_over {
@@ -136,7 +135,7 @@ impl Switch {
         bootstrap::declare_without_jetstream(&self.hub, true);
     }
 
-    /// Stops JetStream, so that it can be turned on again with everything it has. Does nothing if it is off.
+    /// Stops JetStream, so that it can be turned on again with its data. Does nothing if it is off.
     pub async fn turn_off(&self) {
         self.has_failed.store(false, Ordering::Relaxed);
         let mut state = self.state.lock().await;
@@ -160,7 +159,7 @@ impl Switch {
         }
     }
 
-    /// Stops JetStream for good, as quickly as that can be done in order.
+    /// Stops JetStream permanently, as quickly as an orderly shutdown allows.
     pub async fn shutdown(&self) {
         let mut state = self.state.lock().await;
         state.is_over = true;

@@ -12,7 +12,7 @@ pub fn name(options: &Options) -> String {
         .unwrap_or_else(|| DEFAULT_NAME.to_owned())
 }
 
-/// Whether there is a system account, in which servers tell about themselves. JetStream needs one.
+/// Whether the server has a system account, in which it publishes its events. JetStream requires one.
 pub fn is_enabled(options: &Options) -> bool {
     !options.no_system_account || options.system_account.is_some() || options.jetstream.enabled
 }

@@ -38,8 +38,8 @@ pub fn route_tls(configured: &Tls, hosts: &[String]) -> anyhow::Result<RouteTls>
     })
 }
 
-/// Who may dial a route or gateway, if certificates tell: servers whose certificate is for one of the configured
-/// `hosts` (`verify_cert_and_check_known_urls`) or names the `user` (`verify_and_map`).
+/// The certificate check for inbound routes or gateways, if configured: the certificate must be for one of the `hosts`
+/// (`verify_cert_and_check_known_urls`) or name the `user` (`verify_and_map`).
 pub fn admission(tls: &Tls, hosts: &[String], user: Option<&str>) -> Option<Admission> {
     let (by_url, by_user) = (tls.verify_cert_and_check_known_urls, tls.verify_and_map);
     if !by_url && !by_user {
@@ -56,7 +56,7 @@ pub fn admission(tls: &Tls, hosts: &[String], user: Option<&str>) -> Option<Admi
     }))
 }
 
-/// What a configured `write_timeout` means where it is `default` for this kind of connections.
+/// Converts a `write_timeout`; `default` is the default for this kind of connection.
 pub fn write_timeout(configured: options::WriteTimeout, default: WriteTimeout) -> WriteTimeout {
     match configured {
         options::WriteTimeout::Default => default,

@@ -1,4 +1,4 @@
-//! What decides who may connect: rules, account tokens, services that are asked, certificates.
+//! The parts of authentication: rules, account JWTs, auth callouts and certificates.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,23 +20,23 @@ use crate::auth::Gate;
 use crate::callout::Callouts;
 use crate::{auth_rules, client_port, operators};
 
-/// The parts of a server that decide who may connect. They follow its configuration while it runs.
+/// The parts of a server that authenticate connections. A reload updates them.
 pub struct Trust {
     pub rules: CurrentRules,
     pub resolver: Arc<Resolver>,
     pub callouts: Arc<Callouts>,
-    /// What is known of clients' certificates.
+    /// The OCSP status of peers' certificates.
     pub known: Arc<Registry>,
     pub stapling: Mutex<Stapling>,
-    /// Tells which accounts can have MQTT sessions.
+    /// The engine, which knows the accounts that can have MQTT sessions.
     pub jetstream: Running,
-    /// Notified when the server cannot go on with its certificates.
+    /// Notified when the server must stop because of its certificates.
     pub revoked: Arc<Notify>,
 }
 
 impl Trust {
-    /// Reads operators and account tokens, and asks authorities for what they say of certificates. The options
-    /// learn what the operators want.
+    /// Reads the operator and account JWTs, and fetches OCSP staples. Unset `options` are filled from the operators'
+    /// claims.
     pub async fn open(options: &mut Options, server_key: KeyPair) -> anyhow::Result<Trust> {
         let operators = operators::read(options)?;
         operators::complete(options, &operators)?;
@@ -61,7 +61,7 @@ impl Trust {
         })
     }
 
-    /// A hub that lets in whom these parts let in.
+    /// Creates a hub that authenticates with these parts.
     pub fn open_hub(&self, options: &Options, server_id: String) -> anyhow::Result<Arc<Hub>> {
         let (rules, resolver) = (self.rules.clone(), self.resolver.clone());
         let gate = Gate::new(
@@ -77,7 +77,7 @@ impl Trust {
         Ok(hub)
     }
 
-    /// Has monitoring show tokens of accounts, and what came of checks.
+    /// Exposes the account JWTs and the authentication counters to monitoring.
     pub fn show_in(&self, sources: &Sources) {
         let resolver = self.resolver.clone();
         sources.show_tokens(move |account| resolver.token(account));

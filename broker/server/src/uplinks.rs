@@ -1,4 +1,5 @@
-//! Tells JetStream which leafnode remotes with `jetstream_cluster_migrate` have been down for longer than their delay.
+//! Notifies JetStream of leafnode remotes with `jetstream_cluster_migrate` that have been down for longer than their
+//! delay.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use hub::{Hub, LeafRemoteStatus};
 /// Delays expire, remotes are reloaded and JetStream restarts without a change of any link.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Follows the remotes as long as the hub exists.
+/// Watches the remotes as long as the hub exists.
 pub fn follow(hub: &Arc<Hub>, jetstream: &Running) {
     let mut changes = hub.shared.link_changes();
     let (hub, jetstream) = (Arc::downgrade(hub), jetstream.clone());
@@ -28,12 +29,12 @@ pub fn follow(hub: &Arc<Hub>, jetstream: &Running) {
     });
 }
 
-/// Since when remotes are down, by account and addresses.
+/// The start of each remote's outage, by account and addresses.
 #[derive(Default)]
 struct Outages(BTreeMap<(String, Vec<String>), Instant>);
 
 impl Outages {
-    /// The accounts whose leaderships follow a remote, each with whether they are to move now.
+    /// The accounts whose leaderships depend on a remote, each with whether they must move now.
     fn update(&mut self, remotes: Vec<LeafRemoteStatus>, now: Instant) -> BTreeMap<String, bool> {
         let before = std::mem::take(&mut self.0);
         let mut accounts = BTreeMap::new();

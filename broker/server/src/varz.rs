@@ -13,7 +13,7 @@ pub fn omit_empty(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Ma
     fields.map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-/// Seconds as Go writes them: whole ones without a fraction.
+/// Seconds as Go encodes them: whole numbers have no fraction.
 pub fn seconds(duration: Duration) -> Value {
     match duration.subsec_nanos() {
         0 => json!(duration.as_secs()),

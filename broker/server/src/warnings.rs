@@ -4,10 +4,10 @@ use pki::tls;
 use settings::options::{Limits, Tls};
 use settings::{Options, unserved};
 
-/// Payloads over this size hold up others on the same connection for long.
+/// Larger payloads delay other messages on the same connection for too long.
 const ADVISABLE_PAYLOAD_BYTES: u32 = 8 * 1024 * 1024;
 
-/// Logs what is odd about a configuration and keeps nothing from working.
+/// Logs the warnings about a configuration.
 pub fn log(options: &Options) {
     of(options).for_each(|warning| tracing::warn!("{warning}"));
 }
@@ -20,7 +20,7 @@ pub fn of(options: &Options) -> impl Iterator<Item = String> {
         .chain(risks(options).map(str::to_owned))
 }
 
-/// What works and is not advisable.
+/// Warnings about settings that work but are not advisable.
 fn risks(options: &Options) -> impl Iterator<Item = &'static str> {
     let payload = options.limits.max_payload_bytes;
     let has_large_payloads =

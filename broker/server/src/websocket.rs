@@ -1,4 +1,4 @@
-//! The listener for WebSocket clients, as the configuration states it.
+//! The WebSocket listener and its options.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use tokio::net::TcpListener;
 
 use crate::{listen, varz};
 
-/// Time for TLS and the request where none is configured.
+/// The default timeout for the TLS handshake and the HTTP request.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The listener, if one is configured. The options learn the port if the system chose it.
+/// Binds the listener, if one is configured. A port that the system chose is written back to `options`.
 pub async fn reserve(options: &mut Options) -> anyhow::Result<Option<listen::Reserved>> {
     let Some(port) = options.websocket.port else {
         return Ok(None);
@@ -40,7 +40,7 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) {
     tokio::spawn(async move { hub.websockets.serve(listener).await });
 }
 
-/// What the hub is told about it.
+/// The hub's options for this listener.
 pub fn hub_options(
     options: &Options,
     known: &Arc<Registry>,
@@ -71,7 +71,7 @@ pub fn hub_options(
             pass: configured.pass_cookie.clone(),
             token: configured.token_cookie.clone(),
         },
-        // Nothing is the same as none.
+        // Zero means unset.
         auth_timeout: configured
             .authorization
             .timeout
@@ -85,7 +85,7 @@ fn tls_options(configured: &Tls, known: &Arc<Registry>) -> anyhow::Result<TlsOpt
         config: tls::for_clients(configured, known).context("websocket tls")?,
         verify: configured.verify || configured.verify_and_map,
         timeout: configured.timeout,
-        // There is nothing before the handshake on this port.
+        // The TLS handshake always comes first on this port.
         handshake_first: hub::HandshakeFirst::Yes,
         allow_non_tls: false,
         connection_rate_limit: configured.connection_rate_limit,
@@ -153,7 +153,7 @@ fn url(options: &Options) -> Option<String> {
     Some(format!("{}://{}:{port}", scheme(options), host(options)))
 }
 
-/// Where WebSocket clients are accepted: everywhere, also where other clients are not.
+/// The host that the WebSocket listener binds to. The default is all interfaces, whatever the client host is.
 fn host(options: &Options) -> &str {
     options.websocket.host.as_deref().unwrap_or("0.0.0.0")
 }

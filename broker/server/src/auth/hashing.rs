@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// User names are spread over so many lanes, which take turns. So a fleet with an outdated password delays few others.
+/// User names are hashed onto this many lanes, which are served in turn. So a fleet with an outdated password delays
+/// few other users.
 const LANES: usize = 64;
 /// New logins that may wait in one lane, and for how long.
 const WAITING_MAX: usize = 4096;
@@ -39,7 +40,7 @@ impl HashQueue {
         }
     }
 
-    /// `None` if the queue is too long. A connection that is only checked again, after a reload, waits as long as it takes.
+    /// `None` if the queue is too long. A connection that reauthenticates after a reload waits without a limit.
     pub(super) async fn turn(&self, user: &str, is_new: bool) -> Option<Turn> {
         let lane = &self.lanes[self.hasher.hash_one(user) as usize % LANES];
         let turn = async {

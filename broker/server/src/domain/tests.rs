@@ -12,7 +12,7 @@ use crate::accounts;
 use crate::jetstream::JetStream;
 use hub::AllowAll;
 
-/// Longest time that an answer may take.
+/// The longest wait for a response.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 struct Client(BufReader<TcpStream>);
@@ -29,7 +29,7 @@ impl Client {
         Client(BufReader::new(stream))
     }
 
-    /// The line before the answer, and the answer with its headers.
+    /// Returns the response's control line, and its headers and payload.
     async fn request(&mut self, subject: &str, body: &str) -> (String, String) {
         let request = format!("PUB {subject} inbox {}\r\n{body}\r\n", body.len());
         self.0.write_all(request.as_bytes()).await.unwrap();
@@ -107,7 +107,7 @@ fn an_account_that_uses_another_ones_jetstream_keeps_its_mappings() {
     };
     let own = domain.add_to("A", &Sharing::default(), Vec::new());
     assert_eq!(own.len(), SUBJECTS.len());
-    // What the account says itself counts.
+    // The account's own mappings take precedence.
     assert_eq!(domain.add_to("A", &Sharing::default(), own.clone()), own);
     let import = hub::Import {
         kind: hub::ShareKind::Service,

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 
-/// Most numbered directories.
+/// Limit on numbered directories.
 const MAX_STORES: usize = 1024;
-/// Most characters of a server's name in the name of its directory.
+/// Limit on the characters of a server name in its directory's name.
 const MAX_NAME_CHARS: usize = 128;
 
 /// A directory that no other server picks while this value lives.

@@ -1,4 +1,4 @@
-//! Notices the store directory of a nats-server.
+//! Detects a store directory written by nats-server.
 
 use std::path::Path;
 
@@ -7,11 +7,11 @@ use storage::fs::FileSystem;
 
 use super::LOG_DIR;
 
-/// Folder of an account in which nats-server keeps one for each stream.
+/// The folder of an account in which nats-server keeps its streams.
 const STREAMS_DIR: &str = "streams";
 
-/// Fails if nats-server has streams in the directory and Weir has never stored anything there: who only changes the
-/// program would find everything gone.
+/// Fails if the directory has nats-server streams and no Weir data: a user who only swapped the binary would find all
+/// streams missing.
 pub fn refuse(fs: &dyn FileSystem, store_dir: &Path) -> anyhow::Result<()> {
     if fs.exists(&store_dir.join(LOG_DIR))? {
         return Ok(());

@@ -1,4 +1,4 @@
-//! What a forced recovery means for this server's store: the survivor's is rebuilt, and those of the other former
+//! The effect of a forced recovery on this server's store: the survivor's is rebuilt, and those of the other former
 //! members are fenced.
 
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use crate::fencing::{Fenced, Superseded};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Start as always.
+    /// Start normally.
     None,
     /// Join a cluster, but bootstrap none.
     Join,

@@ -113,7 +113,7 @@ fn url(text: &str) -> anyhow::Result<LeafUrl> {
     })
 }
 
-/// A name for the credentials that is no secret, and what signs with them.
+/// A non-secret name for the credentials, and their signer.
 fn signer(credentials: &RemoteCredentials) -> anyhow::Result<(String, Signer)> {
     Ok(match credentials.clone() {
         RemoteCredentials::File(file) => (

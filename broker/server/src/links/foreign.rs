@@ -1,5 +1,5 @@
-//! Follows the servers whose stores belong to another cluster: logs them, and yields when
-//! [`ForeignStore::supersedes`] says so.
+//! Watches the servers whose stores belong to another cluster: logs them, and yields when [`ForeignStore::supersedes`]
+//! says so.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const POLL: Duration = Duration::from_millis(250);
 /// How long a server counts after it has left. A survivor leaves while it restarts for its recovery.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// The stores of servers that have left lately, by server name.
+/// The stores of recently disconnected servers, by server name.
 #[derive(Default)]
 pub(super) struct Departed(BTreeMap<String, (ForeignStore, Instant)>);
 

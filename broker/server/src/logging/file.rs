@@ -1,4 +1,4 @@
-//! The log file, which moves itself away when it is full.
+//! The log file, with rotation by size.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -9,12 +9,12 @@ use settings::options::Logging;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-/// A log file and what is known of it.
+/// An open log file and its rotation settings.
 pub struct LogFile {
     path: PathBuf,
     file: File,
     size_bytes: u64,
-    /// The file is moved away once it is larger.
+    /// The file is rotated once it exceeds this size.
     limit_bytes: Option<u64>,
     /// Files that are kept, the current one included.
     count: Option<u64>,
@@ -32,7 +32,7 @@ impl LogFile {
         })
     }
 
-    /// Opens the file again, after somebody moved it away.
+    /// Reopens the file after an external rotation.
     pub fn reopen(&mut self) -> io::Result<()> {
         self.file = open(&self.path)?;
         self.size_bytes = self.file.metadata()?.len();
@@ -51,7 +51,7 @@ impl LogFile {
         Ok(())
     }
 
-    /// Moves the file away under a name that ends with the time, and begins a new one.
+    /// Renames the file with a timestamp suffix, and starts a new one.
     fn rotate(&mut self, now: OffsetDateTime) -> io::Result<()> {
         let format = format_description!(
             "[year].[month].[day].[hour].[minute].[second].[subsecond digits:9]"
@@ -102,7 +102,7 @@ impl LogFile {
     }
 }
 
-/// The log tells of clients and subjects: others than the file's group do not read it.
+/// The log names clients and subjects, so only the owner and the group may read it.
 fn open(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.create(true).append(true).mode(0o640).open(path)

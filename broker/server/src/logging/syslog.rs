@@ -13,19 +13,19 @@ use time::format_description::well_known::Rfc3339;
 use time::macros::format_description;
 use tracing::Level;
 
-/// Where the service of this machine listens.
+/// The sockets of the local syslog daemon.
 const LOCAL: [&str; 3] = ["/dev/log", "/var/run/syslog", "/var/run/log"];
-/// How long a line may hold up who logs it.
+/// How long a line may block its caller.
 const PATIENCE: Duration = Duration::from_millis(200);
-/// After a failure lines are dropped for so long; then the service is looked for again.
+/// After a failure, lines are dropped for this long before reconnecting.
 const PAUSE: Duration = Duration::from_secs(5);
-/// The facility of servers, as part of a line's priority. Remote services are told none.
+/// The `daemon` facility, as part of a line's priority. Lines to remote services have no facility.
 const DAEMON: u8 = 3 << 3;
 
-/// The service that takes the lines.
+/// The address of the syslog service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Address {
-    /// That of this machine.
+    /// The local daemon.
     Local,
     Udp(String),
     Tcp(String),
@@ -108,7 +108,7 @@ impl Socket {
     }
 }
 
-/// A connection to the service. Lines are lost while it does not take them: the server goes on.
+/// A connection to the service. Lines are dropped while it is unavailable, so that the server keeps running.
 pub struct Syslog {
     address: Address,
     socket: Option<Socket>,
@@ -125,7 +125,7 @@ impl Syslog {
         })
     }
 
-    /// How lines for this service begin.
+    /// The line prefix for this service.
     pub fn header(&self) -> Header {
         let system = rustix::system::uname();
         let program = std::env::args().next().unwrap_or_default();
@@ -164,10 +164,10 @@ impl Syslog {
     }
 }
 
-/// What stands before the text of a line.
+/// The prefix of a line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// Services of other machines are told whose lines they are.
+    /// Set for remote services, which need to know the sender.
     host: Option<String>,
     facility: u8,
     tag: String,
@@ -198,7 +198,7 @@ impl Header {
     }
 }
 
-/// How bad it is; the other part of a line's priority.
+/// The severity, the other part of a line's priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
     Critical = 2,
@@ -214,7 +214,7 @@ impl From<Level> for Severity {
             Level::ERROR => Severity::Error,
             Level::WARN => Severity::Warning,
             Level::DEBUG => Severity::Debug,
-            // Whoever switches tracing on wants to see it.
+            // Not `Debug`: a user who enables tracing wants to see it.
             Level::INFO | Level::TRACE => Severity::Notice,
         }
     }

@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use super::*;
 use hub::AllowAll;
 
-/// Longest time that an answer may take.
+/// The longest wait for a response.
 const PATIENCE: Duration = Duration::from_secs(20);
 const TURNS: usize = 3;
 
@@ -23,7 +23,7 @@ fn options(dir: &TempDir) -> Options {
     }
 }
 
-/// The answer to a request of a client; `None` if nobody hears it.
+/// The response to a request; `None` if there are no responders.
 async fn request(hub: &Hub, subject: &str, body: &str) -> Option<String> {
     let (sender, mut answers) = mpsc::unbounded_channel();
     let hear = move |delivery: &Delivery<'_>| {
