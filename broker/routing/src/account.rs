@@ -35,7 +35,7 @@ use crate::{
 /// No limit, in the fields of [`AccountLimits`].
 pub const UNLIMITED: i64 = -1;
 
-/// What an account's connections may do. Negative = no limit.
+/// The limits on an account's connections. Negative = no limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountLimits {
     /// In the whole cluster.
@@ -59,11 +59,10 @@ impl Default for AccountLimits {
     }
 }
 
-/// Called when somebody may have started or stopped to be interested in a watched subject. Ask
-/// `Router::has_interest` for the present answer.
+/// Called when the interest in a watched subject may have changed. `Router::has_interest` gives the current state.
 pub type InterestWatcher = Arc<dyn Fn() + Send + Sync>;
 
-/// One account. Subjects of different accounts never meet.
+/// One account. Each account has its own subject namespace.
 pub struct Account {
     name: String,
     index: RwLock<Index>,
@@ -78,22 +77,22 @@ pub struct Account {
     /// Removed, and kept because other servers' interest in it still lives here.
     removed: AtomicBool,
     limits: [AtomicI64; 4],
-    /// What people call it, where that is not its name.
+    /// The display name, if it differs from the name.
     tag: Mutex<Option<Box<str>>>,
-    /// Imports that are allowed.
+    /// The authorized imports.
     pub links: Mutex<Links>,
     pub shadows: Shadows,
     pub mappings: Mappings,
     pub message_trace: ArcSwapOption<MessageTrace>,
-    /// Answers to requests of other accounts, once there was one.
+    /// Pending responses to requests of other accounts; created on first use.
     pub owed: OnceLock<Arc<Responses>>,
-    /// Requests that other servers measure, once there was one.
+    /// Requests whose latency other servers measure; created on first use.
     pub begun: OnceLock<Arc<Begun>>,
     /// Clients on this server.
     pub connections: AtomicUsize,
-    /// For its connections and subscriptions.
+    /// The memory charged for its connections and subscriptions.
     pub(crate) memory: Holding,
-    /// For operations that are still arriving.
+    /// Its memory share for operations that are still arriving.
     pub inbound: Arc<Share>,
     pub rate_limits: Arc<RateLimits>,
     pub elsewhere: Elsewhere,
@@ -101,18 +100,18 @@ pub struct Account {
     pub leaves_elsewhere: Elsewhere,
     pub in_messages: AtomicU64,
     pub in_bytes: AtomicU64,
-    /// What other servers sent and were sent.
+    /// Traffic to and from other servers, by kind of link.
     link_traffic: [LinkTraffic; 3],
-    /// Counters of connections that are gone.
+    /// Totals of closed connections.
     pub past_out_messages: AtomicU64,
     pub past_out_bytes: AtomicU64,
     pub slow_consumers: AtomicU64,
     pub caches: Mutex<Caches>,
-    /// Matches for those who remember none.
+    /// Lookups by publishers without a match cache.
     pub uncached_matches: AtomicU64,
 }
 
-/// What spreads accounts over the connections of a route pool (FNV-1a).
+/// The hash that spreads accounts over the connections of a route pool (FNV-1a).
 pub fn name_hash(account: &str) -> u32 {
     account.bytes().fold(0x811c_9dc5, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
@@ -168,13 +167,13 @@ impl Account {
         &self.name
     }
 
-    /// What people call the account: the name in its claims, or else its name.
+    /// The account's display name: the name in its claims, or else its name.
     pub fn tag(&self) -> String {
         let tag = self.tag.lock();
         tag.as_deref().unwrap_or(&self.name).to_owned()
     }
 
-    /// See [`Account::tag`]; an empty one is none.
+    /// Sets [`Account::tag`]; an empty tag clears it.
     pub fn set_tag(&self, tag: &str) {
         *self.tag.lock() = (!tag.is_empty()).then(|| tag.into());
     }
@@ -210,7 +209,7 @@ impl Account {
         !self.memory.share().is_exhausted()
     }
 
-    /// Counts a client, if there is room in the cluster. As in nats-server, this server's leafnodes count too.
+    /// Counts a client, if the cluster-wide limit allows it. As in nats-server, this server's leafnodes count too.
     pub fn join(&self) -> Result<(), wire::Error> {
         let max = usize::try_from(self.limits().max_connections).unwrap_or(usize::MAX);
         let has_memory = self.has_memory();
@@ -223,13 +222,13 @@ impl Account {
         Ok(())
     }
 
-    /// Takes back [`Account::join`].
+    /// Undoes [`Account::join`].
     pub fn leave(&self) {
         self.connections.fetch_sub(1, Ordering::Relaxed);
         self.memory.release(CONNECTION_BYTES);
     }
 
-    /// Changes whenever the answer to a match may have changed.
+    /// Changes whenever the result of a match may have changed.
     #[inline]
     pub fn generation(&self) -> u64 {
         self.generation.current()
@@ -253,12 +252,12 @@ impl Account {
         })
     }
 
-    /// Makes every connection look up anew who is interested.
+    /// Invalidates every match cache of this account.
     pub fn forget_matches(&self) {
         self.index.write().list.invalidate();
     }
 
-    /// How many subscriptions there are, with what other servers have told of theirs.
+    /// The number of subscriptions, including those that other servers have announced.
     pub fn subscriptions(&self) -> usize {
         self.index.read().list.len()
     }
@@ -274,7 +273,7 @@ impl Account {
         self.index.read().list.match_into(subject, out);
     }
 
-    /// Remembers up to so many recent matches for somebody who publishes into this account.
+    /// Creates a match cache with up to `slots_max` entries for a publisher in this account.
     pub fn match_cache(&self, slots_max: usize) -> MatchCache<Sub> {
         let cache = MatchCache::new(slots_max);
         self.caches.lock().add(cache.tally().clone());
@@ -320,7 +319,7 @@ impl Account {
         self.index.read().list.has_literal_interest(subject)
     }
 
-    /// Whether anybody subscribed to exactly this literal subject: in the queue group, or in none.
+    /// Whether there is a subscription to exactly this literal subject: in the queue group, or in none.
     pub fn has_subscriber(&self, subject: &[u8], queue: Option<&[u8]>) -> bool {
         let mut matches = Matches::default();
         self.index.read().list.match_into(subject, &mut matches);

@@ -1,4 +1,5 @@
-//! What follows from a connection's unsent bytes: consumers wait, publishers are slowed down, and finally it is cut.
+//! Backpressure from a connection's unsent bytes: consumers wait, publishers are slowed down, and finally the
+//! connection is closed as a slow consumer.
 
 use subject::Matches;
 use wire::CloseReason;
@@ -23,7 +24,7 @@ const CONGESTED_BYTES: usize = 2 * 1024 * 1024;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Backlog {
     pub is_congested: bool,
-    /// One of them is a server link, behind which this server cannot see.
+    /// One of them is a server link, so the backlog of the real subscribers is unknown.
     pub is_remote: bool,
 }
 
@@ -66,8 +67,8 @@ fn connection_of(sub: &Sub) -> Option<&Connection> {
     }
 }
 
-/// After an append: who writes it, and is the target too far behind? Returns whether the caller
-/// must put the target on its batch's list.
+/// Called after an append: assigns a writer and applies backpressure. Returns whether the caller must put the target on
+/// its batch's list.
 #[inline]
 pub fn settle(out: &mut Outbound, target: &Connection) -> bool {
     let pending = out.pending();
@@ -83,7 +84,7 @@ pub fn settle(out: &mut Outbound, target: &Connection) -> bool {
     true
 }
 
-/// Decides in place of [`settle`] if the target has to be written at once, or is cut.
+/// Overrides [`settle`] if the target must be flushed at once or closed.
 #[inline(never)]
 fn review(out: &mut Outbound, target: &Connection) -> Option<bool> {
     let pending = out.pending();
@@ -100,7 +101,7 @@ fn review(out: &mut Outbound, target: &Connection) -> Option<bool> {
     if is_critical(out, target) && target.has_trait(traits::MISSES) {
         target.set_full(true);
     }
-    // A link that all accounts share is given up only when it has used up the pool alone.
+    // A link that all accounts share is closed only when it alone has used up the pool.
     let is_to_blame = !matches!(target.kind, OriginKind::Route | OriginKind::Gateway)
         || out.charge.exceeds_pool();
     out.exhausted_pool |= is_blocked && pressure == Pressure::Exhausted && is_to_blame;

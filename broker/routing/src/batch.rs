@@ -32,21 +32,21 @@ pub fn run<R>(f: impl FnOnce() -> R) -> R {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Lag {
     None,
-    /// Its backlog is larger than one would like.
+    /// Its backlog is large enough to slow publishers down.
     Behind,
-    /// It will soon be cut off.
+    /// It is about to be closed as a slow consumer.
     Critical,
 }
 
-/// Like [`run`], and also tells how far behind the targets are.
+/// Like [`run`], and also returns how far behind the targets are.
 pub fn run_watching_lag<R>(f: impl FnOnce() -> R) -> (R, Lag) {
     LAG.set(Lag::None);
     let result = run(f);
     (result, LAG.replace(Lag::None))
 }
 
-/// A target was appended to and nobody else has promised to write it. Outside a batch it is
-/// written at once.
+/// Schedules a flush of a target that has no writer yet, for the end of the batch. Outside a batch it is flushed at
+/// once.
 pub fn promise(target: &Arc<Connection>) {
     if IS_URGENT.take() || DEPTH.get() == 0 {
         target.flush();
@@ -55,12 +55,12 @@ pub fn promise(target: &Arc<Connection>) {
     }
 }
 
-/// Has the next target that is promised written at once.
+/// Makes the next [`promise`] flush at once.
 pub fn hurry() {
     IS_URGENT.set(true);
 }
 
-/// A target is behind.
+/// Records that a target is behind.
 pub fn note_lag(lag: Lag) {
     LAG.set(LAG.get().max(lag));
 }
@@ -75,7 +75,7 @@ impl Guard {
 }
 
 impl Drop for Guard {
-    // In a destructor, so that a panicking handler does not strand the promises made before it.
+    // In a destructor, so that a panicking handler does not strand the flushes scheduled before it.
     fn drop(&mut self) {
         let depth = DEPTH.get() - 1;
         DEPTH.set(depth);

@@ -1,17 +1,17 @@
-//! Who a client says it is.
+//! The identity that a client claims, before it is verified.
 
 use std::fmt;
 
 use identity::Login;
 use wire::ConnectOptions;
 
-/// What stands in place of a token, which nobody may read.
+/// Replaces an auth token, which is secret.
 const HIDDEN: &str = "[REDACTED]";
 
-/// The name that a client gives itself, true or not.
+/// The unverified name in a client's CONNECT.
 #[derive(Default)]
 pub enum Claimed {
-    /// None, or that in its user token.
+    /// No name, or the one in its user JWT.
     #[default]
     Nothing,
     Nkey(Box<str>),
@@ -40,7 +40,7 @@ impl Claimed {
         }
     }
 
-    /// Who the client turned out to be, and how it showed that; empty for somebody without a name.
+    /// The authenticated name, prefixed with the kind of credential; empty for an anonymous client.
     pub fn label(&self, login: &Login) -> String {
         let name = match login.user.as_str() {
             "" => self.name(),
@@ -69,7 +69,7 @@ impl fmt::Display for Claimed {
     }
 }
 
-/// What the cookies of one client say.
+/// The credentials in one client's cookies.
 #[derive(Clone, Debug, Default)]
 pub struct CookieLogin {
     pub jwt: String,
@@ -79,7 +79,7 @@ pub struct CookieLogin {
 }
 
 impl CookieLogin {
-    /// Says what the client did not say itself.
+    /// Fills in the credentials that the CONNECT left empty.
     pub fn complete(&self, options: &mut ConnectOptions) {
         for (option, cookie) in [
             (&mut options.jwt, &self.jwt),

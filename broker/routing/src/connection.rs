@@ -1,9 +1,8 @@
-//! The shared half of a connection: what other tasks may touch.
+//! The half of a connection that other tasks may access.
 //!
-//! A connection is driven by one task, which alone reads. Everybody writes: a message is appended
-//! to the target's queue under its lock and written to the target's socket by the publisher's own
-//! task, so that a delivery costs no wake-up. Only a full socket (or TLS, whose state cannot be
-//! shared) leaves the writing to the target's task.
+//! A connection is driven by one task, the only one that reads. Any task writes: a message is appended to the target's
+//! queue under its lock and written to the target's socket by the publisher's own task, so that a delivery costs no
+//! wake-up. Only a full socket (or TLS, whose state cannot be shared) leaves the writing to the target's task.
 
 use std::{
     io::ErrorKind,
@@ -32,23 +31,23 @@ use crate::{
     subscription::Sub,
 };
 
-/// Set in [`Connection::take_wishes`] for the connection's own task.
+/// Requests to the connection's own task, as bits of [`Connection::take_wishes`].
 pub mod wish {
-    /// Write what waits: only the task itself can (TLS).
+    /// Flush the queue: with TLS only the task itself can.
     pub const FLUSH: u8 = 1;
-    /// The user's rights may have changed: ask the authenticator again.
+    /// The user's permissions may have changed: authenticate again.
     pub const REAUTHENTICATE: u8 = 2;
-    /// The server's limits may have changed: look at them again.
+    /// The server's limits may have changed: read them again.
     pub const REFRESH_LIMITS: u8 = 4;
-    /// Events wait for the connection's protocol.
+    /// Events are queued for the connection's protocol.
     pub const EVENTS: u8 = 8;
 }
 
 /// Bits of [`Connection::set_trait`].
 pub mod traits {
-    /// Takes header blocks.
+    /// Supports headers.
     pub const HEADERS: u8 = 1;
-    /// Wants its own messages back.
+    /// Receives its own messages.
     pub const ECHO: u8 = 2;
     /// May answer requests it is sent (`allow_responses`).
     pub const REPLIES: u8 = 4;
@@ -56,18 +55,18 @@ pub mod traits {
     pub const ASYNC_INFO: u8 = 8;
     /// Was sent its first ping.
     pub const PINGED: u8 = 16;
-    /// A link whose server has said who it is, and was accepted.
+    /// A link whose peer has identified itself and was accepted.
     pub const INTRODUCED: u8 = 32;
     /// Came over WebSocket.
     pub const WEBSOCKET: u8 = 64;
-    /// When it is far behind, it misses messages, and who publishes them does not wait.
+    /// When it is far behind, messages to it are dropped instead of stalling their publishers.
     pub const MISSES: u8 = 128;
 }
 
-/// Whether a connection takes messages.
+/// Whether a connection accepts messages.
 mod state {
     pub const OPEN: u8 = 0;
-    /// So far behind that it misses some.
+    /// So far behind that some messages are dropped.
     pub const FULL: u8 = 1;
     pub const CLOSED: u8 = 2;
 }
@@ -103,15 +102,15 @@ pub struct Connection {
     state: AtomicU8,
     reason: Mutex<Option<CloseReason>>,
     pub max_pending: usize,
-    /// What a deliverer must know about the receiver; see [`traits`].
+    /// The properties of the receiver that delivery depends on; see [`traits`].
     traits: AtomicU8,
     pub subs: Mutex<SubTable>,
     pub replies: Mutex<Option<Box<ReplyGrants>>>,
     pub in_messages: AtomicU64,
     pub in_bytes: AtomicU64,
-    /// How often it had to wait because a reader of its messages was about to be cut off.
+    /// How often it was stalled because one of its subscribers was about to be closed as a slow consumer.
     pub stalls: AtomicU64,
-    /// Milliseconds from `started_at` to the last thing the peer sent.
+    /// Milliseconds from `started_at` to the last data from the peer.
     pub last_in_ms: AtomicU64,
     /// Microseconds from `started_at` to the last ping sent to it.
     pub last_ping_us: AtomicU64,
@@ -126,14 +125,14 @@ pub struct Connection {
     pub rtt_us: AtomicU64,
     /// Routes and gateways only.
     pub liveness: Option<Box<Mutex<Liveness>>>,
-    /// Subscriptions a link's server has told this one about.
+    /// The number of subscriptions that a link's peer has announced.
     pub remote_interest: AtomicUsize,
-    /// A route whose server has stopped answering, although the connection stands.
+    /// A route whose server has stopped responding, although the connection is open.
     pub is_unresponsive: AtomicBool,
     pub facts: Mutex<Facts>,
 }
 
-/// What is rarely read: who is at the other end.
+/// Rarely read details of the peer.
 #[derive(Default)]
 pub struct Facts {
     pub name: Box<str>,
@@ -141,7 +140,7 @@ pub struct Facts {
     pub version: Box<str>,
     /// The client id of an MQTT connection.
     pub mqtt_client: Box<str>,
-    /// Who it says it is; see `login` for who that is.
+    /// The unverified identity; `login` has the verified one.
     pub claimed: Claimed,
     /// It sent a CONNECT.
     pub introduced: bool,
@@ -151,21 +150,21 @@ pub struct Facts {
     pub account: Option<Arc<Account>>,
     /// Its credentials are being verified.
     pub is_logging_in: bool,
-    /// It was let into the account.
+    /// It was admitted to the account.
     pub was_let_in: bool,
-    /// The account whose service refused it; empty if none did.
+    /// The account whose auth callout refused it; empty if none did.
     pub refused_by: Box<str>,
-    /// What that service has against it.
+    /// The reason for that refusal.
     pub refused_for: Box<str>,
     pub tls: Option<Box<PeerTls>>,
     /// The TLS handshake came before the INFO line.
     pub tls_first: bool,
     pub nonce: Box<str>,
-    /// What the cookies of a WebSocket client say.
+    /// The credentials in a WebSocket client's cookies.
     pub cookies: Option<Box<CookieLogin>>,
 }
 
-/// What a new connection is made of.
+/// The parameters of a new connection.
 pub struct NewConnection {
     pub id: u64,
     pub kind: OriginKind,
@@ -220,7 +219,7 @@ impl Connection {
         })
     }
 
-    /// The certificates that the other side showed, in DER, its own first.
+    /// The certificates that the peer presented, in DER, its own first.
     pub fn certificates(&self) -> Vec<Vec<u8>> {
         let facts = self.facts.lock();
         let tls = facts.tls.as_ref();
@@ -256,7 +255,7 @@ impl Connection {
             true => (state::OPEN, state::FULL),
             false => (state::FULL, state::OPEN),
         };
-        // One that is closed stays so.
+        // A closed connection stays closed.
         let _ = self
             .state
             .compare_exchange(from, to, Ordering::AcqRel, Ordering::Relaxed);
@@ -267,7 +266,7 @@ impl Connection {
         self.is_mqtt.load(Ordering::Relaxed)
     }
 
-    /// Must be called before anybody else knows the connection.
+    /// Must be called before the connection is shared.
     pub fn set_mqtt(&self) {
         self.is_mqtt.store(true, Ordering::Relaxed);
     }
@@ -318,7 +317,7 @@ impl Connection {
         }
     }
 
-    /// The peer's CONNECT answers the INFO it was sent at the start. A better measurement follows.
+    /// Takes the first round-trip estimate from the time between INFO and CONNECT. A pong replaces it.
     pub fn note_first_answer(&self) {
         if self.rtt_us.load(Ordering::Relaxed) == 0 {
             self.rtt_us.store(self.age_us().max(1), Ordering::Relaxed);
@@ -336,7 +335,7 @@ impl Connection {
         self.reason.lock().unwrap_or(CloseReason::ClientClosed)
     }
 
-    /// Asks the connection's task for something; see [`wish`].
+    /// Wakes the connection's task with a request; see [`wish`].
     pub fn wish(&self, what: u8) {
         self.wishes.fetch_or(what, Ordering::AcqRel);
         self.waker.wake();
@@ -353,13 +352,13 @@ impl Connection {
         self.waker.register(waker);
     }
 
-    /// Lets go of the socket, so that its descriptor does not live as long as whoever holds this connection.
+    /// Drops the socket, so that its descriptor does not live as long as references to this connection.
     pub fn release_socket(&self) {
         self.socket.write().take();
     }
 
-    /// Writes what waits, as far as the socket takes it without waiting. Whatever cannot be
-    /// written here is left to the connection's own task.
+    /// Writes queued bytes as far as the socket accepts them without blocking. The rest is left to the connection's own
+    /// task.
     pub fn flush(&self) {
         let socket = self.socket.read();
         let mut out = self.out.lock();

@@ -1,10 +1,10 @@
-//! One message to everyone who wants it.
+//! Fans a message out to its subscribers.
 //!
-//! - `deliver` (here): what becomes of each kind of interest.
-//! - [`queue`]: which member of a queue group it is.
+//! - `deliver` (here): delivery to each kind of subscription.
+//! - [`queue`]: the choice of a queue group member.
 //! - [`encoded`]: clients of other protocols.
-//! - [`hops`]: which links it is sent on.
-//! - [`reply`]: replies that name their way back.
+//! - [`hops`]: forwarding on links.
+//! - [`reply`]: replies with a return-path prefix.
 
 mod encoded;
 mod hops;
@@ -35,41 +35,41 @@ use crate::{
 
 /// Room for verb, sizes and separators of one encoded message besides its variable parts.
 const LINE_OVERHEAD_BYTES: usize = 48;
-/// How often servers whose members of a queue group have left pass a message on to another one. Each time it takes that one's
-/// last member to leave in the same moment, so more would only help messages in a circle.
+/// How often a message may be forwarded again by servers whose members of its queue group have left. Each further pass
+/// needs that server's last member to leave at the same moment, so a higher limit would only prolong loops.
 pub const PASSES_MAX: u8 = 4;
 
-/// A message on its way through an account.
+/// A message being routed in an account.
 #[derive(Clone, Copy)]
 pub struct Message<'a> {
     pub account: &'a Arc<Account>,
-    /// Decides who gets it.
+    /// The subject that is matched against subscriptions.
     pub subject: Field<'a>,
-    /// What receivers are shown instead: the subject that a consumer's delivery was stored under.
+    /// The subject that receivers see instead: the one that a consumer's delivery was stored under.
     pub shown: Option<Field<'a>>,
     pub reply: Option<Field<'a>>,
     pub header_len: usize,
     /// Header block and payload.
     pub body: &'a [u8],
     pub origin: Origin,
-    /// By which services it has come from another account.
+    /// The service imports that it crossed to reach this account.
     pub way: Option<&'a Way<'a>>,
     /// Present if it came into this account over a link.
     pub relayed: Option<&'a Relayed<'a>>,
 }
 
-/// What the server that sent a message has decided about it.
+/// The routing decisions of the server that forwarded a message.
 #[derive(Clone, Copy)]
 pub struct Relayed<'a> {
     pub from: LinkKind,
     /// The [`crate::link::Site`] that it must not return to.
     pub site: Option<&'a [u8]>,
-    /// What its reply subject was prefixed with.
+    /// The prefix that its reply subject arrived with.
     pub reply_prefix: Option<ReplyPrefix>,
     /// The queue groups that this server was chosen for; `None` is all.
     pub queues: Option<Queues<'a>>,
-    /// How often a route passed it on because the last member of a queue group had left. If at all, plain subscriptions
-    /// have it already.
+    /// How often a route forwarded it again because the last member of a queue group had left. If above zero, plain
+    /// subscriptions have already received it.
     pub passes: u8,
     /// Service imports apply to it.
     pub uses_imports: bool,
@@ -89,8 +89,8 @@ impl Message<'_> {
             && (!wire::mqtt::is_store_queue(name) || self.is_for_store(name))
     }
 
-    /// Whether the MQTT session store with this queue group wants it. Asked before a link or an import is chosen, so plain
-    /// messages never travel for a store's sake.
+    /// Whether the MQTT session store with this queue group wants the message. Checked before a link or an import is
+    /// chosen, so that plain messages are never forwarded for a store alone.
     fn is_for_store(&self, queue: &[u8]) -> bool {
         wire::mqtt::is_for_store(queue, &self.subject, &self.body[..self.header_len])
             && !self.is_from_consumer()
@@ -106,8 +106,8 @@ impl Message<'_> {
     }
 }
 
-/// Whether a message is followed on its way. Nearly none is: for the others this is [`Unseen`], with which everything
-/// about it is left out when the code is compiled.
+/// The trace of a message, if it has one. Nearly all messages use [`Unseen`], for which the tracing code is compiled
+/// out.
 pub trait Followed: Copy {
     fn trace(&self) -> Option<&Arc<Trace>>;
 }
@@ -133,7 +133,7 @@ thread_local! {
 }
 
 /// Delivers to all plain subscriptions and to one member of each queue group of `matches`, as far as the [`policy`]
-/// lets a message from its source reach them. Returns whether anybody got it.
+/// lets a message from its source reach them. Returns whether any subscriber received it.
 #[inline]
 pub(crate) fn deliver<F: Followed>(
     message: &Message<'_>,
@@ -308,8 +308,8 @@ fn to_client<F: Followed>(
     true
 }
 
-/// Whether a connection that is not simply open takes a message. One that is too far behind does not where its publisher
-/// could only wait for it.
+/// Whether a connection that is not in the open state accepts a message. One that is too far behind drops those of
+/// clients, which would otherwise have to stall.
 #[cold]
 fn takes_still(message: &Message<'_>, target: &Connection) -> bool {
     if target.is_closed() {
@@ -320,7 +320,7 @@ fn takes_still(message: &Message<'_>, target: &Connection) -> bool {
     !is_full || message.origin.kind != OriginKind::Client
 }
 
-/// `echo`, and denied subjects inside a wildcard subscription.
+/// Checks `echo`, and denied subjects inside a wildcard subscription.
 #[inline(always)]
 fn may_receive(message: &Message<'_>, sub: &Sub, target: &Connection) -> bool {
     if message.origin.connection == target.id
@@ -332,7 +332,7 @@ fn may_receive(message: &Message<'_>, sub: &Sub, target: &Connection) -> bool {
     !sub.denies_delivery(&message.subject, message.shown.as_deref())
 }
 
-/// Why [`to_client`] does not deliver, for who follows the message.
+/// The reason why [`to_client`] does not deliver, for the trace.
 fn why_not(message: &Message<'_>, sub: &Sub, target: &Connection) -> Missed {
     if sub.denies(&message.subject) {
         Missed::Denied
@@ -347,7 +347,7 @@ fn why_not(message: &Message<'_>, sub: &Sub, target: &Connection) -> Missed {
     }
 }
 
-/// The subscription has had all the messages it asked for.
+/// Ends a subscription that has reached its auto-unsubscribe limit.
 #[cold]
 fn finish(account: &Account, sub: &Sub, target: &Connection) {
     if sub.close() {
@@ -365,7 +365,7 @@ fn line_size(message: &Message<'_>, sid: usize) -> usize {
 }
 
 impl Connection {
-    /// Appends control bytes (`+OK`, `PONG`, `-ERR`, `INFO` …) behind what already waits.
+    /// Appends control bytes (`+OK`, `PONG`, `-ERR`, `INFO` …) behind the queued data.
     pub fn send(self: &Arc<Connection>, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut out = self.out.lock();
         out.append(size, encode);
@@ -376,7 +376,7 @@ impl Connection {
         }
     }
 
-    /// Like [`Connection::send`], but ahead of the messages that wait. For pings and pongs on a slow link.
+    /// Like [`Connection::send`], but ahead of the queued messages. For pings and pongs on a slow link.
     pub fn send_first(self: &Arc<Connection>, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut out = self.out.lock();
         out.prepend(encode);
@@ -387,7 +387,7 @@ impl Connection {
         }
     }
 
-    /// Whether this connection was asked for an answer on `subject`; if so it is counted.
+    /// Whether this connection holds a response grant for `subject`; if so, one response is used up.
     pub fn may_reply(&self, subject: &[u8]) -> bool {
         self.has_trait(traits::REPLIES)
             && self
@@ -397,7 +397,7 @@ impl Connection {
                 .is_some_and(|grants| grants.take(subject, Instant::now()))
     }
 
-    /// The connection is sent a request: with `allow_responses` it may answer.
+    /// Grants a response to a request that is sent to this connection, if it has `allow_responses`.
     #[inline]
     pub fn allow_reply(&self, reply: &[u8]) {
         if self.has_trait(traits::REPLIES) {

@@ -1,16 +1,16 @@
-//! What crosses the border between routing and code of this process that publishes or listens.
+//! The interface between routing and in-process publishers and subscribers.
 
 use std::{fmt, sync::Arc};
 
 use crate::{account::Account, sharing::Way, trace::Trace};
 
-/// A listener inside this process. Called on the task that read the message, so it must be quick:
-/// copy what it needs, hand it to a queue, return.
+/// An in-process subscriber. Called on the task that read the message, so it must be quick: copy what it needs, hand it
+/// to a queue, return.
 pub trait Handler: Send + Sync + 'static {
     fn deliver(&self, delivery: &Delivery<'_>);
-    /// Somebody asks what would become of this message, see [`Delivery::trace`]. It must have no effect.
+    /// A dry run of a traced message, see [`Delivery::trace`]. It must have no side effects.
     fn rehearse(&self, _: &Delivery<'_>) {}
-    /// Whether it gets what JetStream consumers send. Their users choose both [`Delivery::subject`] and
+    /// Whether it receives the deliveries of JetStream consumers. Their users choose both [`Delivery::subject`] and
     /// [`Delivery::routed`] without a permission check, so a handler that executes requests must not.
     fn reads_consumers(&self) -> bool {
         false
@@ -28,7 +28,7 @@ impl<F: Fn(&Delivery<'_>) + Send + Sync + 'static> Handler for F {
 pub struct Delivery<'a> {
     pub account: &'a Arc<Account>,
     pub subject: &'a [u8],
-    /// The subject by which it found its way; the one above, unless [`Handler::reads_consumers`].
+    /// The subject that it was routed by; equal to `subject`, unless [`Handler::reads_consumers`].
     pub routed: &'a [u8],
     /// Empty when there is none.
     pub reply: &'a [u8],
@@ -37,7 +37,7 @@ pub struct Delivery<'a> {
     /// Length of the header block at the start of `body`; 0 when there is none.
     pub header_len: usize,
     pub origin: Origin,
-    /// Present when the message is followed.
+    /// Present when the message is traced.
     pub trace: Option<&'a Arc<Trace>>,
     pub(crate) way: Option<&'a Way<'a>>,
 }
@@ -65,7 +65,7 @@ impl fmt::Debug for Delivery<'_> {
     }
 }
 
-/// Who sent a message. `Router::connection` tells more about a client.
+/// The sender of a message. `Router::connection` has the details of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
     pub kind: OriginKind,
@@ -96,7 +96,7 @@ pub enum OriginKind {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Publish<'a> {
     pub subject: &'a [u8],
-    /// The subject its receivers are shown, with whitespace escaped; empty for the one above. Other servers learn of it
+    /// The subject that its receivers see, with whitespace escaped; empty to use `subject`. It reaches other servers
     /// only if the reply subject is an ack subject.
     pub shown: &'a [u8],
     /// Empty when there is none.

@@ -1,4 +1,4 @@
-//! How many clients an account has on the other servers of the cluster.
+//! An account's connection counts on the other servers of the cluster.
 
 use std::{
     collections::BTreeMap,

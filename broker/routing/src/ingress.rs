@@ -1,7 +1,7 @@
-//! The one way into routing.
+//! The only entry point into routing.
 //!
-//! Every message names its [`Principal`], and [`authorize`] applies that principal's rules. The functions that deliver are
-//! private to this crate, and its three entrances call it: [`Sender`] for clients and devices,
+//! Every message names its [`Principal`], and [`authorize`] applies that principal's rules. The functions that deliver
+//! are private to this crate, and its three callers all authorize first: [`Sender`] for clients and devices,
 //! [`Inbound`](crate::link::inbound::Inbound) for links, and [`Publisher`](crate::publisher::Publisher) for the server.
 
 mod sender;
@@ -17,7 +17,7 @@ use crate::{
     reserved,
 };
 
-/// Who publishes.
+/// The publisher of a message.
 #[derive(Clone, Copy)]
 pub enum Principal<'a> {
     /// A NATS client or an MQTT device.
@@ -49,12 +49,12 @@ pub enum Refusal {
     Subject(Vec<u8>),
     /// Only servers use this reply subject.
     Reply(Vec<u8>),
-    /// A link passed on what cannot cross. Its peer may be configured correctly, and is not told.
+    /// A link sent a message that its filter blocks. The peer may be configured correctly, so it gets no error.
     Filtered,
 }
 
 impl Refusal {
-    /// What the publisher is told.
+    /// The error to send to the publisher.
     pub fn error(&self) -> Option<wire::Error> {
         let text = |subject| String::from_utf8_lossy(subject).into_owned();
         match self {

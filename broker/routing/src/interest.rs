@@ -1,7 +1,7 @@
-//! How many subscriptions of one subject and queue there are, and how many of them each link is told about.
+//! Counts the subscriptions of one subject and queue, and computes the weight that each link is sent.
 //!
-//! Nothing is kept per link. What a link has been told follows from these counts and the [`policy`], so it cannot drift
-//! from them, and thousands of leafnodes cost no more memory here than one.
+//! Nothing is kept per link. A link's announced interest follows from these counts and the [`policy`], so it cannot
+//! drift from them, and thousands of leafnodes cost no more memory here than one.
 
 use crate::{
     link::{Dialect, Link, Site},
@@ -9,7 +9,7 @@ use crate::{
     reserved,
 };
 
-/// Who holds an interest.
+/// The holder of an interest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holder {
     Local,
@@ -48,7 +48,7 @@ impl Holder {
         matches!(self, Holder::RoutedSpoke | Holder::Spoke | Holder::Hub)
     }
 
-    /// Under which label its interest in `subject` is announced on a link, if at all.
+    /// The label under which its interest in `subject` is announced on a link, if it is.
     pub fn label<'a>(
         self,
         site: Option<&'a Site>,
@@ -162,13 +162,13 @@ impl Counts {
         found.unwrap_or(0)
     }
 
-    /// Whether so many sites hold this plain interest that one more or less is news for no leafnode.
+    /// Whether so many sites hold this plain interest that adding or removing one changes no leafnode's announcement.
     pub fn is_widespread(&self, holder: Holder) -> bool {
         let sites = self.others.iter().flat_map(|others| &others.sites);
         sites.filter(|(_, by, _)| *by == holder).nth(2).is_some()
     }
 
-    /// What a link is told under one label.
+    /// The weight announced on a link under one label.
     pub fn weight(&self, link: &Link, label: Label<'_>, subject: &[u8]) -> u64 {
         match label {
             Label::Site(site) => self.at(site, Holder::Spoke),
@@ -193,7 +193,7 @@ impl Counts {
         }
     }
 
-    /// Calls `tell` with everything that a link is told.
+    /// Calls `emit` with every label and weight that is announced on a link.
     pub fn for_link(&self, link: &Link, subject: &[u8], mut tell: impl FnMut(Label<'_>, u64)) {
         let mut tell = |label: Label<'_>| match self.weight(link, label, subject) {
             0 => {}

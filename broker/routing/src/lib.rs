@@ -1,10 +1,10 @@
-//! Where messages go: accounts, interest, queue groups, imports and server links, without sockets.
+//! Message routing without sockets: accounts, interest, queue groups, imports and server links.
 //!
 //! Sessions of every protocol depend on this crate; it knows none of them. It appends encoded messages to a
 //! [`connection::Connection`] and writes them through the [`connection::Socket`] that the session gave it.
 //!
-//! Start with [`Router`], then [`ingress`] (who may publish what), [`deliver`] (one message to everyone who wants it) and [`policy`] (what crosses which
-//! kind of link).
+//! Start with [`Router`], then [`ingress`] (publish authorization), [`deliver`] (fan-out) and [`policy`] (forwarding
+//! rules for each kind of link).
 
 pub mod account;
 pub mod backlog;

@@ -46,7 +46,7 @@ impl Site {
 /// Whether a route carries the account of this name and [`crate::account::name_hash`].
 pub type Carries = Box<dyn Fn(&str, u32) -> bool + Send + Sync>;
 
-/// What differs between the protocols of links.
+/// The state that is specific to a link's protocol.
 pub enum Dialect {
     Route {
         carries: Carries,
@@ -57,7 +57,7 @@ pub enum Dialect {
         site: Site,
         /// It is a hub that this server chose to dial. A peer that dials may call itself the hub, but gains no trust by it.
         is_trusted: bool,
-        /// It is told no interest of other leafnodes.
+        /// The interest of other leafnodes is not announced to it.
         is_isolated: bool,
         /// Every server of a clustered spoke has the same mappings and imports, and must not each get the message. They
         /// announce those subjects as this queue group.
@@ -66,7 +66,7 @@ pub enum Dialect {
     Gateway {
         /// The name of this server's cluster.
         local_name: String,
-        /// Accounts that the peer was told are in interest-only mode.
+        /// Accounts for which interest-only mode was announced to the peer.
         switched: Mutex<HashSet<String>>,
     },
 }
@@ -76,9 +76,9 @@ pub struct Link {
     pub kind: LinkKind,
     pub dialect: Dialect,
     pub filter: Filter,
-    /// The peer takes header blocks.
+    /// The peer supports headers.
     pub has_headers: bool,
-    /// What gateway replies name it by: the hash of a route's server id, or of a gateway's cluster name.
+    /// Its name in gateway reply prefixes: the hash of a route's server id, or of a gateway's cluster name.
     pub reply_hash: Hash,
 }
 
@@ -91,7 +91,7 @@ impl Link {
         }
     }
 
-    /// Whether what the peer says about senders and ways back is believed.
+    /// Whether the peer's request info and reply prefixes are trusted.
     #[inline]
     pub(crate) fn is_trusted(&self) -> bool {
         match self.dialect {

@@ -19,7 +19,7 @@ pub struct Timeouts {
     pub ping_interval: Duration,
     /// The silence after which a fast, idle connection is dead.
     pub silence: Duration,
-    /// The same however slow it is.
+    /// The upper limit on that silence, however slow the connection is.
     pub silence_max: Duration,
 }
 
@@ -31,7 +31,7 @@ pub struct Sample {
     pub step: Duration,
     pub last_received: Duration,
     pub rtt: Duration,
-    /// The socket takes no more.
+    /// The socket is full.
     pub is_blocked: bool,
 }
 
@@ -45,7 +45,7 @@ pub struct Liveness {
     has_answered: bool,
     last_received: Duration,
     silence: Duration,
-    /// The round trip, with queueing, when the peer was last heard.
+    /// The round trip, with queueing, when data last arrived from the peer.
     delay: Duration,
 }
 

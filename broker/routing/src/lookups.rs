@@ -1,20 +1,20 @@
-//! How often it was looked up who is interested in a subject, and how often it was known already.
+//! Statistics of subject matching: lookups and cache hits.
 
 use std::sync::Arc;
 
 use subject::{CacheTally, Cached};
 
-/// Caches that are remembered before it is looked which of them are gone.
+/// The minimum number of caches that are added between two sweeps for dropped ones.
 const CACHES_MIN: usize = 4;
 
-/// The numbers of one account, or of several together.
+/// The statistics of one account, or the sum of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lookups {
     /// Subscriptions that were ever added and removed, those of other servers included.
     pub inserts: u64,
     pub removes: u64,
     pub matches: u64,
-    /// How many of `matches` a publisher had remembered.
+    /// The part of `matches` that was served from a publisher's cache.
     pub hits: u64,
     pub cached: Cached,
 }
@@ -40,10 +40,10 @@ fn together(one: Cached, other: Cached) -> Cached {
     }
 }
 
-/// What the caches of an account's publishers tell.
+/// The counters of the match caches of an account's publishers.
 #[derive(Default)]
 pub struct Caches {
-    /// Some of them are gone.
+    /// Includes dropped caches until the next sweep.
     known: Vec<Arc<CacheTally>>,
     past_hits: u64,
     past_misses: u64,
@@ -75,7 +75,7 @@ impl Caches {
         }
     }
 
-    /// Keeps of caches that are gone only what they counted.
+    /// Folds the counters of dropped caches into the totals.
     fn retire(&mut self) {
         let (hits, misses) = (&mut self.past_hits, &mut self.past_misses);
         self.known.retain(|cache| {

@@ -1,4 +1,4 @@
-//! Subject mappings of an account: what clients publish to one subject goes to another.
+//! Subject mappings of an account: they rewrite the subject that a client publishes to.
 
 use std::sync::Arc;
 
@@ -10,23 +10,23 @@ use crate::{account::Account, router::Router};
 /// The weights of one mapping are percent.
 const WHOLE: u32 = 100;
 
-/// One mapping as it is written down.
+/// One mapping as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mapping {
     pub source: String,
     pub destinations: Vec<Destination>,
 }
 
-/// Where a part of the messages goes. What the weights leave over stays where it is.
+/// The destination of a share of the messages. Any share that the weights leave over keeps its subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Destination {
     pub subject: String,
     pub weight_percent: u8,
-    /// Counts only on servers of this cluster, in place of the destinations without a cluster.
+    /// Applies only on servers of this cluster, in place of the destinations without a cluster.
     pub cluster: Option<String>,
 }
 
-/// Why mappings cannot be used.
+/// An invalid mapping.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("mapping of {source_subject:?} to {destination:?}: {error}")]
 pub struct MappingError {
@@ -40,7 +40,7 @@ pub struct MappingError {
 #[derive(Default)]
 pub struct Mappings {
     compiled: ArcSwapOption<Vec<Compiled>>,
-    /// As they were written, for those who ask.
+    /// The configured form, for monitoring.
     written: ArcSwapOption<Vec<Mapping>>,
 }
 
@@ -51,8 +51,7 @@ struct Compiled {
 }
 
 impl Router {
-    /// Replaces the mappings of an account. Where several sources match, a literal one counts, or
-    /// else the first.
+    /// Replaces the mappings of an account. If several sources match, a literal one wins, or else the first.
     pub fn set_mappings(&self, account: &str, mappings: &[Mapping]) -> Result<(), MappingError> {
         let cluster = self.cluster_name();
         let cluster = cluster.as_deref();
@@ -69,7 +68,7 @@ impl Router {
         account.mappings.compiled.store(compiled);
         let written = (!mappings.is_empty()).then(|| Arc::new(mappings.to_vec()));
         let before = account.mappings.written.swap(written);
-        // The new ones first, so that leafnodes keep sending what stays mapped.
+        // The new ones first, so that leafnodes keep forwarding the subjects that stay mapped.
         crate::batch::run(|| {
             for (list, change) in [
                 (Some(mappings), 1),
@@ -84,7 +83,7 @@ impl Router {
         Ok(())
     }
 
-    /// Applies the mappings anew, because some count only in a cluster of another name than before.
+    /// Compiles the mappings again after the cluster's name has changed, since destinations can depend on it.
     pub(crate) fn renew_mappings(&self) {
         for account in self.accounts() {
             if let Err(error) = self.set_mappings(account.name(), &account.mappings()) {
@@ -103,7 +102,7 @@ impl Account {
             .map_or(Vec::new(), |written| written.to_vec())
     }
 
-    /// Where a message to this subject goes, which may be the same subject this time; `None` if it always stays.
+    /// The mapped subject, which a weighted mapping may leave unchanged this time; `None` if no mapping applies.
     #[inline]
     pub fn mapped(&self, subject: &[u8]) -> Option<Vec<u8>> {
         let mappings = self.mappings.compiled.load();

@@ -14,7 +14,7 @@ const WILDCARD_TOKEN_BYTES: usize = 128;
 pub struct Memory {
     /// Connections and subscriptions.
     pub sessions: Arc<Budget>,
-    /// Operations that are still arriving, or wait to be acted on.
+    /// Operations that are still arriving, or wait to be processed.
     pub inbound: Arc<Budget>,
 }
 

@@ -55,7 +55,7 @@ impl Mesh {
         prefix.cluster == self.reply_prefix.cluster
     }
 
-    /// Announces changes of interest on a link from now on. [`Mesh::announce_all`] tells it the present state.
+    /// Announces changes of interest on a link from now on. [`Mesh::announce_all`] sends the current state.
     pub fn add_listener(&self, link: Arc<Link>) {
         self.listeners.write().push(link);
     }
@@ -84,7 +84,7 @@ impl Mesh {
         link.kind != LinkKind::Route || self.route_permissions.read().can_publish(subject)
     }
 
-    /// Replaces what routes may be told, and tells them what that changes.
+    /// Replaces the route permissions, and announces or withdraws the interest that this affects.
     pub fn set_route_permissions(&self, new: Permissions, accounts: &[Arc<Account>]) {
         let old = std::mem::replace(&mut *self.route_permissions.write(), new.clone());
         if old.rules() == new.rules() {

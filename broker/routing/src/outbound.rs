@@ -1,4 +1,4 @@
-//! Bytes that wait for a connection's socket.
+//! The outbound queue of a connection.
 //!
 //! A queue of chunks, so that a slow reader's backlog grows without copying what is already there.
 //! A drained queue owns no memory: its chunks go back to a small pool of the thread that wrote
@@ -43,23 +43,23 @@ fn recycle(mut chunk: Vec<u8>) {
     });
 }
 
-/// What the write deadline is for.
+/// The policy of the write deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteTimeout {
-    /// All that is written at once has to be taken in time.
+    /// A whole chunk must be written before the deadline.
     Close,
-    /// Something has to be taken in time.
+    /// Any progress before the deadline is enough.
     Retry,
 }
 
-/// Who is going to write the waiting bytes.
+/// The party responsible for writing the queued bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writer {
-    /// Nobody: whoever appends must see to it.
+    /// No writer: the next task that appends must schedule one.
     Nobody,
     /// Some thread has the connection on its list and writes at the end of its batch.
     Promised,
-    /// Some thread is writing right now and looks again when it has finished.
+    /// Some thread is writing now, and checks the queue again when it has finished.
     Writing,
     /// The socket is full: the connection's own task writes when it drains.
     Blocked,
@@ -72,23 +72,23 @@ pub struct Outbound {
     tail: Vec<u8>,
     /// Bytes at the start of the oldest chunk that are written already.
     written: usize,
-    /// Bytes in all chunks and in the hands of a writer, not written yet.
+    /// Unwritten bytes in all chunks, including one that a writer holds.
     pending: usize,
     /// Bytes that the socket has taken so far.
     sent: u64,
     pub charge: Charge,
-    /// It was cut for the pool's limit rather than its own.
+    /// The connection was closed for the pool's limit rather than its own.
     pub exhausted_pool: bool,
     pub writer: Writer,
-    /// Set while [`Writer::Blocked`]: when the socket last took something,
+    /// Set while [`Writer::Blocked`]: when the socket last accepted bytes,
     blocked_since: Option<Instant>,
-    /// and since when the oldest chunk has not left.
+    /// and when the oldest chunk began to wait.
     chunk_since: Option<Instant>,
     pub messages: u64,
     pub bytes: u64,
 }
 
-/// A chunk in the hands of a writer.
+/// A chunk that a writer holds.
 pub struct Chunk {
     bytes: Vec<u8>,
     start: usize,
@@ -154,7 +154,7 @@ impl Outbound {
         self.pending += self.tail.len() - before;
     }
 
-    /// Lets `encode` put whole operations before all that no writer has begun.
+    /// Lets `encode` insert whole operations ahead of every chunk that is not partly written.
     pub fn prepend(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut chunk = Vec::new();
         encode(&mut chunk);
@@ -190,7 +190,7 @@ impl Outbound {
         })
     }
 
-    /// Accounts for what a writer did with its chunk: the rest, if any, goes back to the front.
+    /// Accounts for the bytes that a writer wrote of its chunk; the rest, if any, goes back to the front.
     pub fn give_back(&mut self, chunk: Chunk, written: usize) {
         self.pending = self.pending.saturating_sub(written);
         self.sent += written as u64;
@@ -203,7 +203,7 @@ impl Outbound {
         self.full.push_front(chunk.bytes);
     }
 
-    /// [`Outbound::take`], noting who writes. An empty queue has no writer.
+    /// [`Outbound::take`], recording the writer. An empty queue has no writer.
     pub fn take_for(&mut self, writer: Writer) -> Option<Chunk> {
         let chunk = self.take();
         self.writer = if chunk.is_some() {
@@ -219,7 +219,7 @@ impl Outbound {
         chunk
     }
 
-    /// [`Outbound::give_back`], noting who writes next.
+    /// [`Outbound::give_back`], recording the next writer.
     pub fn put_back(&mut self, chunk: Chunk, written: usize, writer: Writer) {
         if written > 0 {
             self.blocked_since = None;
@@ -235,8 +235,8 @@ impl Outbound {
         }
     }
 
-    /// The start of the write deadline, if the socket is full. It starts anew when a chunk has left, or
-    /// with any progress.
+    /// The start of the write deadline, if the socket is full. It restarts when a chunk is fully written or with any
+    /// progress, depending on `timeout`.
     pub fn stuck_since(&self, timeout: WriteTimeout) -> Option<Instant> {
         match timeout {
             WriteTimeout::Close => self.chunk_since,
@@ -244,7 +244,7 @@ impl Outbound {
         }
     }
 
-    /// Drops everything that waits.
+    /// Drops all queued bytes.
     pub fn clear(&mut self) {
         self.full = VecDeque::new();
         self.tail = Vec::new();

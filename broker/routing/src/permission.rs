@@ -1,4 +1,4 @@
-//! What a connection may do beyond its static permissions: answering requests it was sent.
+//! Response grants: beyond its static permissions, a connection may reply to the requests that it was sent.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -11,7 +11,7 @@ use identity::Permissions;
 /// Memory for the unanswered requests of one connection: about 400,000 with the usual inboxes.
 /// Beyond it, each new request evicts the oldest.
 const GRANT_BYTES_MAX: usize = 64 << 20;
-/// What a grant is charged besides its subject.
+/// The bytes charged for a grant besides its subject.
 const GRANT_OVERHEAD_BYTES: usize = 128;
 /// Stale queue entries are not worth compacting below this size.
 const STALE_BYTES_MIN: usize = 8 << 10;
@@ -56,7 +56,7 @@ impl ReplyGrants {
         self.permissions = permissions.clone();
     }
 
-    /// Records a request. Requests that share a reply subject each add their allowance.
+    /// Records a request. Requests that share a reply subject each add their quota of responses.
     pub fn grant(&mut self, reply: &[u8], now: Instant) {
         // Such a grant would never be used up.
         if self.permissions.can_publish(reply) {

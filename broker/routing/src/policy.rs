@@ -1,10 +1,10 @@
-//! The one table that says what crosses which kind of server link.
+//! The forwarding table: which messages and interest cross which kind of server link.
 //!
 //! Three facts explain it. Routes and gateways form full meshes, so a message takes one hop in each. Leafnodes form a
 //! tree, so a hub relays between its spokes and its own meshes. Every server of a clustered spoke has its own link to
 //! the hub, so that link carries only that server's traffic.
 
-/// What is at the other end of a server link.
+/// The kind of peer at the other end of a server link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkKind {
     /// A server of the same cluster.
@@ -17,7 +17,7 @@ pub enum LinkKind {
     Gateway,
 }
 
-/// Where a message or an interest comes from.
+/// The source of a message or an interest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// A client or service of this server, or an import from another account.
@@ -25,7 +25,7 @@ pub enum Source {
     Link(LinkKind),
 }
 
-/// When members of a queue group behind a link are chosen. An earlier tier that has a member wins.
+/// The priority of queue group members behind a link. The earliest tier that has a member wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tier {
     /// As likely as the members of this server.
@@ -38,7 +38,7 @@ pub enum Tier {
     Never,
 }
 
-/// What something from one source does on one kind of link.
+/// The rule for one source and one kind of link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// Its messages go to plain subscriptions behind the link.
@@ -78,7 +78,7 @@ pub const fn rule(from: Source, to: LinkKind) -> Rule {
 }
 
 impl LinkKind {
-    /// Whether mappings and service imports apply to what arrives. In a mesh the sender has applied them already;
+    /// Whether mappings and service imports apply to inbound messages. In a mesh the sender has applied them already;
     /// across a leafnode link each side has its own.
     #[inline]
     pub const fn is_ingress(self) -> bool {

@@ -1,5 +1,5 @@
-//! What connections say and are told, in the log: for servers started with `-V`. Looked at once per read and write, never
-//! per message.
+//! The protocol trace log of servers started with `-V`. The log level is checked once per read and write, never per
+//! message.
 
 use std::{
     borrow::Cow,
@@ -11,17 +11,17 @@ use identity::authenticator::callout::{self, REDACTED};
 
 use crate::{connection::Connection, connection::traits, delivery::OriginKind};
 
-// The log is one for the whole process, and so is how much of it there is.
+// The log is global to the process, and so are its settings.
 static PAYLOAD_BYTES: AtomicUsize = AtomicUsize::new(0);
 static HEADERS_ONLY: AtomicBool = AtomicBool::new(false);
 
-/// Sets how much of each message the log shows: at most so many bytes (0 = all of it), or its headers alone.
+/// Sets how much of each message is logged: at most `payload_bytes` (0 = all of it), or only its headers.
 pub fn set_protocol_log(payload_bytes: usize, headers_only: bool) {
     PAYLOAD_BYTES.store(payload_bytes, Ordering::Relaxed);
     HEADERS_ONLY.store(headers_only, Ordering::Relaxed);
 }
 
-/// Operations that a connection has sent, whole ones only.
+/// Logs complete operations received from a connection.
 #[inline]
 pub fn received(connection: &Connection, operations: &[u8]) {
     if tracing::enabled!(tracing::Level::TRACE) {
@@ -29,7 +29,7 @@ pub fn received(connection: &Connection, operations: &[u8]) {
     }
 }
 
-/// Operations that are about to be written to a connection.
+/// Logs operations that are about to be written to a connection.
 #[inline]
 pub fn sent(connection: &Connection, operations: &[u8]) {
     if tracing::enabled!(tracing::Level::TRACE) {
@@ -48,7 +48,7 @@ fn log(connection: &Connection, direction: &str, operations: &[u8]) {
     let mut rest = operations;
     while let Some((operation, after)) = Operation::first(rest) {
         rest = after;
-        // INFO says nothing that the log does not.
+        // INFO adds nothing that is not already in the log.
         if operation.line.starts_with("INFO") {
             continue;
         }
@@ -60,7 +60,7 @@ fn log(connection: &Connection, direction: &str, operations: &[u8]) {
     }
 }
 
-/// Who a connection is, as far as it has said so.
+/// A connection's name in the log, with as much of its identity as is known.
 pub fn name(connection: &Connection) -> String {
     let id = match connection.kind {
         OriginKind::Route => "rid",
@@ -117,7 +117,7 @@ struct Operation<'a> {
 }
 
 impl<'a> Operation<'a> {
-    /// The first operation and what follows it.
+    /// Splits off the first operation.
     fn first(buf: &'a [u8]) -> Option<(Operation<'a>, &'a [u8])> {
         let end = memchr::memchr(b'\n', buf)?;
         let (line, rest) = buf.split_at(end + 1);
@@ -147,7 +147,7 @@ impl<'a> Operation<'a> {
         ))
     }
 
-    /// What the log shows of the message, if anything.
+    /// The part of the message that is logged, if any.
     fn shown(&self) -> Option<String> {
         let message = match HEADERS_ONLY.load(Ordering::Relaxed) {
             true => self.message.get(..self.header_len)?.trim_ascii_end(),
@@ -175,9 +175,9 @@ fn has_message(verb: &str) -> bool {
     verb.ends_with("PUB") || verb.ends_with("MSG")
 }
 
-/// A line of the protocol without what proves who somebody is.
+/// A protocol line with its credentials redacted.
 fn without_secrets(line: &str) -> Cow<'_, str> {
-    // A bearer's token is a password, too.
+    // A bearer JWT is a credential too.
     const SECRETS: [&str; 6] = ["pass", "auth_token", "sig", "proxy_sig", "nkey", "jwt"];
     if !line
         .get(..7)
@@ -208,7 +208,7 @@ fn without_secrets(line: &str) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-/// Bytes before the quotation mark that ends a text.
+/// The length of a JSON string up to its closing quote.
 fn text_len(text: &str) -> usize {
     let mut is_escaped = false;
     let end = text.bytes().position(|byte| {

@@ -14,15 +14,15 @@ use crate::{
     subscription::Sub,
 };
 
-/// A message longer than this leaves no buffer behind.
+/// The reused body buffer is shrunk to this size.
 const BODY_KEEP_BYTES: usize = 64 * 1024;
 
 thread_local! {
     static BUFFERS: RefCell<Buffers> = RefCell::default();
 }
 
-/// Publishes messages one after the other. Who wants a subject is looked up once for all that follow each other on it,
-/// unless somebody comes or goes meanwhile.
+/// Publishes a sequence of messages. Consecutive messages on one subject share a lookup, unless the interest changes
+/// meanwhile.
 pub struct Publisher<'a> {
     principal: Principal<'a>,
     account: &'a Arc<Account>,
@@ -58,7 +58,7 @@ impl<'a> Publisher<'a> {
         }
     }
 
-    /// Returns whether anybody, here or on another server, was interested. Nobody is in a subject with whitespace.
+    /// Returns whether there was interest, here or on another server. A subject with whitespace never has any.
     pub fn publish(&mut self, publish: &Publish<'a>) -> bool {
         let Some(subject) = Field::new(publish.subject) else {
             return false;

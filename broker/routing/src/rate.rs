@@ -1,5 +1,4 @@
-//! How often something may happen in a second, like TLS handshakes: they are what costs a server most per
-//! connection.
+//! A per-second limit on events such as TLS handshakes, which are a server's highest cost per connection.
 
 use std::time::Instant;
 
@@ -8,7 +7,7 @@ use parking_lot::Mutex;
 /// The length of one window, in milliseconds.
 const WINDOW_MS: u64 = 1000;
 
-/// Counts what happens in the present second.
+/// Counts the events of the current second.
 pub struct Rate {
     started: Instant,
     window: Mutex<Window>,
@@ -19,7 +18,7 @@ struct Window {
     /// When the window ends; the first begins with the first event.
     end_ms: u64,
     allowed: u64,
-    /// What was refused and nobody has been told of.
+    /// Refusals that have not been reported yet.
     refused: u64,
 }
 
@@ -37,7 +36,7 @@ impl Rate {
         }
     }
 
-    /// Whether it may happen once more now.
+    /// Counts an event. Returns whether it is within `limit`.
     pub fn allows(&self, limit: u64) -> bool {
         let now_ms = self.started.elapsed().as_millis() as u64;
         self.window.lock().allows(limit, now_ms)

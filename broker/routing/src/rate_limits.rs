@@ -31,7 +31,7 @@ impl RateLimits {
         self.account.set_rates(rates);
     }
 
-    /// How long the account's connections have had to wait, together.
+    /// The total time that the account's connections have been throttled.
     pub fn throttled(&self) -> Duration {
         Duration::from_nanos(self.throttled_ns.load(Relaxed))
     }

@@ -1,7 +1,7 @@
-//! Replies that name their way back.
+//! Return-path prefixes for replies.
 //!
 //! Interest and messages travel on different gateway connections, so a request can overtake the subscription for its
-//! reply. While that subscription is new, the reply subject is therefore prefixed with the place where it was made:
+//! reply. While that subscription is new, the reply subject is therefore prefixed with the server where it was made:
 //! `_GR_.<cluster>.<server>.`. The responder's server hides the prefix from its clients and restores it on their reply.
 //!
 //! A clustered spoke has the same race when one server takes a request from the hub for another to answer, whose own
@@ -25,7 +25,7 @@ use crate::reserved;
 const WINDOW: Duration = Duration::from_secs(2);
 /// Reply subjects of one account whose prefixes are remembered, in bytes. Beyond it the oldest are forgotten.
 const REMEMBERED_BYTES_MAX: usize = 8 << 20;
-/// What an entry is charged besides its subject.
+/// The bytes charged for an entry besides its subject.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
 const HASH_LEN: usize = 6;
 pub const PREFIX_LEN: usize = reserved::GATEWAY_REPLY.len() + 2 * (HASH_LEN + 1);
@@ -82,7 +82,7 @@ impl ReplyPrefix {
     }
 }
 
-/// The subject that permissions are about.
+/// Strips a gateway reply prefix; permissions apply to the rest.
 #[inline]
 pub fn without_gateway_prefix(subject: &[u8]) -> &[u8] {
     ReplyPrefix::split(subject).map_or(subject, |(_, plain)| plain)

@@ -1,4 +1,4 @@
-//! The accounts and clients of one server, and the way in for code of this process.
+//! The accounts and clients of one server, and the API for in-process publishers and subscribers.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -29,7 +29,7 @@ pub struct RouterOptions {
     pub server_name: String,
     pub cluster_name: Option<String>,
     pub system_account: String,
-    /// Publishers do not remember who got their last messages.
+    /// Disables the match caches of publishers.
     pub no_match_cache: bool,
     pub mesh: Arc<Mesh>,
     pub memory: Memory,
@@ -101,7 +101,7 @@ impl Router {
         &self.mesh
     }
 
-    /// Remembers up to so many recent matches for a publisher, unless they are not to be remembered.
+    /// Creates a match cache for a publisher, with up to `slots_max` entries, or none if caching is disabled.
     pub fn match_cache(&self, account: &Account, slots_max: usize) -> MatchCache<Sub> {
         account.match_cache(match self.no_match_cache {
             true => 0,
@@ -150,7 +150,7 @@ impl Router {
             .collect()
     }
 
-    /// The accounts that ever owed an answer to another one, or owe one to another cluster.
+    /// The accounts that have a table of pending responses, or hold reply prefixes of other clusters.
     pub(crate) fn owing_accounts(&self) -> Vec<Arc<Account>> {
         let accounts = self.accounts.read();
         let owing = accounts
@@ -171,7 +171,7 @@ impl Router {
         clients.values().filter(is_member).cloned().collect()
     }
 
-    // The way in for code of this process.
+    // The API for in-process publishers and subscribers.
 
     /// Subscribes a handler. Other servers send it their messages too.
     pub fn subscribe(
@@ -228,28 +228,27 @@ impl Router {
         batch::run(|| account.remove(&sub))
     }
 
-    /// Publishes a message. Returns whether anybody, here or on another server, was interested.
+    /// Publishes a message. Returns whether there was interest, here or on another server.
     pub fn publish(&self, account: &Arc<Account>, publish: &Publish<'_>) -> bool {
         Publisher::new(account).publish(publish)
     }
 
-    /// Runs `f`; what it publishes is written to each receiver once, when it returns.
+    /// Runs `f`, and flushes each receiver of its messages once, when it returns.
     pub fn batch<R>(&self, f: impl FnOnce() -> R) -> R {
         batch::run(f)
     }
 
-    /// Whether anybody in the cluster is subscribed to this literal subject.
+    /// Whether the cluster has a subscription that matches this literal subject.
     pub fn has_interest(&self, account: &Account, subject: &str) -> bool {
         account.has_recipient(subject.as_bytes())
     }
 
-    /// Whether anybody in the cluster is subscribed to exactly this subject, and not only to a
-    /// wildcard that matches it.
+    /// Whether the cluster has a subscription to exactly this subject, and not only a wildcard that matches it.
     pub fn has_literal_interest(&self, account: &Account, subject: &str) -> bool {
         account.has_literal_interest(subject.as_bytes())
     }
 
-    /// Whether anybody in the cluster is subscribed to exactly this subject: in the queue group, or in none.
+    /// Whether the cluster has a subscription to exactly this subject: in the queue group, or in none.
     pub fn has_subscriber(&self, account: &Account, subject: &str, queue: Option<&str>) -> bool {
         account.has_subscriber(subject.as_bytes(), queue.map(str::as_bytes))
     }

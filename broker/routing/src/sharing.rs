@@ -1,13 +1,14 @@
-//! What accounts share: streams of messages and services, by export and import.
+//! Imports and exports of streams and services between accounts.
 //!
-//! - `sharing` (here): what is exported and imported, and whether an import is allowed.
-//! - [`links`]: allowed imports at run time, made anew whenever either side changes.
+//! - `sharing` (here): the definitions, and whether an import is authorized.
+//! - [`links`]: authorized imports at run time, rebuilt whenever either side changes.
 //! - [`shadows`]: subscriptions to imported streams, entered in the exporting account.
-//! - [`service`]: a request on its way into the exporting account.
-//! - [`responses`]: answers on their way back; [`waiting`]: those that may come; [`owed`]: how they are shown.
-//! - [`way`]: by which services a message has come, so that it goes by none twice.
-//! - [`latency`]: how long services take; [`afar`]: how long those at other servers do.
-//! - [`who`]: what services are told about who asks.
+//! - [`service`]: forwards a request into the exporting account.
+//! - [`responses`]: routes responses back; [`pending`]: those still expected; [`pending_snapshot`]: their form in
+//!   monitoring.
+//! - [`import_chain`]: the service imports that a message has crossed, so that it crosses none twice.
+//! - [`latency`]: service latency; [`remote_latency`]: the part measured on the responder's server.
+//! - [`client_info`]: the requester's details that a service receives.
 //!
 //! Everything is decided when a subscription is made or a definition changes: accounts that share
 //! nothing pay nothing per message.
@@ -36,7 +37,7 @@ pub use way::Way;
 pub use who::ClientInfo;
 pub use who::{confined_to, rfc3339};
 
-/// What one account exports and imports.
+/// The exports and imports of one account.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sharing {
     pub exports: Vec<Export>,
@@ -57,21 +58,21 @@ pub struct Export {
     pub subject: String,
     pub access: Access,
     pub responses: ResponseKind,
-    /// How long an answer, or the next part of one, may take.
+    /// The timeout for a response, or for its next part.
     pub response_threshold: Duration,
     pub latency: Option<Latency>,
-    /// Who follows a request may learn what becomes of it in this account.
+    /// The trace of a request continues into this account.
     pub allow_trace: bool,
 }
 
-/// Who may import.
+/// The accounts that may import.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Access {
     Public,
     Accounts(Vec<String>),
     /// This token of the subject, counted from 1, must be the importing account.
     TokenPosition(u32),
-    /// Who shows a token that one of these keys signed and that is not revoked.
+    /// Accounts with an unrevoked activation token signed by one of these keys.
     Activation {
         signers: Vec<String>,
         revocations: Revocations,
@@ -85,7 +86,7 @@ pub enum ResponseKind {
     Singleton,
     /// Any number; an empty message is the last.
     Stream,
-    /// One answer in parts; an empty message is the last.
+    /// One response in parts; an empty message is the last.
     Chunked,
 }
 
@@ -113,16 +114,16 @@ pub struct Import {
     pub subject: String,
     /// As the importing account names them, if it does otherwise; see [`subject::Renaming`].
     pub local: Option<String>,
-    /// The exporter may see who asks.
+    /// The exporter receives the requester's details.
     pub share: bool,
-    /// Who follows a message of the exporter may learn what becomes of it in this account.
+    /// The trace of an exporter's message continues into this account.
     pub allow_trace: bool,
-    /// Proof that a private export may be imported, with its signature checked already.
+    /// The activation token for a private export, with its signature already verified.
     pub activation: Option<ActivationClaims>,
 }
 
 impl Export {
-    /// How long an answer may take unless the export says otherwise.
+    /// The response timeout unless the export sets one.
     pub const RESPONSE_THRESHOLD: Duration = Duration::from_secs(120);
 
     /// Whether `importer` may use `import`, which names this export's account, at this time (Unix

@@ -1,4 +1,4 @@
-//! Clients and subscriptions as plain data, copied while nothing is held up for long.
+//! Clients and subscriptions as plain data, copied under short locks.
 
 use std::{
     net::SocketAddr,
@@ -34,7 +34,7 @@ pub struct ConnectionSnapshot {
     pub out_messages: u64,
     pub in_bytes: u64,
     pub out_bytes: u64,
-    /// How often it had to wait because a reader of its messages was about to be cut off.
+    /// How often it was stalled because one of its subscribers was about to be closed as a slow consumer.
     pub stalls: u64,
     pub subscriptions: usize,
     pub name: String,
@@ -51,13 +51,13 @@ pub struct ConnectionSnapshot {
     /// It is a leafnode link.
     pub is_leaf: bool,
     pub account: String,
-    /// It was let into that account, and counted there.
+    /// It was admitted to that account, and counted there.
     pub was_let_in: bool,
-    /// What people call the account.
+    /// The account's display name.
     pub account_tag: String,
-    /// The account whose service refused it; empty if none did.
+    /// The account whose auth callout refused it; empty if none did.
     pub refused_by: String,
-    /// What that service has against it.
+    /// The reason for that refusal.
     pub refused_for: String,
     pub user: String,
     pub login: Option<Box<Login>>,
@@ -84,7 +84,7 @@ impl ConnectionSnapshot {
 #[derive(Clone, Debug)]
 pub struct SubscriptionSnapshot {
     pub account: String,
-    /// What people call the account.
+    /// The account's display name.
     pub account_tag: String,
     pub subject: String,
     pub queue: Option<String>,
@@ -96,15 +96,15 @@ pub struct SubscriptionSnapshot {
     pub cid: u64,
 }
 
-/// Subscriptions that are remembered of each closed connection.
+/// Limit on the subscriptions recorded for each closed connection.
 const MAX_REMEMBERED: usize = 32;
 
-/// What is kept of a closed connection beside its numbers.
+/// The record of a closed connection, besides its counters.
 #[derive(Clone, Debug, Default)]
 pub struct Remains {
     /// The first of its subscriptions; [`ConnectionSnapshot::subscriptions`] counts all.
     pub subscriptions: Vec<SubscriptionSnapshot>,
-    /// The token it showed, unless that lets in whoever has it.
+    /// The JWT that it presented, unless that is a bearer token.
     pub token: Option<String>,
     pub count: usize,
 }
@@ -146,7 +146,7 @@ impl Router {
         leaf.map(|leaf| snapshot(&leaf))
     }
 
-    /// Notes that the authentication service of an account does not let a client in, and why.
+    /// Records that an account's auth callout refused a client, and why.
     pub fn note_refusal(&self, cid: u64, account: &str, reason: &str) {
         let client = self.clients.lock().get(&cid).cloned();
         if let Some(client) = client {
@@ -162,13 +162,13 @@ impl Router {
         client.map_or(Vec::new(), |client| subscriptions(&client, usize::MAX))
     }
 
-    /// The token that one live client showed; see `token`.
+    /// The JWT that one live client presented; see [`token`].
     pub fn token_of(&self, cid: u64) -> Option<String> {
         let client = self.clients.lock().get(&cid).cloned();
         client.and_then(|client| token(&client))
     }
 
-    /// The certificates that one live client showed, in DER, its own first.
+    /// The certificates that one live client presented, in DER, its own first.
     pub fn certificates_of(&self, cid: u64) -> Vec<Vec<u8>> {
         let client = self.clients.lock().get(&cid).cloned();
         client.map_or(Vec::new(), |client| client.certificates())

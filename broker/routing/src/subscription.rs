@@ -75,21 +75,21 @@ pub struct Subscription {
     filter: Filter,
     /// Members behind a route's queue subscription; 1 elsewhere.
     pub weight: u32,
-    /// Other servers are told about this subscription.
+    /// The subscription is announced to other servers.
     pub gossip: bool,
     /// When it was made, see [`crate::reply_routes::ticks`]; 0 without gateways.
     pub(crate) since: AtomicU32,
 }
 
-/// Whether some subjects that a subscription matches must not reach its owner, and which. Asked for
-/// every delivery, changed only when permissions change.
+/// The deny rules for subjects that a subscription matches. Read for every delivery, changed only when permissions
+/// change.
 #[derive(Default)]
 struct Filter {
     is_set: AtomicBool,
     permissions: Mutex<Option<Permissions>>,
 }
 
-/// What a new subscription is made of.
+/// The parameters of a new subscription.
 pub struct NewSub<'a> {
     pub target: Target,
     pub subject: &'a [u8],
@@ -127,14 +127,14 @@ impl Sub {
 }
 
 impl Sub {
-    /// Tells this subscription from every other that lives.
+    /// An identity that is unique among live subscriptions.
     pub fn address(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }
 }
 
 impl Subscription {
-    /// Whether somebody of this account and server made it.
+    /// Whether a client or handler of this account and server made it.
     pub fn is_local(&self) -> bool {
         matches!(
             self.target,
@@ -157,7 +157,7 @@ impl Subscription {
         }
     }
 
-    /// As whose interest it is announced to other servers, if at all.
+    /// The holder under which it is announced to other servers, if it is.
     pub(crate) fn holder(&self) -> Option<(Holder, Option<&Site>)> {
         match (&self.target, self.remote()) {
             (Target::Service(_), _) => Some((Holder::Ingress, None)),
@@ -215,7 +215,7 @@ impl Subscription {
         self.filter.is_set.load(Ordering::Relaxed) && self.filter_denies(subject, stored)
     }
 
-    /// Sets what must not reach the owner; see [`NewSub::deny`].
+    /// Sets the deny rules; see [`NewSub::deny`].
     pub fn set_deny(&self, deny: Option<Permissions>) {
         let is_set = deny.is_some();
         *self.filter.permissions.lock() = deny;
@@ -244,9 +244,9 @@ impl Subscription {
         self.delivered.load(Ordering::Relaxed)
     }
 
-    /// Counts one delivery. The caller holds the target's outbound lock, so the counter needs no
-    /// atomic addition. `None` = the limit was reached before this message, or the subscription has ended: what follows
-    /// the answer to its owner's next PING would be lost.
+    /// Counts one delivery. The caller holds the target's outbound lock, so the counter needs no atomic addition.
+    /// `None` = the limit was reached before this message, or the subscription has ended: a message after the PONG to
+    /// its owner's next PING would be lost.
     pub fn count_delivery(&self) -> Option<Counted> {
         if self.is_closed() {
             return None;
@@ -265,7 +265,7 @@ impl Subscription {
     }
 }
 
-/// What a delivery was for its subscription.
+/// Whether a delivery was its subscription's last.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Counted {
     More,

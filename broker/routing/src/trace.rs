@@ -1,9 +1,9 @@
-//! Following a message: who publishes with the header `Nats-Trace-Dest`, or in an account that follows what is traced
-//! elsewhere (`traceparent`), is told what becomes of the message on every server it reaches (ADR-41).
+//! Message tracing (ADR-41). A message is traced if it has the header `Nats-Trace-Dest`, or a `traceparent` in an
+//! account that enables it. Every server that the message reaches reports what it did with it.
 //!
-//! - `trace` (here): one message that is followed, and what is noted on its way.
-//! - [`request`]: whether a message is followed.
-//! - [`report`]: the form in which it is told.
+//! - `trace` (here): one traced message and its events.
+//! - [`request`]: whether a message is traced.
+//! - [`report`]: the format of the report.
 
 pub mod report;
 pub mod request;
@@ -23,33 +23,33 @@ use crate::{
     router::Router, subscription::Sub,
 };
 
-/// The value of [`DESTINATION`] of a message that no server may follow. No subject has a space.
+/// The value of [`DESTINATION`] that disables tracing on every server. No subject has a space.
 const DISABLED: &str = "trace disabled";
 
-/// What is noted of a message, and for whom.
+/// The report of a finished trace, and its destination.
 pub struct Told {
     pub account: Arc<Account>,
     pub subject: Vec<u8>,
     pub report: Report,
 }
 
-/// Told about every message that was followed, when nothing more can happen to it on this server. Must be quick, and
-/// must not wait for the router.
+/// Called for every traced message once this server has finished with it. Must be quick, and must not wait for the
+/// router.
 pub type TraceWatcher = Arc<dyn Fn(Told) + Send + Sync>;
 
-/// A message that is followed. The last part of the server that lets go of it has what was noted told.
+/// A traced message. Dropping the last reference sends the report.
 pub struct Trace {
     watcher: Option<Arc<TraceWatcher>>,
     account: Arc<Account>,
-    /// Where the report goes.
+    /// The subject for the report.
     destination: Vec<u8>,
     is_rehearsal: bool,
-    /// Where this server is on the message's way, such as `1.2`; empty where it was published.
+    /// This server's position on the message's path, such as `1.2`; empty where it was published.
     hop: String,
     report: Mutex<Report>,
 }
 
-/// A message that has arrived, and may ask to be followed.
+/// An inbound message that may request a trace.
 pub struct Arrival<'a> {
     pub router: &'a Router,
     pub connection: &'a Connection,
@@ -58,28 +58,28 @@ pub struct Arrival<'a> {
     pub size: usize,
 }
 
-/// How a message that may ask to be followed goes on.
+/// How to deliver a message that may request a trace.
 pub enum Wish {
-    /// Like any other.
+    /// Deliver it without a trace.
     Unseen,
     Followed(Arc<Trace>),
-    /// With this header block, which keeps other servers from following it.
+    /// Deliver it with this header block, which disables tracing on other servers.
     Untraced(Vec<u8>),
-    /// Not at all: it was only to be followed, which cannot be.
+    /// Drop it: it is a dry run that cannot be traced.
     Dropped,
-    /// Not at all: it may not be told where it asked.
+    /// Drop it: its sender may not publish to this trace destination.
     Denied(Vec<u8>),
 }
 
 impl Router {
-    /// Has `watcher` told of messages that were followed. There is one; a second call replaces the first.
+    /// Sets the watcher of finished traces. A second call replaces the first.
     pub fn on_trace(&self, watcher: TraceWatcher) {
         self.trace_watcher.store(Some(Arc::new(watcher)));
     }
 }
 
 impl Arrival<'_> {
-    /// Decides whether the message is followed. `may_publish` knows what its sender may publish.
+    /// Decides whether the message is traced. `may_publish` checks its sender's publish permissions.
     pub fn wish(&self, may_publish: impl Fn(&[u8]) -> bool) -> Wish {
         let Message {
             account,
@@ -139,9 +139,9 @@ impl Arrival<'_> {
     }
 }
 
-/// What another server is sent in place of a message that names a trace destination but is not traced here; `None` if it
-/// names none. That server relies on this one to have checked the destination, and nobody has if the header comes from a
-/// stream or from another account.
+/// The bytes to forward for a message that names a trace destination but is not traced here; `None` if it names none.
+/// The next server relies on this one to have checked the destination, and there was no check if the header comes from
+/// a stream or from another account.
 #[inline]
 pub fn untraced_hop(message: &Message<'_>) -> Option<(usize, Vec<u8>)> {
     let (block, payload) = message.body.split_at(message.header_len);
@@ -152,24 +152,24 @@ pub fn untraced_hop(message: &Message<'_>) -> Option<(usize, Vec<u8>)> {
     is_valid_publish(destination).then(|| with_block(disabled(block), payload))
 }
 
-/// A header block like this one that keeps servers from following its message.
+/// A copy of a header block with tracing disabled.
 pub fn disabled(block: &[u8]) -> Vec<u8> {
     headers::with(block, DESTINATION, DISABLED)
 }
 
-/// A header block like this one with another subject for reports.
+/// A copy of a header block with another trace destination.
 pub fn redirected(block: &[u8], subject: &[u8]) -> Vec<u8> {
     headers::with(block, DESTINATION, subject)
 }
 
-/// A header block and a payload in one piece, and the former's length.
+/// Joins a header block and a payload, and returns the block's length with them.
 pub fn with_block(mut block: Vec<u8>, payload: &[u8]) -> (usize, Vec<u8>) {
     let header_len = block.len();
     block.extend_from_slice(payload);
     (header_len, block)
 }
 
-/// Why somebody who subscribes to it does not get a message.
+/// The reason why a subscriber does not receive a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missed {
     NoEcho,
@@ -181,17 +181,17 @@ pub enum Missed {
 }
 
 impl Trace {
-    /// Whether it is only asked what would become of the message: nobody gets it, nothing is stored.
+    /// Whether this is a dry run: the message is neither delivered nor stored.
     pub fn is_rehearsal(&self) -> bool {
         self.is_rehearsal
     }
 
-    /// A header block for whoever keeps the message: it must not be followed again when it is sent on.
+    /// The header block to store with the message, so that it is not traced again on delivery.
     pub fn kept_headers(&self, block: &[u8]) -> Vec<u8> {
         disabled(block)
     }
 
-    /// A stream has the message before it, and decides later.
+    /// Records that the message has reached a stream, which adds its outcome later.
     pub fn enter_stream(self: &Arc<Self>, stream: &str) -> StreamEntry {
         let mut report = self.report.lock();
         report.events.push(Event::stream(stream));
@@ -201,7 +201,7 @@ impl Trace {
         }
     }
 
-    /// Where the report goes, as who follows this message now names it.
+    /// The trace destination in this header block, or else the original one.
     pub fn destination<'a>(&'a self, block: &'a [u8]) -> &'a [u8] {
         headers::get(block, DESTINATION).unwrap_or(&self.destination)
     }
@@ -211,7 +211,7 @@ impl Trace {
         self.report.lock().hops
     }
 
-    /// The sender may not send it.
+    /// Records that the sender may not publish the message.
     pub fn refused(&self, reason: String) {
         self.report.lock().refuse(reason);
     }
@@ -220,19 +220,19 @@ impl Trace {
         self.note(Event::mapping(to));
     }
 
-    /// Another account imports the message under this subject.
+    /// Records that another account imports the message under this subject.
     pub fn exported(&self, importer: &Account, to: &[u8]) {
         self.note(Event::stream_export(importer, to));
     }
 
-    /// The last one who got or missed it subscribes to this subject of the account that exports it.
+    /// Rewrites the subscription of the last egress event to its subject in the exporting account.
     pub fn heard_as(&self, exported: &[u8]) {
         if let Some(event) = self.report.lock().events.last_mut() {
             event.heard_as(exported);
         }
     }
 
-    /// It is a request that another account serves, or the answer to one.
+    /// Records that the message crossed a service import, as a request or a response.
     pub fn served(&self, by: &Account, from: &[u8], to: &[u8]) {
         self.note(Event::service_import(by, from, to));
     }
@@ -256,7 +256,7 @@ impl Trace {
         with_block(headers::with(block, HOP, self.name_hop(hops)), payload)
     }
 
-    /// It was sent to another server, the last one that [`Trace::next_hop`] was asked for.
+    /// Records that the message was sent to the server of the last [`Trace::next_hop`].
     pub fn forwarded(&self, route: &Connection) {
         let hop = self.name_hop(self.hops());
         self.note(Event::server(route, hop));
@@ -274,7 +274,7 @@ impl Trace {
     }
 }
 
-/// A message that is followed, in the hands of a stream. It is told about when this is dropped.
+/// A traced message that a stream is processing. The report is not sent before this is dropped.
 #[derive(Debug)]
 pub struct StreamEntry {
     trace: Arc<Trace>,
@@ -282,8 +282,8 @@ pub struct StreamEntry {
 }
 
 impl StreamEntry {
-    /// The stream has decided: the subject it keeps the message under and whether its retention wants it, or why it does
-    /// not take it.
+    /// Records the stream's outcome: the stored subject and whether the retention policy keeps the message, or the
+    /// error.
     pub fn decide(&self, outcome: Result<(&[u8], bool), String>) {
         let mut report = self.trace.report.lock();
         if let Some(event) = report.events.get_mut(self.index) {

@@ -1,4 +1,4 @@
-//! Counted messages.
+//! Message and byte counters.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,7 +9,7 @@ pub struct Traffic {
     pub bytes: u64,
 }
 
-/// [`Traffic`] that goes on.
+/// An atomic counter of [`Traffic`].
 #[derive(Default)]
 pub struct Tally {
     messages: AtomicU64,
@@ -31,7 +31,7 @@ impl Tally {
     }
 }
 
-/// What one account received from and sent to one kind of server link.
+/// One account's traffic from and to one kind of server link.
 #[derive(Default)]
 pub struct LinkTraffic {
     pub inbound: Tally,

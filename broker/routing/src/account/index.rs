@@ -1,6 +1,6 @@
-//! Changes of an account's interest, and who is told about them.
+//! Updates an account's interest index, and announces the changes on links.
 //!
-//! Links are told under the account's lock, so that each hears of changes in the order in which they happened.
+//! Announcements are made under the account's lock, so that each link receives the changes in order.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -29,7 +29,7 @@ pub(super) struct Index {
     pub removes: u64,
 }
 
-/// Whose subscriptions are counted. A server pays only for those that some link could be told about.
+/// The subscriptions that are counted. A server pays only for those that some link could need.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Counted {
     Nobody,
@@ -216,7 +216,8 @@ impl Account {
         link.carries(&self.name, self.name_hash)
     }
 
-    /// Tells a link the present interest. `decide` says for each subject whether to announce it, withdraw it, or neither.
+    /// Announces the current interest on a link. `decide` says for each subject whether to announce it, withdraw it, or
+    /// neither.
     pub(crate) fn announce_all(&self, link: &Link, decide: impl Fn(&[u8]) -> Option<bool>) {
         if self.is_carried_by(link) {
             self.announce_counts(&self.index.read(), link, decide);
@@ -241,7 +242,7 @@ impl Account {
         }
     }
 
-    /// Binds a leafnode link to this account and tells it the interest, unless the account has as many as it may.
+    /// Binds a leafnode link to this account and announces the interest. False if the account is at its leafnode limit.
     pub fn attach_leaf(&self, link: &Arc<Link>) -> bool {
         let max = usize::try_from(self.limits().max_leafnodes).unwrap_or(usize::MAX);
         let mut index = self.index.write();
@@ -280,7 +281,7 @@ fn memory_of(sub: &Sub) -> u64 {
     )
 }
 
-/// Subject and queue in one piece: neither can contain a space.
+/// Joins subject and queue into one key: neither can contain a space.
 fn key(subject: &[u8], queue: Option<&[u8]>) -> Box<[u8]> {
     match queue {
         Some(queue) => [subject, queue].join(&b' ').into_boxed_slice(),

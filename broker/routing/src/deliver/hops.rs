@@ -1,4 +1,4 @@
-//! The links that one message is sent on: once each, with the queue groups that were chosen for it.
+//! Forwards a message on links: once per link, with the queue groups that were chosen for it.
 
 use smallvec::SmallVec;
 use wire::Field;
@@ -43,7 +43,7 @@ impl<'a> Hop<'a> {
         let link = &*remote.link;
         let from = message.relayed.and_then(|relayed| relayed.site);
         let is_echo = from.is_some() && from == remote.site.as_ref().map(|site| site.as_bytes());
-        // What a hub imports is new to the spoke's other account.
+        // A message that a hub imports is not an echo for the spoke's other account.
         let is_echo = is_echo && (import.is_none() || link.kind != LinkKind::Spoke);
         if is_echo || link.connection.is_closed() || sub.denies(&message.subject) {
             return None;
@@ -115,7 +115,7 @@ fn send_imported<F: Followed>(
             return true;
         }
     }
-    // The peer would report to the importing account, which did not ask.
+    // Not traced: the peer would report to the importing account, which did not request a trace.
     send_on(&message, link, queues, super::Unseen)
 }
 

@@ -1,8 +1,8 @@
-//! Which member of a queue group gets a message.
+//! Chooses the member of a queue group that receives a message.
 //!
-//! Each one in the cluster is as likely to as any other, on whatever server it is. Other servers choose among their own
-//! members themselves, so here they count as many times as they have some. Members behind leafnodes and gateways get
-//! only what the cluster has no member for; see [`Tier`].
+//! All members in the cluster are equally likely, on whichever server. Another server chooses among its own members, so
+//! here it is weighted by their number. Members behind leafnodes and gateways are chosen only if the cluster has none;
+//! see [`Tier`].
 
 use std::{cell::RefCell, sync::atomic::Ordering};
 
@@ -23,8 +23,8 @@ thread_local! {
     static RANDOM: RefCell<u64> = const { RefCell::new(0) };
 }
 
-/// Gives the message to one member: at once, or by adding its link to `hops`. Returns whether there is one that can
-/// have it.
+/// Delivers the message to one member: at once, or by adding its link to `hops`. Returns whether there is an eligible
+/// one.
 pub(super) fn to_one<'a, F: Followed>(
     message: &Message<'_>,
     queue: &'a QueueMatch<Sub>,
@@ -37,7 +37,7 @@ pub(super) fn to_one<'a, F: Followed>(
     let here = queue.members.len() as u64;
     let elsewhere = weight(message, queue, Tier::Cluster);
     let candidates = match &queue.name[..] {
-        // Members of the servers' own groups all do the same; the nearest is the quickest.
+        // Members of the system queue group are interchangeable, and a local one is the fastest.
         SYSTEM_QUEUE if here > 0 => here,
         _ => here + elsewhere,
     };
@@ -47,7 +47,7 @@ pub(super) fn to_one<'a, F: Followed>(
     }
     let mut hop = by_weight(message, queue, Tier::Cluster, elsewhere);
     if hop.is_none() {
-        // The other servers may have gone in this moment.
+        // The other servers may have just disconnected.
         if !is_local && to_local_member(message, queue, followed) {
             return true;
         }
@@ -56,7 +56,7 @@ pub(super) fn to_one<'a, F: Followed>(
     hop.map(|hop| hops.push(hop)).is_some()
 }
 
-/// Tries the members of this server, starting anywhere, until one takes the message.
+/// Tries the local members, from a random start, until one accepts the message.
 fn to_local_member<F: Followed>(
     message: &Message<'_>,
     queue: &QueueMatch<Sub>,
@@ -76,7 +76,7 @@ fn outside_cluster<'a>(message: &Message<'_>, queue: &'a QueueMatch<Sub>) -> Opt
     let any_of = |tier| by_weight(message, queue, tier, weight(message, queue, tier));
     let nearest_gateway = || {
         let gateways = candidates(message, queue, Tier::Gateway).map(|(hop, _)| hop);
-        // One that has not been measured yet comes last.
+        // A gateway without a measured round trip comes last.
         gateways.min_by_key(|hop| {
             hop.link
                 .connection

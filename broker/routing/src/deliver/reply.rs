@@ -1,4 +1,4 @@
-//! Replies on their way back to where a request's prefix says; see [`crate::reply_routes`].
+//! Routes replies to the server that their request's prefix names; see [`crate::reply_routes`].
 
 use subject::Matches;
 use wire::Field;
@@ -28,7 +28,7 @@ pub(super) fn needs_redirect(
     !(message.account.mesh.is_own(prefix) && matches.plain().iter().any(is_behind_hub))
 }
 
-/// Sends a reply that was published here to the place that its request named.
+/// Sends a reply that was published here to the server that its request named.
 #[cold]
 pub(super) fn redirect(message: &Message<'_>, prefix: ReplyPrefix) -> bool {
     let subject = prefix.prepend_to(&message.subject);

@@ -1,4 +1,4 @@
-//! A logged-in client or device, as it publishes.
+//! The publishing side of a logged-in client or device.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::{
     subscription::Sub,
 };
 
-/// Recent matches that one publisher remembers.
+/// The size of one publisher's match cache.
 const MATCHES_CACHED: usize = 256;
 
 pub struct Sender {
@@ -46,7 +46,7 @@ impl Sender {
         }
     }
 
-    /// Another login in the same account.
+    /// Replaces the login with another in the same account.
     pub fn set_login(&mut self, login: &Login) {
         self.permissions = login.permissions.clone();
         self.throttle.set_login(login);
@@ -84,7 +84,8 @@ impl Sender {
         message(&self.account, &self.connection, publish)
     }
 
-    /// Maps, authorizes and delivers a message. `accepted` is called before anybody gets it, and `unanswered` if nobody does.
+    /// Maps, authorizes and delivers a message. `accepted` is called before any delivery, and `unanswered` if no
+    /// subscriber receives it.
     #[inline]
     pub fn publish<F: Followed>(
         &mut self,
@@ -94,7 +95,7 @@ impl Sender {
         unanswered: impl FnOnce(&Message<'_>),
     ) -> Result<(), Refusal> {
         let (account, reply) = (&self.account, publish.reply.as_deref());
-        // Permissions are about the subject that a message really goes to.
+        // Permissions apply to the mapped subject.
         let is_restricted = self.permissions.rules().is_some();
         let mapped = match is_restricted || reserved::is_closed_to_clients(&publish.subject) {
             true => account.mapped(&publish.subject),
@@ -119,7 +120,7 @@ impl Sender {
                 match found {
                     Ok(matches) => matches,
                     Err(mapped) => {
-                        // A mapping may have come since the permissions were checked.
+                        // A mapping may have been added since the permissions were checked.
                         let subject = match is_restricted {
                             true => publish.subject.as_bytes(),
                             false => &mapped,
@@ -136,7 +137,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Delivers a device's message that has passed [`Sender::authorize`]. Returns whether anybody got it.
+    /// Delivers a device's message that has passed [`Sender::authorize`]. Returns whether any subscriber received it.
     #[inline]
     pub fn publish_deferred(&mut self, publish: &Publish<'_>) -> bool {
         let (account, subject) = (&self.account, publish.subject.as_bytes());
@@ -194,7 +195,7 @@ fn deliver_mapped<F: Followed>(
     {
         trace.mapped(subject);
     }
-    // A mapping function may leave nothing of the subject, or make a reserved one of it.
+    // A mapping function may produce an empty or a reserved subject.
     let is_open = |subject: &Field<'_>| {
         subject == &message.subject || !reserved::is_closed_to_clients(subject)
     };

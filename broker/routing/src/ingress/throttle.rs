@@ -17,11 +17,11 @@ use crate::{
 /// Acknowledgements and answers to flow control are free up to this size: delaying them only causes redeliveries.
 const FREE_ACK_BYTES: usize = 256;
 
-/// The limits as one connection meets them.
+/// The account's and the user's limits, as applied to one connection.
 pub struct Throttle {
     limits: Arc<RateLimits>,
     user: Option<Arc<Limiter>>,
-    /// When the message that waits may pass. It has been charged.
+    /// The time at which the delayed message may pass. It has already been charged.
     due: Option<Duration>,
 }
 
@@ -44,7 +44,7 @@ impl Throttle {
         self.user.is_some() || self.limits.account.is_limited()
     }
 
-    /// How long the next message has to wait. If at all, the same message must be offered next.
+    /// The delay of the next message. After a delay, the same message must be offered again.
     #[inline]
     pub fn delay(&mut self, subject: &[u8], bytes: usize) -> Option<Duration> {
         match self.is_limited() {

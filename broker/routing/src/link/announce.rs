@@ -14,7 +14,7 @@ const LINE_OVERHEAD_BYTES: usize = 32;
 const WEIGHT_MAX: u64 = 999_999_999;
 
 impl Link {
-    /// Tells the peer that the interest in a subject and queue has this weight now; 0 withdraws it.
+    /// Announces the new weight of the interest in a subject and queue; 0 withdraws it.
     pub(crate) fn announce(
         &self,
         account: &str,
@@ -62,7 +62,7 @@ impl Link {
         });
     }
 
-    /// Whether the peer must hear that a weight has changed by `change` and is `now`.
+    /// Whether a weight that has changed by `change` to `now` must be announced.
     pub(crate) fn is_news(&self, is_queue: bool, change: i64, now: u64) -> bool {
         // Gateways choose by round-trip time, not by weight.
         let has_weights = is_queue && !matches!(self.dialect, Dialect::Gateway { .. });

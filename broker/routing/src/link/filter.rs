@@ -7,7 +7,8 @@ use crate::{reply_routes, reserved};
 /// The default lets everything cross.
 #[derive(Clone, Default)]
 pub struct Filter {
-    /// What the peer may do, as if it were a client: it sends what it may publish, and gets what it may subscribe to.
+    /// The peer's permissions, as if it were a client: it sends what it may publish, and receives what it may subscribe
+    /// to.
     pub permissions: Permissions,
     /// Subjects that cross in neither direction. All begin with `$`.
     pub blocked: Vec<&'static str>,
@@ -66,7 +67,7 @@ impl Filter {
         if self.permissions.can_subscribe(subject, queue) {
             return true;
         }
-        // A wildcard that is wider than what is allowed gets the allowed part.
+        // A wildcard that is wider than the allow list receives the allowed part.
         let rules = self.permissions.rules();
         let allow = rules.and_then(|rules| rules.subscribe.allow.as_ref());
         let overlaps = |entry: &String| {

@@ -20,7 +20,7 @@ use crate::{
     trace::{self, Arrival, Wish},
 };
 
-/// Recent matches remembered per link and account.
+/// The size of the match cache per link and account.
 const MATCHES_CACHED: usize = 1024;
 
 /// Receives the messages of one link in one account.
@@ -131,7 +131,7 @@ impl Inbound {
         } else if let Some(matches) = cache.get(account.generation(), &message.subject) {
             deliver_traced(router, link, &message, matches, None);
         } else {
-            // As for clients, mappings and matches are read together, and what is mapped is never cached.
+            // As for clients, mappings and matches are read together, and mapped subjects are never cached.
             let found = account.with_list(|list| {
                 let mapped = link
                     .kind

@@ -1,4 +1,4 @@
-//! How a message is written to a link and read from it, with what the protocols have no field for: the subject that a
+//! Encodes and decodes messages on links, including two values that the protocols have no field for: the subject that a
 //! consumer's delivery was stored under, and on routes how often it was passed on for a queue group.
 
 use std::sync::LazyLock;
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Clone, Copy)]
 struct ShownMark {
     byte: u8,
-    /// Dots before the mark may stand; the names before them may contain it.
+    /// The mark counts only after this many dots; the names before them may contain it.
     after_dots: usize,
 }
 
@@ -49,7 +49,7 @@ impl Link {
     }
 }
 
-/// What the origin and reply fields of a message hold.
+/// The decoded origin and reply fields of a message.
 pub(super) struct Fields<'a> {
     pub site: Option<&'a [u8]>,
     pub passes: u8,
@@ -103,7 +103,7 @@ pub(crate) fn has_route_mark(reply: &[u8]) -> bool {
     reply.starts_with(reserved::ACK) && reply.contains(&ON_ROUTES.byte)
 }
 
-/// What the reply subject is prefixed with on this link; see [`crate::reply_routes`].
+/// The prefix of the reply subject on this link; see [`crate::reply_routes`].
 #[inline]
 pub(crate) fn reply_prefix(link: &Link, message: &Message<'_>) -> Option<ReplyPrefix> {
     let reply = message.reply?;

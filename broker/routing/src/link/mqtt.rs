@@ -36,7 +36,8 @@ pub(super) fn restrict_inbound(
     ))
 }
 
-/// The same for one from this side, if the link has permissions. What the peer may receive, devices here may publish.
+/// The same for a request from this side, if the link has permissions. Devices here may publish what the peer may
+/// receive.
 #[cold]
 pub(super) fn restrict_outbound(
     link: &Link,

@@ -113,7 +113,7 @@ impl RemoteSubscriptions {
         self.permissions = permissions;
     }
 
-    /// The link has ended.
+    /// Removes all interest when the link has ended.
     pub fn clear(&mut self) {
         for (_, entry) in self.entries.drain() {
             entry.end();
@@ -135,7 +135,7 @@ impl Entry {
     }
 }
 
-/// Limits a subscription to what the permissions allow. Returns whether they allow it at all.
+/// Limits a subscription to the permitted subjects. Returns whether it is permitted at all.
 fn permit(sub: &Sub, permissions: &Permissions) -> bool {
     let (subject, queue) = (sub.subject(), sub.queue());
     let is_filtered = permissions.filters_delivery(subject, queue);

@@ -1,4 +1,4 @@
-//! The memory that all connections of a server share for what they have not sent yet.
+//! The memory that all connections of a server share for their unsent bytes.
 
 use std::sync::{
     Arc,
@@ -12,7 +12,7 @@ const STEP_BYTES: usize = 16 * 1024;
 pub struct Pool {
     limit: usize,
     used: AtomicUsize,
-    /// Connections that use any.
+    /// The number of connections with a charge.
     users: AtomicUsize,
 }
 
@@ -26,7 +26,7 @@ impl Pool {
     }
 }
 
-/// How the pool stands towards one connection. Those with a small part of it are always at ease.
+/// The pool's pressure on one connection. Connections with a small share are never under pressure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pressure {
     None,

@@ -1,8 +1,8 @@
-//! The part of a measured request that only the server knows where the service is.
+//! The part of a service's latency that only the responder's server can measure.
 //!
-//! The reply subject of a request that is measured ends with a mark. A server that gets it from another one notes when
-//! it came. Once a client here answers, the server tells how long that took on a subject below. Messages of one account
-//! go one way, so this arrives right before the answer.
+//! The reply subject of a measured request ends with a mark. A server that receives such a request from another one
+//! records its arrival. When a local client responds, the server publishes the elapsed time on a subject below the
+//! reply subject. An account's messages share one connection, so the measurement arrives right before the response.
 
 use std::{
     collections::HashMap,
@@ -24,36 +24,36 @@ use crate::{
     subscription::{NewSub, Sub, Target},
 };
 
-/// Behind the reply subject of a request that is measured.
+/// The suffix of a measured request's reply subject.
 pub(super) const MARK: &[u8] = b".T";
 /// The reply subjects of all measured requests.
 const MEASURED: &[u8] = b"_R_.*.*.T";
-/// Requests whose answers are waited for. Those that never come pile up; then all are forgotten.
+/// Limit on requests that await a response. Unanswered ones accumulate; at the limit all are dropped.
 const BEGUN_MAX: usize = 8192;
 
-/// What the service's own server measured.
+/// The measurement of the responder's server.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Part {
-    /// Nanoseconds from the request to the answer, without the way to the client.
+    /// Nanoseconds from the request to the response, without the round trip to the client.
     pub service: u64,
     pub responder: ClientInfo,
 }
 
-/// Measured requests of other servers that came for one account.
+/// The arrival times of one account's measured requests from other servers.
 pub struct Begun {
     router: Weak<Router>,
     account: Weak<Account>,
     requests: Mutex<HashMap<Box<[u8]>, Instant>>,
 }
 
-/// Whether a request is one that its server measures.
+/// Whether a reply subject belongs to a measured request.
 #[inline]
 pub fn is_measured(reply: &[u8]) -> bool {
     reply.ends_with(MARK) && reply.starts_with(SERVICE_REPLY.as_bytes())
 }
 
 impl Router {
-    /// Notes when a measured request came from another server.
+    /// Records the arrival of a measured request from another server.
     #[cold]
     pub fn begin_measure(self: &Arc<Self>, account: &Arc<Account>, reply: &[u8]) {
         let mut is_new = false;

@@ -1,4 +1,4 @@
-//! How long services take, as their exporters asked to know.
+//! Service latency tracking, for exports that enable it.
 
 use std::{
     borrow::Cow,
@@ -23,7 +23,7 @@ use crate::{
 };
 
 const EVENT: &str = "io.nats.server.metric.v1.service_latency";
-/// Letters of an event's id.
+/// The length of an event's id.
 const ID_LEN: usize = 22;
 
 /// The headers that asked for a trace, by name.
@@ -33,13 +33,13 @@ pub(super) type TraceHeaders = BTreeMap<String, Vec<String>>;
 pub struct Measure {
     pub router: Weak<Router>,
     pub exporter: Weak<Account>,
-    /// Why it is measured, and where the result is published.
+    /// The sampling rule, and the subject for the result.
     pub latency: Arc<Latency>,
     pub requestor: ClientInfo,
     pub header: TraceHeaders,
     pub started: SystemTime,
     pub started_at: Instant,
-    /// What the server says where the answer came from, if it is another one.
+    /// The measurement of the responder's server, if that is another one.
     pub part: Option<Part>,
 }
 
@@ -47,7 +47,7 @@ pub struct Measure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Answered(Origin),
-    /// Who asked does not listen any more.
+    /// The requester has unsubscribed.
     RequestTimeout,
     Unavailable,
     ServiceTimeout,

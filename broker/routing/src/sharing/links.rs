@@ -1,4 +1,4 @@
-//! Allowed imports at run time.
+//! Authorized imports at run time.
 
 use std::{
     collections::BTreeMap,
@@ -16,10 +16,10 @@ use crate::{
     subscription::{NewSub, Sub, Target},
 };
 
-/// What every account shares, by name.
+/// The exports and imports of every account, by name.
 pub type Definitions = BTreeMap<String, Arc<Sharing>>;
 
-/// The allowed imports of one account.
+/// The authorized imports of one account.
 #[derive(Default)]
 pub struct Links {
     list: Vec<Link>,
@@ -35,13 +35,13 @@ struct Link {
 #[derive(Clone)]
 enum Way {
     Stream(Arc<StreamLink>),
-    /// Hears requests in the importing account.
+    /// The subscription for requests in the importing account.
     Service(Sub),
 }
 
 impl Router {
-    /// Sets what an account exports and imports. Imports of other accounts from this one follow.
-    /// An import that is not allowed waits until it is.
+    /// Sets an account's exports and imports, and updates the accounts that import from it. An unauthorized import
+    /// stays inactive until it is authorized.
     pub fn set_sharing(self: &Arc<Self>, account: &str, sharing: Sharing) {
         let mut definitions = self.sharing.lock();
         let before = match sharing == Sharing::default() {
@@ -62,7 +62,7 @@ impl Router {
         }
     }
 
-    /// Checks every import again that depends on the time.
+    /// Checks the imports again whose activation token has a validity period.
     pub fn check_activations(self: &Arc<Self>) {
         let definitions = self.sharing.lock();
         let timed = |sharing: &Sharing| {
@@ -74,7 +74,7 @@ impl Router {
         }
     }
 
-    /// Gives up answers that took too long, and the way back of old requests from other clusters.
+    /// Expires pending responses, and the reply prefixes of old requests from other clusters.
     pub fn expire_responses(&self) {
         let now = Instant::now();
         for account in self.owing_accounts() {
@@ -83,7 +83,7 @@ impl Router {
         }
     }
 
-    /// The export that allows an account's import; `None` if it is not in force.
+    /// The export that authorizes an account's import; `None` if the import is inactive.
     pub fn export_behind(&self, account: &str, import: &Import) -> Option<Export> {
         let account = self.existing_account(account)?;
         let links = account.links.lock();
@@ -91,7 +91,7 @@ impl Router {
         Some(link.export.clone())
     }
 
-    /// What an account exports and imports.
+    /// The exports and imports of an account.
     pub fn sharing(&self, account: &str) -> Arc<Sharing> {
         self.sharing
             .lock()
@@ -100,8 +100,8 @@ impl Router {
             .unwrap_or_default()
     }
 
-    /// Makes an account's links what its imports and the others' exports say. The caller holds
-    /// the definitions, so that two changes do not cross.
+    /// Reconciles an account's links with its imports and the other accounts' exports. The caller holds the lock on the
+    /// definitions, so that two changes do not interleave.
     fn link(self: &Arc<Self>, importer: &str, definitions: &Definitions) {
         let account = self.known_account(importer);
         let imports = definitions
@@ -209,7 +209,7 @@ impl Router {
             sid: b"",
             deny: None,
             weight: 1,
-            // Every server has the imports, and takes requests in where they are published.
+            // Every server has the imports, and applies them where a request is published.
             gossip: false,
         });
         batch::run(|| importer.insert(&sub));

@@ -1,4 +1,4 @@
-//! The answers that an account owes, as monitoring shows them.
+//! An account's pending responses, for monitoring.
 
 use super::{
     Latency,
@@ -8,24 +8,24 @@ use super::{
 };
 use crate::account::Account;
 
-/// An answer that an account owes to another one.
+/// A response that another account awaits from this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwedAnswer {
-    /// Where the account answers.
+    /// The subject that this account responds on.
     pub subject: String,
-    /// Who asked, and where it listens.
+    /// The requester's account and reply subject.
     pub account: String,
     pub reply: String,
-    /// The account learned who of the other one asked.
+    /// The requester's details were shared with this account.
     pub share: bool,
-    /// Set if the answer is measured.
+    /// Set if the latency is measured.
     pub latency: Option<Latency>,
     /// Headers of the request that asked for a trace.
     pub trace_headers: TraceHeaders,
 }
 
 impl Account {
-    /// The answers to other accounts' requests that may still come.
+    /// The pending responses to other accounts' requests.
     pub fn owed_answers(&self) -> Vec<OwedAnswer> {
         let Some(responses) = self.owed.get() else {
             return Vec::new();

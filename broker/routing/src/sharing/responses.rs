@@ -1,8 +1,7 @@
-//! Answers on their way back to the account that asked.
+//! Routes responses back to the requesting account.
 //!
-//! A request that crosses into an account carries a reply subject of that account,
-//! `_R_.<account's prefix>.<token>`. Whoever answers there is heard on the server that took the
-//! request in, and the answer goes on to the reply subject of who asked.
+//! A request that crosses into an account carries a reply subject of that account, `_R_.<account's prefix>.<token>`.
+//! The server that imported the request subscribes to it, and forwards the response to the requester's reply subject.
 
 use std::{
     sync::{Arc, Weak},
@@ -31,21 +30,21 @@ use crate::{
     trace,
 };
 
-/// Letters of an account's prefix and of a token.
+/// The lengths of an account's prefix and of a token.
 const PREFIX_LEN: usize = 6;
 const TOKEN_LEN: usize = 11;
 /// Imports through which a reply subject is followed back to its requester.
 const MAX_REPLY_HOPS: usize = 8;
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
-/// The answers one account owes.
+/// The pending responses of one account.
 pub struct Responses {
     prefix: String,
     waiting: Mutex<Waiting>,
 }
 
 impl Account {
-    /// The answers this account owes to others. From the first time on it listens for them.
+    /// This account's pending responses. The first call subscribes to their reply subjects.
     pub fn responses(self: &Arc<Self>) -> Arc<Responses> {
         if let Some(responses) = self.owed.get() {
             return responses.clone();
@@ -88,7 +87,8 @@ impl Account {
         self.at_recipient(subject, is_heard) == Some(true)
     }
 
-    /// Asks about the account and subject where a message on `subject` ends up on this server, if it does anywhere.
+    /// Calls `ask` with the account and subject where a message on `subject` ends up on this server, if it does
+    /// anywhere.
     pub fn at_recipient<T>(
         &self,
         subject: &[u8],
@@ -117,7 +117,7 @@ impl Account {
         })
     }
 
-    /// Gives up answers that took too long, and those nobody waits for any more.
+    /// Drops pending responses that have timed out or whose requester has unsubscribed.
     pub fn expire_responses(&self, now: Instant) {
         if let Some(responses) = self.owed.get() {
             responses.expire(now);
@@ -126,12 +126,12 @@ impl Account {
 }
 
 impl Responses {
-    /// Expects an answer; `None` if too many are expected already.
+    /// Registers a pending response; `None` if there are too many already.
     pub fn expect(&self, expected: Expected) -> Option<Token> {
         self.waiting.lock().insert(expected)
     }
 
-    /// Calls `show` with every answer that may come.
+    /// Calls `show` with every pending response.
     pub fn with_each<R>(&self, mut show: impl FnMut(Token, &Expected) -> R) -> Vec<R> {
         let waiting = self.waiting.lock();
         waiting
@@ -140,14 +140,14 @@ impl Responses {
             .collect()
     }
 
-    /// The subject that is answered on when the request is measured.
+    /// The reply subject of a measured request.
     pub fn measured_subject(&self, token: Token) -> Vec<u8> {
         let mut subject = self.subject(token);
         subject.extend_from_slice(afar::MARK);
         subject
     }
 
-    /// The subject that is answered on.
+    /// The reply subject for a token.
     pub fn subject(&self, token: Token) -> Vec<u8> {
         let mut subject = self.prefix.clone().into_bytes();
         let mut rest = token;
@@ -172,7 +172,7 @@ impl Responses {
         })
     }
 
-    /// Nobody got the request.
+    /// Drops the pending response of a request that had no responders.
     pub fn nobody_serves(&self, token: Token) {
         let expected = self.waiting.lock().remove(token);
         if let Some(measure) = expected.and_then(|expected| expected.measure) {
@@ -186,7 +186,7 @@ impl Responses {
 
     fn expire(&self, now: Instant) {
         let (late, others) = self.waiting.lock().check(now);
-        // Requests need the lock, too, and do not wait for this.
+        // Checked outside the lock, so that requests do not wait for it.
         let is_unheard = |to: &Destination| {
             let mapped = to.account.mapped(&to.reply);
             let reply = mapped.as_deref().unwrap_or(&to.reply);
@@ -208,7 +208,7 @@ impl Responses {
     }
 }
 
-/// Hears the answers of one account.
+/// Receives the responses of one account.
 struct Listener {
     responses: Arc<Responses>,
     account: Weak<Account>,
@@ -224,7 +224,7 @@ impl Handler for Listener {
             return;
         };
         if answer.routed.ends_with(reserved::MEASUREMENT) {
-            // What clients say of each other is no measurement.
+            // Only servers may report a measurement.
             if matches!(answer.origin.kind, OriginKind::Route | OriginKind::Gateway)
                 && let Ok(part) = serde_json::from_slice(answer.payload())
             {
@@ -240,14 +240,14 @@ impl Handler for Listener {
         else {
             return;
         };
-        // An answer that asks for one itself is answered the same way, in the other direction.
+        // A response with a reply subject is itself a request, in the other direction.
         let back = match answer.reply {
             b"" => None,
             // Acknowledgements have an import of their own.
             ack if ack.starts_with(reserved::ACK) => Some(ack.to_vec()),
             _ => self.expect_back(answer, &expected),
         };
-        // Who follows an answer is told that it leaves this account, and no more.
+        // The trace of a response records that it leaves this account, and ends there.
         let mut block = answer.trace.map(|trace| {
             trace.served(&expected.account, answer.routed, &expected.reply);
             trace::disabled(answer.headers())

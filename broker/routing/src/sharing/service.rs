@@ -1,4 +1,4 @@
-//! A request on its way into the account that serves it.
+//! Forwards a request into the account that exports the service.
 
 use std::{
     sync::{Arc, Weak},
@@ -30,7 +30,7 @@ pub struct ServiceLink {
     pub importer: Weak<Account>,
     pub exporter: Arc<Account>,
     pub service: Arc<Service>,
-    /// The service is one of the servers themselves, which always learn who asks where.
+    /// The service belongs to the servers, which always receive the requester's server and cluster.
     pub is_system: bool,
     /// From the exporter's names to the importer's.
     pub renaming: Option<Renaming>,
@@ -41,9 +41,9 @@ pub struct ServiceLink {
     pub allow_trace: bool,
 }
 
-/// Takes a request into the exporting account. Returns whether anybody got it.
+/// Forwards a request into the exporting account. Returns whether any subscriber received it.
 pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Trace>>) -> bool {
-    // The server where it was published has taken it in already.
+    // The server where it was published has already applied the import.
     let is_taken = message.relayed.is_some_and(|relayed| !relayed.uses_imports);
     if is_taken || !way::may_go_on(message.way, &link.service) {
         return false;
@@ -128,8 +128,8 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
     delivered
 }
 
-/// Delivers a request that is followed. Other servers hear of it in the exporting account only, so they send their reports
-/// to a subject there, from which they go on to who asked.
+/// Delivers a traced request. Other servers see it only in the exporting account, so they send their reports to a
+/// subject there, from which they are forwarded to the trace's destination.
 fn deliver_followed(
     request: &Message<'_>,
     link: &ServiceLink,
@@ -171,8 +171,7 @@ fn deliver_followed(
     delivered
 }
 
-/// The message's bytes with the header that tells the service who asks, and the length of the
-/// header block.
+/// The length of the header block, and the message's bytes with the request info header.
 fn with_request_info(
     message: &Message<'_>,
     link: &ServiceLink,
@@ -180,7 +179,7 @@ fn with_request_info(
     importer: &Account,
 ) -> (usize, Vec<u8>) {
     let (block, payload) = message.body.split_at(message.header_len);
-    // A server wrote the header of a request that crossed an import; that of an answer is its sender's.
+    // A server wrote the header of a request that crossed an import; that of a response is its sender's.
     let is_chained = message
         .way
         .is_some_and(|way| way.crossing != Crossing::Answer);
@@ -202,8 +201,8 @@ fn with_request_info(
     )
 }
 
-/// Who a request is attributed to. An answer becomes one only because the importing account chose a service as its reply
-/// subject, so it must not borrow the identity of the client that answered.
+/// The origin that a request is attributed to. A response becomes a request only because the importing account chose a
+/// service as its reply subject, so it must not borrow the identity of the client that responded.
 fn requester(message: &Message<'_>) -> Origin {
     match way::includes(message.way, Crossing::Answer) {
         true => Origin::SYSTEM,

@@ -1,8 +1,8 @@
 //! Subscriptions to imported streams.
 //!
-//! For every subscription that overlaps an imported stream, the exporting account gets a shadow of
-//! it. Routes tell other servers about shadows as about any interest, so a message crosses into
-//! the importing account on the server where its subscriber is.
+//! For every subscription that overlaps an imported stream, the exporting account gets a shadow of it. Routes announce
+//! shadows like any other interest, so a message crosses into the importing account on the server where its subscriber
+//! is.
 
 use std::{
     borrow::Cow,
@@ -46,7 +46,7 @@ impl StreamLink {
         }
     }
 
-    /// The part of a subscription that is about this stream, as the exporting account names it.
+    /// The part of a subscription that overlaps this stream, as the exporting account names it.
     fn part_of(&self, filter: &[u8]) -> Option<Vec<u8>> {
         let common = subject::intersection(filter, &self.local)?;
         match &self.renaming {
@@ -56,7 +56,7 @@ impl StreamLink {
     }
 }
 
-/// What a subscription in the exporting account stands for.
+/// The importer's subscription that a subscription in the exporting account stands for.
 pub struct Shadow {
     pub of: Sub,
     pub link: Arc<StreamLink>,
@@ -65,7 +65,7 @@ pub struct Shadow {
 /// The shadows of one account's subscriptions, which are in other accounts.
 #[derive(Default)]
 pub struct Shadows {
-    /// Whether there can be any; looked at without the lock.
+    /// Whether there can be any; read without the lock.
     any: AtomicBool,
     table: Mutex<Table>,
 }
@@ -73,7 +73,7 @@ pub struct Shadows {
 #[derive(Default)]
 struct Table {
     links: Vec<Arc<StreamLink>>,
-    /// By the address of the subscription that casts them.
+    /// By the address of the importer's subscription.
     cast: HashMap<usize, Vec<Cast>>,
 }
 
@@ -83,7 +83,7 @@ struct Cast {
 }
 
 impl Account {
-    /// A subscription was entered: it gets its shadows.
+    /// Creates the shadows of a new subscription.
     #[inline]
     pub fn cast_shadows(&self, sub: &Sub) {
         if self.shadows.any.load(Ordering::Acquire) && has_shadows(sub) {
@@ -91,7 +91,7 @@ impl Account {
         }
     }
 
-    /// A subscription was taken out: its shadows go, too.
+    /// Removes the shadows of a removed subscription.
     #[inline]
     pub fn drop_shadows(&self, sub: &Sub) {
         if !self.shadows.any.load(Ordering::Acquire) || !has_shadows(sub) {
@@ -166,8 +166,8 @@ fn end(cast: impl Iterator<Item = Cast>) {
     }
 }
 
-/// Whether a subscription hears imported streams. Services of this process answer their own
-/// account only, and what was imported is not passed on.
+/// Whether a subscription receives imported streams. In-process services serve only their own account, and imported
+/// messages are not exported again.
 fn has_shadows(sub: &Sub) -> bool {
     match &sub.target {
         Target::Client(_) | Target::Encoded(_) => true,
@@ -181,8 +181,7 @@ fn has_shadows(sub: &Sub) -> bool {
     }
 }
 
-/// Gives a message of the exporting account to the subscription that cast the shadow, which is heard there under
-/// `exported`.
+/// Delivers a message of the exporting account to the importer's subscription, whose shadow has the subject `exported`.
 pub fn deliver(
     message: &Message<'_>,
     shadow: &Shadow,

@@ -1,4 +1,4 @@
-//! The answers that one account owes to others.
+//! The table of one account's pending responses to other accounts.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -10,26 +10,26 @@ use std::{
 use super::{ResponseKind, afar::Part, latency::Measure, way::Service};
 use crate::account::Account;
 
-/// Requests of other accounts that one account may owe answers to. Who asks has an equal share of that: one more
-/// request finds nobody there.
+/// Limit on one account's pending responses. Each requesting account has an equal share; a request beyond it gets no
+/// responders.
 const EXPECTED_MAX: usize = 262_144;
-/// Answers that are looked at in one go, whether they may still come.
+/// Limit on the entries that one expiry pass checks.
 const CHECKED_AT_ONCE: usize = 8192;
 
-/// Names an expected answer within its account.
+/// Identifies a pending response within its account.
 pub type Token = u64;
 
-/// An answer that may come.
+/// A pending response.
 pub struct Expected {
-    /// Who asked.
+    /// The requesting account.
     pub account: Arc<Account>,
     pub reply: Box<[u8]>,
-    /// What was asked.
+    /// The requested service.
     pub service: Arc<Service>,
     pub kind: ResponseKind,
-    /// How long it may take from now on.
+    /// The timeout for the next response message.
     pub threshold: Duration,
-    /// Who asked is told to who answers.
+    /// The requester's details are shared with the responder.
     pub share: bool,
     pub measure: Option<Box<Measure>>,
 }
@@ -40,17 +40,17 @@ impl Expected {
     }
 }
 
-/// The answers by their tokens.
+/// The pending responses by token.
 #[derive(Default)]
 pub(super) struct Waiting {
     expected: BTreeMap<Token, (Expected, Instant)>,
-    /// How many each account waits for, by its address.
+    /// The number of pending responses of each requesting account, by its address.
     askers: HashMap<usize, usize>,
-    /// The last one that was looked at.
+    /// The last token that an expiry pass checked.
     checked: Option<Token>,
 }
 
-/// Where an answer would go.
+/// The destination of a pending response.
 pub(super) struct Destination {
     pub token: Token,
     pub account: Arc<Account>,
@@ -58,7 +58,7 @@ pub(super) struct Destination {
 }
 
 impl Waiting {
-    /// Expects an answer; `None` if who asks waits for too many already.
+    /// Registers a pending response; `None` if the requesting account has used up its share.
     pub fn insert(&mut self, expected: Expected) -> Option<Token> {
         let asker = expected.asker();
         let count = self.askers.get(&asker).copied();
@@ -101,7 +101,7 @@ impl Waiting {
         Some(expected)
     }
 
-    /// Takes out what one answer is for; only looks it up if more may come.
+    /// Removes the entry for a response, or copies it if more responses may follow.
     pub fn take(&mut self, token: Token, is_last: bool) -> Option<Expected> {
         let (expected, since) = self.expected.get_mut(&token)?;
         if expected.kind == ResponseKind::Singleton || is_last {
@@ -119,7 +119,7 @@ impl Waiting {
         })
     }
 
-    /// Notes what another server measured of the answer that comes next.
+    /// Stores another server's measurement of the response that arrives next.
     pub fn complete(&mut self, token: Token, part: Part) {
         let expected = self.expected.get_mut(&token);
         if let Some(measure) = expected.and_then(|(expected, _)| expected.measure.as_mut()) {
@@ -127,8 +127,8 @@ impl Waiting {
         }
     }
 
-    /// Takes out answers that took too long, and tells where the others would go. Of very many it looks at the next
-    /// ones each time.
+    /// Removes the entries that have timed out, and returns the destinations of the others. A large table is checked in
+    /// slices, one per call.
     pub fn check(&mut self, now: Instant) -> (Vec<Expected>, Vec<Destination>) {
         let (mut late, mut others) = (Vec::new(), Vec::new());
         let start = self.checked.map_or(Bound::Unbounded, Bound::Excluded);

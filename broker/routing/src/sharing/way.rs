@@ -1,7 +1,8 @@
-//! The way of a message between accounts: by which services it has come, as a request or as the answer to one. By none
-//! does it go twice. Whoever imports everything of another account would otherwise send it back its own answers.
+//! The chain of service imports that a message has crossed, as a request or as a response. A message crosses each at
+//! most once: otherwise an account that imports everything from another would send that account's own responses back to
+//! it.
 
-/// A message goes by no more services than this.
+/// Limit on the length of a chain.
 const SERVICES_MAX: usize = 16;
 
 /// An exported service.
@@ -13,7 +14,7 @@ pub struct Service {
     pub subject: String,
 }
 
-/// The services by which a message has come, the last one first.
+/// The services that a message has crossed, the last one first.
 #[derive(Clone, Copy)]
 pub struct Way<'a> {
     pub last: &'a Service,
@@ -21,7 +22,7 @@ pub struct Way<'a> {
     pub before: Option<&'a Way<'a>>,
 }
 
-/// As what a message crossed a service.
+/// The role in which a message crossed a service.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Crossing {
     Request,
@@ -30,12 +31,12 @@ pub enum Crossing {
     Answer,
 }
 
-/// Whether a message has crossed any service in this manner.
+/// Whether a message has crossed any service in this role.
 pub fn includes(way: Option<&Way<'_>>, crossing: Crossing) -> bool {
     std::iter::successors(way, |way| way.before).any(|way| way.crossing == crossing)
 }
 
-/// Whether a message that has come this way may go on by a service.
+/// Whether a message with this chain may cross a service.
 pub fn may_go_on(way: Option<&Way<'_>>, service: &Service) -> bool {
     let taken = || std::iter::successors(way, |way| way.before);
     taken().count() < SERVICES_MAX && taken().all(|way| way.last != service)

@@ -1,4 +1,4 @@
-//! What services and events are told about a client.
+//! The client details in request info headers and events.
 
 use std::time::SystemTime;
 
@@ -12,7 +12,7 @@ use crate::{
     snapshot::ConnectionSnapshot,
 };
 
-/// Reply subjects of messages in fast batches end so, and say to the stream which message it is.
+/// The suffix of a fast batch message's reply subject, which tells the stream the message's position.
 const FAST_BATCH: &[u8] = b".$FI";
 
 /// A client as services and events see it. Empty fields are left out.
@@ -64,20 +64,20 @@ pub struct ClientInfo {
     /// Of an MQTT client.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub client_id: String,
-    /// The reply subject in the client's account, where it says something to the service.
+    /// The reply subject in the client's account, if the service needs it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reply: String,
 }
 
 impl Router {
-    /// Everything there is to say about a client of this server; `None` if it is gone.
+    /// All details of a client of this server; `None` if it has disconnected.
     pub fn client_info(&self, connection: u64) -> Option<ClientInfo> {
         let mut info = ClientInfo::detailed(&self.connection(connection)?);
         info.place(self);
         Some(info)
     }
 
-    /// What a connection is and has shown to be let in, but not where it is.
+    /// A connection's details and JWT, without its server and cluster.
     pub fn describe(&self, connection: &ConnectionSnapshot) -> ClientInfo {
         let token = match &connection.remains {
             Some(remains) => remains.token.clone(),
@@ -92,7 +92,7 @@ impl Router {
 }
 
 impl ClientInfo {
-    /// Everything there is to say about a connection, but where it is.
+    /// All details of a connection except its server and cluster.
     fn detailed(connection: &ConnectionSnapshot) -> ClientInfo {
         let login = connection.login.as_deref();
         ClientInfo {
@@ -118,7 +118,7 @@ impl ClientInfo {
         }
     }
 
-    /// What an account that shares nothing shows.
+    /// The details that an import without `share` reveals.
     fn brief(connection: &ConnectionSnapshot) -> ClientInfo {
         ClientInfo {
             acc: connection.account.clone(),
@@ -127,7 +127,7 @@ impl ClientInfo {
         }
     }
 
-    /// Adds where the client is.
+    /// Adds the client's server and cluster.
     fn place(&mut self, router: &Router) {
         self.server = router.server_name().to_owned();
         self.cluster = router.cluster_name().unwrap_or_default();
@@ -138,7 +138,7 @@ impl ClientInfo {
     }
 }
 
-/// Who sent a message in an account.
+/// The details of a message's sender in an account.
 pub(super) fn about(router: &Router, origin: Origin, account: &Account, share: bool) -> ClientInfo {
     let connection = match origin.kind {
         OriginKind::Client => router.connection(origin.connection),
@@ -159,8 +159,8 @@ pub(super) fn about(router: &Router, origin: Origin, account: &Account, share: b
     }
 }
 
-/// The header's value for the first account a request comes into. Servers themselves learn where
-/// who asks is, whatever is shared.
+/// The request info header for the first import that a request crosses. System services always receive the requester's
+/// server and cluster, whatever is shared.
 pub(super) fn asks(
     router: &Router,
     origin: Origin,
@@ -179,7 +179,7 @@ pub(super) fn asks(
     info.json()
 }
 
-/// The header's value for the next account.
+/// The request info header for a further import.
 pub(super) fn passed_on(earlier: &[u8], by: &Account, show_place: bool, router: &Router) -> String {
     let mut info: ClientInfo = serde_json::from_slice(earlier).unwrap_or_default();
     info.svc = by.name().to_owned();
@@ -189,7 +189,7 @@ pub(super) fn passed_on(earlier: &[u8], by: &Account, show_place: bool, router: 
     info.json()
 }
 
-/// The header's value in place of one that a spoke wrote: it keeps only what says nothing about the sender.
+/// Replaces a request info header that a spoke wrote, keeping only the fields that do not identify the sender.
 pub fn confined_to(account: &Account, claimed: &[u8]) -> String {
     let claimed: ClientInfo = serde_json::from_slice(claimed).unwrap_or_default();
     let info = ClientInfo {

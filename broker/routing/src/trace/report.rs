@@ -1,4 +1,4 @@
-//! What is told of a message: the JSON of nats-server's `MsgTraceEvent`, but for the server that tells it.
+//! The trace report: the JSON of nats-server's `MsgTraceEvent`, without the reporting server.
 
 use std::{collections::BTreeMap, time::SystemTime};
 
@@ -10,7 +10,7 @@ use crate::{
     subscription::Sub,
 };
 
-/// What became of a message on one server.
+/// The events of a message on one server.
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
     request: Traced,
@@ -29,7 +29,7 @@ struct Traced {
     size: usize,
 }
 
-/// One thing that happened to it. Empty fields are left out, but for those that are always there.
+/// One event of a trace. Empty optional fields are left out.
 #[derive(Debug, Serialize)]
 pub(super) struct Event {
     r#type: Kind,
@@ -58,7 +58,7 @@ enum Kind {
 #[serde(untagged)]
 enum What {
     Ingress {
-        /// The number nats-server has for kinds of connections.
+        /// nats-server's number for the kind of connection.
         kind: u8,
         cid: u64,
         #[serde(skip_serializing_if = "str::is_empty")]
@@ -126,7 +126,7 @@ impl Report {
         values.first().map(String::as_str)
     }
 
-    /// Who sent the message may not.
+    /// Records that the sender may not publish the message.
     pub(super) fn refuse(&mut self, reason: String) {
         if let Some(What::Ingress { error, .. }) =
             self.events.first_mut().map(|event| &mut event.what)
@@ -185,7 +185,7 @@ impl Event {
         )
     }
 
-    /// A stream has decided; see [`super::StreamEntry::decide`].
+    /// Records a stream's outcome; see [`super::StreamEntry::decide`].
     pub fn decide(&mut self, outcome: Result<(&[u8], bool), String>) {
         if let What::JetStream {
             subject,
@@ -254,7 +254,7 @@ impl Event {
 }
 
 impl Missed {
-    /// nats-server's words, which tools show.
+    /// nats-server's error texts, which tools show.
     fn text(self) -> &'static str {
         match self {
             Missed::NoEcho => "Not delivered because of no echo",

@@ -1,4 +1,4 @@
-//! Whether a message is followed: what its headers and its account say.
+//! Decides from its headers and its account whether a message is traced.
 
 use std::collections::BTreeMap;
 
@@ -9,22 +9,22 @@ use crate::{account::Account, router::Router};
 
 /// Names the subject that reports go to.
 pub(super) const DESTINATION: &str = "Nats-Trace-Dest";
-/// Nobody is to get the message; it is only followed.
+/// Requests a dry run: the message is traced but not delivered.
 const ONLY: &str = "Nats-Trace-Only";
-/// Where the server that gets it is on its way.
+/// The receiving server's position on the message's path.
 pub(super) const HOP: &str = "Nats-Trace-Hop";
-/// How servers once told each other in which account reports go out. Whoever sends it now is a client that would have them
-/// go to somebody else.
+/// A legacy header between servers that names the account for reports. Only a client sends it now, to redirect reports
+/// into another account.
 const ORIGIN_ACCOUNT: &str = "Nats-Trace-Origin-Account";
-/// The header of the W3C by which other systems follow requests, in any case.
+/// The W3C Trace Context header, matched case-insensitively.
 const ELSEWHERE: &str = "traceparent";
 
-/// Follows messages that are traced elsewhere, for a whole account.
+/// An account's settings for tracing messages that carry a `traceparent` header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageTrace {
     /// The subject that reports go to.
     pub destination: String,
-    /// How many of a hundred such messages are followed; 0 is all, as it is in claims.
+    /// The percentage of such messages that is traced; 0 means all, as in claims.
     pub sampling_percent: u8,
 }
 
@@ -38,14 +38,14 @@ impl MessageTrace {
 }
 
 impl Router {
-    /// Sets whether and how an account follows what is traced elsewhere.
+    /// Sets whether and how an account traces messages that carry a `traceparent` header.
     pub fn set_message_trace(&self, account: &str, setting: Option<MessageTrace>) {
         let account = self.known_account(account);
         account.message_trace.store(setting.map(Into::into));
     }
 }
 
-/// Whether a message with this header block may have to be followed. Asked for every message that has one.
+/// A fast check whether this header block may request a trace. Runs for every message with headers.
 #[inline]
 pub fn is_possible(block: &[u8], account: &Account) -> bool {
     let mut rest = block;
@@ -68,12 +68,12 @@ fn is_elsewhere(line: &[u8]) -> bool {
         .is_some_and(|name| name.eq_ignore_ascii_case(ELSEWHERE.as_bytes()))
 }
 
-/// What headers ask for.
+/// The trace request in a message's headers.
 #[derive(Debug, PartialEq)]
 pub(super) struct Request<'a> {
     /// All headers of the message that have a value.
     pub headers: BTreeMap<String, Vec<String>>,
-    /// Where reports go; `None` = where the account says.
+    /// The subject for reports; `None` = the account's setting.
     pub destination: Option<&'a [u8]>,
     pub is_rehearsal: bool,
     pub hop: &'a str,
@@ -81,7 +81,7 @@ pub(super) struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// `None` if the message is not to be followed.
+    /// `None` if the headers request no trace.
     pub fn parse(block: &'a [u8]) -> Option<Request<'a>> {
         let given = |name: &str| {
             headers::get(block, name)
@@ -121,7 +121,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// Whether a `traceparent` says that its request is recorded: the last of its four parts is odd.
+/// Whether a `traceparent` has its sampled flag set: the last of its four parts is odd.
 fn is_sampled_elsewhere(block: &[u8]) -> bool {
     headers::iter(block).any(|(name, value)| {
         if !name.eq_ignore_ascii_case(ELSEWHERE.as_bytes()) {
