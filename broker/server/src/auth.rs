@@ -47,24 +47,28 @@ impl Gate {
         }
     }
 
-    async fn judge(&self, request: ConnectRequest) -> Result<Login, AuthError> {
+    async fn resolve_login(&self, request: ConnectRequest) -> Result<Login, AuthError> {
         let authenticator = self.rules.load_full();
         if !authenticator.required_of(request.kind) {
-            let nobody = Certified::default();
-            let attempt = attempt(&request, &nobody);
+            let no_certificate = CertificateIdentity::default();
+            let attempt = attempt(&request, &no_certificate);
             return authenticator.authenticate(&attempt, &*self.accounts);
         }
         if let Some(login) = &request.login
             && let Some(grant) = &login.callout
             && authenticator.is_operator_mode()
         {
-            let nobody = Certified::default();
-            return authenticator.verify_grant(grant, &attempt(&request, &nobody), &*self.accounts);
+            let no_certificate = CertificateIdentity::default();
+            return authenticator.verify_grant(
+                grant,
+                &attempt(&request, &no_certificate),
+                &*self.accounts,
+            );
         }
         let request = Arc::new(request);
         let mut verdict = self.decide(&authenticator, &request).await;
         if let Verdict::Decided(Err(error)) = &verdict
-            && self.learns(error).await
+            && self.fetch_missing_account(error).await
         {
             verdict = self.decide(&authenticator, &request).await;
         }
@@ -84,26 +88,26 @@ impl Gate {
         // Without hashes and account lookups this is quick, and a burst of logins must not start a thread for each.
         let may_hash = authenticator.may_hash(&request.options, request.kind);
         if !may_hash && !authenticator.is_operator_mode() {
-            let certified = Certified::new(authenticator, request);
-            return authenticator.decide(&attempt(request, &certified), &*self.accounts);
+            let certificate = CertificateIdentity::new(authenticator, request);
+            return authenticator.decide(&attempt(request, &certificate), &*self.accounts);
         }
         let (authenticator, request) = (authenticator.clone(), request.clone());
         let accounts = self.accounts.clone();
-        let mut turn = None;
+        let mut permit = None;
         if may_hash {
-            turn = self
+            permit = self
                 .hashing
-                .turn(&request.options.user, request.login.is_none())
+                .acquire(&request.options.user, request.login.is_none())
                 .await;
-            if turn.is_none() {
+            if permit.is_none() {
                 return Verdict::Decided(Err(AuthError::Overloaded));
             }
         }
         let decided = tokio::task::spawn_blocking(move || {
             // The hash is computed even if the connection ends meanwhile.
-            let _turn = turn;
-            let certified = Certified::new(&authenticator, &request);
-            authenticator.decide(&attempt(&request, &certified), &*accounts)
+            let _permit = permit;
+            let certificate = CertificateIdentity::new(&authenticator, &request);
+            authenticator.decide(&attempt(&request, &certificate), &*accounts)
         });
         let refused = |_| Verdict::Decided(Err(AuthError::Refused));
         decided.await.unwrap_or_else(refused)
@@ -111,14 +115,14 @@ impl Gate {
 
     /// The trusted proxy that a client connected through.
     fn proxy(&self, request: &ConnectRequest) -> Option<String> {
-        let certified = Certified::default();
+        let certificate = CertificateIdentity::default();
         let rules = self.rules.load();
-        let proxy = rules.proxy(&attempt(request, &certified));
+        let proxy = rules.proxy(&attempt(request, &certificate));
         proxy.map(str::to_owned)
     }
 
     /// Fetches the account whose absence failed a login. Returns whether it was found.
-    async fn learns(&self, error: &AuthError) -> bool {
+    async fn fetch_missing_account(&self, error: &AuthError) -> bool {
         match error.missing_account() {
             Some(account) => self.accounts.fetch(account).await,
             None => false,
@@ -131,47 +135,47 @@ impl Gate {
         delegation: &Delegation,
         request: &ConnectRequest,
     ) -> Result<Login, AuthError> {
-        let asked = self.callouts.ask(delegation, request).await;
-        let judged = match asked {
+        let called = self.callouts.call(delegation, request).await;
+        let outcome = match called {
             Err(error) => Err(AuthError::Service(error.to_string())),
-            Ok(answered) => {
+            Ok(response) => {
                 let server = self.callouts.server();
-                let answer = self.callouts.answer(&answered, &server);
-                let certified = Certified::default();
-                let attempt = attempt(request, &certified);
+                let answer = self.callouts.answer(&response, &server);
+                let certificate = CertificateIdentity::default();
+                let attempt = attempt(request, &certificate);
                 let accept =
                     || authenticator.accept(delegation, &answer, &attempt, &*self.accounts);
                 match accept() {
-                    Err(error) if self.learns(&error).await => accept(),
-                    judged => judged,
+                    Err(error) if self.fetch_missing_account(&error).await => accept(),
+                    outcome => outcome,
                 }
             }
         };
-        if let Err(error) = &judged {
+        if let Err(error) = &outcome {
             let account = &delegation.account;
             self.callouts.note_refusal(request.cid, account, error);
         }
-        judged
+        outcome
     }
 }
 
 /// The identity in a client's certificate, if the listener maps certificates to users.
 #[derive(Default)]
-struct Certified {
+struct CertificateIdentity {
     names: Vec<String>,
     subject: Option<DistinguishedName>,
 }
 
-impl Certified {
-    fn new(authenticator: &Authenticator, request: &ConnectRequest) -> Certified {
+impl CertificateIdentity {
+    fn new(authenticator: &Authenticator, request: &ConnectRequest) -> CertificateIdentity {
         let certificates = request.tls.as_ref().map(|tls| &tls.certificates);
         let own = certificates.and_then(|certificates| certificates.first());
         match (authenticator.maps_certificates(request.kind), own) {
-            (true, Some(own)) => Certified {
+            (true, Some(own)) => CertificateIdentity {
                 names: tls::names(own),
                 subject: tls::subject(own),
             },
-            _ => Certified::default(),
+            _ => CertificateIdentity::default(),
         }
     }
 }
@@ -222,9 +226,9 @@ impl hub::Authenticator for Gate {
         Box::pin(async move {
             let peer = request.peer;
             let proxy = self.proxy(&request);
-            let judged = self.judge(request).await;
-            let judged = judged.map(|login| Login { proxy, ..login });
-            judged.map_err(|error| {
+            let outcome = self.resolve_login(request).await;
+            let outcome = outcome.map(|login| Login { proxy, ..login });
+            outcome.map_err(|error| {
                 match &error {
                     // A warning, so that the operators of a callout service see its faults.
                     AuthError::Service(_) => tracing::warn!(%peer, %error, "authentication failed"),
@@ -250,14 +254,14 @@ fn complete_from_password(options: &mut ConnectOptions) {
     }
 }
 
-fn attempt<'a>(request: &'a ConnectRequest, certified: &'a Certified) -> Attempt<'a> {
+fn attempt<'a>(request: &'a ConnectRequest, certificate: &'a CertificateIdentity) -> Attempt<'a> {
     Attempt {
         options: &request.options,
         nonce: request.nonce.as_bytes(),
         kind: request.kind,
         peer: Some(request.peer.ip()),
-        certificate_names: &certified.names,
-        certificate_subject: certified.subject.as_ref(),
+        certificate_names: &certificate.names,
+        certificate_subject: certificate.subject.as_ref(),
         now_s: now_s(),
     }
 }
@@ -302,7 +306,7 @@ mod tests {
         )
     }
 
-    fn stranger() -> ConnectRequest {
+    fn anonymous_request() -> ConnectRequest {
         ConnectRequest {
             mqtt_client: String::new(),
             cid: 1,
@@ -320,8 +324,8 @@ mod tests {
         let gate = gate(token).await;
         let cores = std::thread::available_parallelism().unwrap().get();
         let _others =
-            futures::future::join_all((0..cores).map(|_| gate.hashing.turn("", true))).await;
-        let mut login = hub::Authenticator::authenticate(&gate, stranger());
+            futures::future::join_all((0..cores).map(|_| gate.hashing.acquire("", true))).await;
+        let mut login = hub::Authenticator::authenticate(&gate, anonymous_request());
         // The comparison may finish before the first poll.
         if let Poll::Ready(decided) = poll!(&mut login) {
             return decided.is_err();
@@ -332,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_logins_are_compared_with_hashes_than_there_are_turns() {
+    fn concurrent_password_hashing_is_limited_by_permits() {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime
             .enable_all()

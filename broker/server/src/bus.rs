@@ -15,14 +15,14 @@ use serde_json::Value;
 pub struct HubBus {
     hub: Arc<Hub>,
     /// `None` after JetStream has stopped listening.
-    listening: Mutex<Option<Listening>>,
+    registrations: Mutex<Option<Registrations>>,
     /// A cache: publishing is too frequent to look the account up in the hub each time.
     accounts: RwLock<HashMap<String, Arc<Account>>>,
 }
 
 /// JetStream's subscriptions and interest watches, so that all are removed however it stops.
 #[derive(Default)]
-struct Listening {
+struct Registrations {
     subscriptions: HashSet<hub::SubscriptionId>,
     watches: HashSet<hub::WatchId>,
 }
@@ -31,7 +31,7 @@ impl HubBus {
     pub fn new(hub: Arc<Hub>) -> Self {
         HubBus {
             hub,
-            listening: Mutex::new(Some(Listening::default())),
+            registrations: Mutex::new(Some(Registrations::default())),
             accounts: RwLock::default(),
         }
     }
@@ -56,15 +56,15 @@ impl HubBus {
     ) -> SubscriptionId {
         let handler = Arc::new(Adapter(handler));
         let id = self.hub.router.subscribe(account, subject, group, handler);
-        if !self.note(|listening| listening.subscriptions.insert(id)) {
+        if !self.track(|registrations| registrations.subscriptions.insert(id)) {
             self.hub.router.unsubscribe(id);
         }
         SubscriptionId(id.0)
     }
 
     /// Records a change of the registrations. False if JetStream has stopped listening.
-    fn note(&self, change: impl FnOnce(&mut Listening) -> bool) -> bool {
-        self.listening.lock().as_mut().is_some_and(change)
+    fn track(&self, change: impl FnOnce(&mut Registrations) -> bool) -> bool {
+        self.registrations.lock().as_mut().is_some_and(change)
     }
 }
 
@@ -85,7 +85,7 @@ impl Bus for HubBus {
 
     fn unsubscribe(&self, id: SubscriptionId) {
         let id = hub::SubscriptionId(id.0);
-        self.note(|listening| listening.subscriptions.remove(&id));
+        self.track(|registrations| registrations.subscriptions.remove(&id));
         self.hub.router.unsubscribe(id);
     }
 
@@ -165,7 +165,7 @@ impl Bus for HubBus {
         watcher: InterestWatcher,
     ) -> Option<WatchId> {
         let id = self.hub.router.watch_interest(account, subject, watcher);
-        if !self.note(|listening| listening.watches.insert(id)) {
+        if !self.track(|registrations| registrations.watches.insert(id)) {
             self.hub.router.unwatch_interest(id);
         }
         Some(WatchId(id.0))
@@ -173,20 +173,20 @@ impl Bus for HubBus {
 
     fn unwatch_interest(&self, id: WatchId) {
         let id = hub::WatchId(id.0);
-        self.note(|listening| listening.watches.remove(&id));
+        self.track(|registrations| registrations.watches.remove(&id));
         self.hub.router.unwatch_interest(id);
     }
 
     fn stop_listening(&self) {
-        let Some(listening) = self.listening.lock().take() else {
+        let Some(registrations) = self.registrations.lock().take() else {
             return;
         };
         self.hub.router.batch(|| {
-            for id in listening.subscriptions {
+            for id in registrations.subscriptions {
                 self.hub.router.unsubscribe(id);
             }
         });
-        for id in listening.watches {
+        for id in registrations.watches {
             self.hub.router.unwatch_interest(id);
         }
     }
@@ -210,18 +210,18 @@ impl hub::Handler for Adapter {
     }
 
     fn deliver(&self, delivery: &Delivery<'_>) {
-        let trace = delivery.trace.map(Followed);
+        let trace = delivery.trace.map(BusTrace);
         self.0.deliver(&incoming(delivery, trace.as_ref()));
     }
 
     fn rehearse(&self, delivery: &Delivery<'_>) {
-        let trace = delivery.trace.map(Followed);
+        let trace = delivery.trace.map(BusTrace);
         self.0.rehearse(&incoming(delivery, trace.as_ref()));
     }
 }
 
 #[inline]
-fn incoming<'a>(delivery: &Delivery<'a>, trace: Option<&'a Followed<'a>>) -> Incoming<'a> {
+fn incoming<'a>(delivery: &Delivery<'a>, trace: Option<&'a BusTrace<'a>>) -> Incoming<'a> {
     Incoming {
         account: delivery.account.name(),
         subject: delivery.subject,
@@ -238,11 +238,11 @@ fn incoming<'a>(delivery: &Delivery<'a>, trace: Option<&'a Followed<'a>>) -> Inc
 
 /// The trace of a message, adapted for the engine.
 #[derive(Debug)]
-struct Followed<'a>(&'a Arc<hub::Trace>);
+struct BusTrace<'a>(&'a Arc<hub::Trace>);
 
-impl Trace for Followed<'_> {
+impl Trace for BusTrace<'_> {
     fn enter(&self, stream: &str) -> Arc<dyn Follower> {
-        Arc::new(Decision(self.0.enter_stream(stream)))
+        Arc::new(StreamObserver(self.0.enter_stream(stream)))
     }
 
     fn kept_headers(&self, headers: &[u8]) -> Vec<u8> {
@@ -251,9 +251,9 @@ impl Trace for Followed<'_> {
 }
 
 #[derive(Debug)]
-struct Decision(StreamEntry);
+struct StreamObserver(StreamEntry);
 
-impl Follower for Decision {
+impl Follower for StreamObserver {
     fn decided(&self, outcome: Result<Kept<'_>, String>) {
         self.0
             .decide(outcome.map(|kept| (kept.subject, kept.is_wanted)));
@@ -266,24 +266,26 @@ mod tests {
     use hub::AllowAll;
 
     #[tokio::test]
-    async fn nothing_is_listened_to_once_jetstream_stops() {
-        struct Deaf;
-        impl Handler for Deaf {
+    async fn no_subscription_survives_stop_listening() {
+        struct Discard;
+        impl Handler for Discard {
             fn deliver(&self, _: &Incoming<'_>) {}
         }
         let bus = HubBus::new(Hub::new(hub::Options::default(), Arc::new(AllowAll)));
-        bus.subscribe("A", "before", Arc::new(Deaf));
+        bus.subscribe("A", "before", Arc::new(Discard));
         assert!(bus.has_interest("A", "before"));
         bus.stop_listening();
-        bus.subscribe("A", "after", Arc::new(Deaf));
+        bus.subscribe("A", "after", Arc::new(Discard));
         assert!(!bus.has_interest("A", "before") && !bus.has_interest("A", "after"));
     }
 
     #[tokio::test]
-    async fn messages_that_reach_nobody_are_named() {
+    async fn deliver_returns_the_messages_without_subscribers() {
         let bus = HubBus::new(Hub::new(hub::Options::default(), Arc::new(AllowAll)));
-        let hear = |_: &Delivery<'_>| {};
-        bus.hub.router.subscribe("A", "heard", None, Arc::new(hear));
+        let handler = |_: &Delivery<'_>| {};
+        bus.hub
+            .router
+            .subscribe("A", "heard", None, Arc::new(handler));
         let messages = ["heard", "missed", "heard"].map(|subject| Outgoing::new(subject, ""));
         assert_eq!(bus.deliver("A", &messages), [1]);
     }

@@ -33,14 +33,14 @@ pub struct Callouts {
     /// The prefix of every reply subject.
     inbox: String,
     hub: OnceLock<Weak<Hub>>,
-    waiting: Arc<Mutex<HashMap<String, oneshot::Sender<Bytes>>>>,
+    pending: Arc<Mutex<HashMap<String, oneshot::Sender<Bytes>>>>,
     /// The accounts in which the reply inbox is subscribed.
-    heard: Mutex<HashSet<String>>,
+    subscribed: Mutex<HashSet<String>>,
     tags: RwLock<Vec<String>>,
 }
 
 /// A response, and the user key of its request.
-pub struct Answered {
+pub struct Response {
     bytes: Bytes,
     user: String,
 }
@@ -52,8 +52,8 @@ impl Callouts {
             xkey: XKey::from_entropy(rand::random()),
             inbox: format!("{INBOX_PREFIX}{:016x}.", rand::random::<u64>()),
             hub: OnceLock::new(),
-            waiting: Arc::default(),
-            heard: Mutex::default(),
+            pending: Arc::default(),
+            subscribed: Mutex::default(),
             tags: RwLock::default(),
         }
     }
@@ -74,37 +74,37 @@ impl Callouts {
     }
 
     /// Sends an authorization request, and waits for the response until the authentication timeout.
-    pub async fn ask(
+    pub async fn call(
         &self,
         delegation: &Delegation,
         request: &ConnectRequest,
-    ) -> anyhow::Result<Answered> {
+    ) -> anyhow::Result<Response> {
         let hub = self.hub.get().and_then(Weak::upgrade);
         let hub = hub.context("server is shutting down")?;
         let timeout = hub.shared.limits().auth_timeout;
         let user = KeyPair::from_entropy(Kind::User, rand::random()).public_key();
-        let question = self.question(&hub, delegation, request, (&user, timeout))?;
-        self.hear(&hub, &delegation.account);
+        let encoded = self.encode_request(&hub, delegation, request, (&user, timeout))?;
+        self.subscribe_once(&hub, &delegation.account);
         let reply = format!("{}{:032x}", self.inbox, rand::random::<u128>());
         let (sender, answer) = oneshot::channel();
-        let waits = Waits::new(&self.waiting, &reply, sender);
+        let guard = PendingGuard::new(&self.pending, &reply, sender);
         let account = hub.router.account(&delegation.account);
         let publish = Publish {
             subject: SUBJECT.as_bytes(),
             reply: reply.as_bytes(),
-            headers: &question.headers,
-            payload: &question.payload,
+            headers: &encoded.headers,
+            payload: &encoded.payload,
             ..Publish::default()
         };
         // Without a responder the caller still waits for the timeout, as for a slow one: a service that is just
         // starting may then receive the next request.
-        let is_heard = hub.router.publish(&account, &publish);
+        let has_responders = hub.router.publish(&account, &publish);
         drop(hub);
         let answer = tokio::time::timeout(timeout, answer).await;
-        drop(waits);
+        drop(guard);
         match answer {
-            Ok(Ok(bytes)) => Ok(Answered { bytes, user }),
-            _ if !is_heard => bail!(
+            Ok(Ok(bytes)) => Ok(Response { bytes, user }),
+            _ if !has_responders => bail!(
                 "no responders on {SUBJECT} in account {}",
                 delegation.account
             ),
@@ -113,10 +113,10 @@ impl Callouts {
     }
 
     /// The response in the form that the authenticator validates.
-    pub fn answer<'a>(&'a self, answered: &'a Answered, server: &'a str) -> Answer<'a> {
+    pub fn answer<'a>(&'a self, response: &'a Response, server: &'a str) -> Answer<'a> {
         Answer {
-            bytes: &answered.bytes,
-            user: &answered.user,
+            bytes: &response.bytes,
+            user: &response.user,
             server,
             xkey: &self.xkey,
         }
@@ -138,16 +138,18 @@ impl Callouts {
         self.server_key.public_key()
     }
 
-    fn hear(&self, hub: &Arc<Hub>, account: &str) {
-        if !self.heard.lock().insert(account.to_owned()) {
+    fn subscribe_once(&self, hub: &Arc<Hub>, account: &str) {
+        if !self.subscribed.lock().insert(account.to_owned()) {
             return;
         }
-        let waiting = self.waiting.clone();
+        let pending = self.pending.clone();
         let handler = move |delivery: &Delivery<'_>| {
             let subject = String::from_utf8_lossy(delivery.subject);
-            if let Some(asker) = waiting.lock().remove(&*subject) {
+            if let Some(requester) = pending.lock().remove(&*subject) {
                 // The requester may have stopped waiting.
-                asker.send(Bytes::copy_from_slice(delivery.payload())).ok();
+                requester
+                    .send(Bytes::copy_from_slice(delivery.payload()))
+                    .ok();
             }
         };
         let subject = format!("{}*", self.inbox);
@@ -155,13 +157,13 @@ impl Callouts {
             .subscribe(account, &subject, None, Arc::new(handler));
     }
 
-    fn question(
+    fn encode_request(
         &self,
         hub: &Hub,
         delegation: &Delegation,
         request: &ConnectRequest,
         (user, timeout): (&str, Duration),
-    ) -> anyhow::Result<Question> {
+    ) -> anyhow::Result<EncodedRequest> {
         let mut claims = AuthorizationRequestClaims::new(&delegation.subject);
         claims.audience = AUDIENCE.to_owned();
         let now_s = now_s();
@@ -176,7 +178,7 @@ impl Callouts {
         };
         let token = claims.encode(&self.server_key, now_s)?;
         let Some(recipient) = &delegation.xkey else {
-            return Ok(Question {
+            return Ok(EncodedRequest {
                 headers: Vec::new(),
                 payload: token.into_bytes(),
             });
@@ -185,7 +187,7 @@ impl Callouts {
             .xkey
             .seal(token.as_bytes(), recipient, rand::random())?;
         let headers = format!("NATS/1.0\r\n{XKEY_HEADER}: {}\r\n\r\n", self.xkey());
-        Ok(Question {
+        Ok(EncodedRequest {
             headers: headers.into_bytes(),
             payload,
         })
@@ -211,31 +213,31 @@ impl Callouts {
     }
 }
 
-struct Question {
+struct EncodedRequest {
     headers: Vec<u8>,
     payload: Vec<u8>,
 }
 
 /// Removes a pending request when dropped, however the wait ends.
-struct Waits<'a> {
-    waiting: &'a Mutex<HashMap<String, oneshot::Sender<Bytes>>>,
+struct PendingGuard<'a> {
+    pending: &'a Mutex<HashMap<String, oneshot::Sender<Bytes>>>,
     reply: &'a str,
 }
 
-impl<'a> Waits<'a> {
+impl<'a> PendingGuard<'a> {
     fn new(
-        waiting: &'a Mutex<HashMap<String, oneshot::Sender<Bytes>>>,
+        pending: &'a Mutex<HashMap<String, oneshot::Sender<Bytes>>>,
         reply: &'a str,
-        asker: oneshot::Sender<Bytes>,
+        requester: oneshot::Sender<Bytes>,
     ) -> Self {
-        waiting.lock().insert(reply.to_owned(), asker);
-        Waits { waiting, reply }
+        pending.lock().insert(reply.to_owned(), requester);
+        PendingGuard { pending, reply }
     }
 }
 
-impl Drop for Waits<'_> {
+impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
-        self.waiting.lock().remove(self.reply);
+        self.pending.lock().remove(self.reply);
     }
 }
 

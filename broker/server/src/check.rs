@@ -45,7 +45,7 @@ pub fn configuration(flags: &Flags, source: &Source<'_>) -> anyhow::Result<Valid
 
 async fn dry_run(mut options: Options) -> anyhow::Result<()> {
     logging::check(&options.logging)?;
-    start::refuse_unserved(&options)?;
+    start::refuse_unsupported(&options)?;
     let operators = operators::read(&options)?;
     operators::complete(&mut options, &operators)?;
 

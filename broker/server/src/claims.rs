@@ -12,7 +12,7 @@ use wire::CloseReason;
 
 use crate::accounts;
 use crate::domain::Domain;
-use crate::limits::allowance_of_claims;
+use crate::limits::quota_of_claims;
 use crate::{sharing, system_account};
 
 /// Keeps the hub and JetStream in step with the account JWTs.
@@ -25,7 +25,7 @@ pub struct Claims {
 
 impl Claims {
     /// Applies the JWTs that the resolver already has, and every later change.
-    pub fn follow(
+    pub fn watch(
         options: &Options,
         hub: &Arc<Hub>,
         jetstream: &Running,
@@ -37,16 +37,16 @@ impl Claims {
             domain: ArcSwap::from_pointee(Domain::of(options)),
             system_account: system_account::name(options),
         });
-        let following = claims.clone();
+        let watcher = claims.clone();
         resolver.on_change(Box::new(move |account, claims| match claims {
-            Some(claims) => following.grant(account, claims),
-            None => following.remove(account),
+            Some(claims) => watcher.grant(account, claims),
+            None => watcher.remove(account),
         }));
         claims
     }
 
     /// Applies all JWTs again after JetStream was turned on or off.
-    pub fn follow_jetstream(&self, options: &Options, resolver: &Resolver) {
+    pub fn reapply(&self, options: &Options, resolver: &Resolver) {
         self.domain.store(Arc::new(Domain::of(options)));
         resolver.tell_all();
     }
@@ -74,8 +74,8 @@ impl Claims {
         let mappings = accounts::claimed_mappings(claims);
         let domain = self.domain.load();
         let mut mappings = domain.add_to(account, &sharing, mappings);
-        let allowance = allowance_of_claims(claims);
-        if allowance.is_none() {
+        let quota = quota_of_claims(claims);
+        if quota.is_none() {
             mappings = domain.add_default_to(account, mappings);
         }
         let imports = sharing::imported_services(&sharing);
@@ -88,8 +88,8 @@ impl Claims {
         if let Some(engine) = self.jetstream.get()
             && account != self.system_account
         {
-            match allowance {
-                Some(allowance) => engine.enable_account(account, allowance),
+            match quota {
+                Some(quota) => engine.enable_account(account, quota),
                 None => engine.disable_account(account, imports),
             }
         }
@@ -148,11 +148,11 @@ mod tests {
             .unwrap();
         let hub = Hub::new(hub::Options::default(), Arc::new(hub::AllowAll));
         let switch = Switch::new(&hub, Running::default());
-        let claims = Claims::follow(&options, &hub, switch.running(), &resolver);
+        let claims = Claims::watch(&options, &hub, switch.running(), &resolver);
         options.jetstream.enabled = true;
         for _ in 0..2 {
             switch.turn_on(&options).await.unwrap();
-            claims.follow_jetstream(&options, &resolver);
+            claims.reapply(&options, &resolver);
             let engine = switch.running().get().unwrap();
             assert_eq!(engine.accounts().account_names(), [account(2)]);
             drop(engine);

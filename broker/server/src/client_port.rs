@@ -15,7 +15,7 @@ use crate::{
 pub fn hub_options(
     options: &Options,
     server_id: String,
-    known: &Arc<Registry>,
+    ocsp_registry: &Arc<Registry>,
 ) -> anyhow::Result<hub::Options> {
     let server = ServerMetadata {
         server_name: options
@@ -32,12 +32,12 @@ pub fn hub_options(
         server,
         advertised: advertised(options),
         limits: limits(options),
-        tls: tls_options(options, known)?,
+        tls: tls_options(options, ocsp_registry)?,
         cluster: routes::cluster_options(options)?,
-        leafnodes: leafnodes::hub_options(options, known)?,
+        leafnodes: leafnodes::hub_options(options, ocsp_registry)?,
         gateway: gateways::hub_options(options)?,
-        websocket: websocket::hub_options(options, known)?,
-        mqtt: mqtt::hub_options(options, known)?,
+        websocket: websocket::hub_options(options, ocsp_registry)?,
+        mqtt: mqtt::hub_options(options, ocsp_registry)?,
         system_account: system_account::name(options),
         no_match_cache: options.disable_sublist_cache,
         memory: crate::sizing::connections(crate::memory::limit_bytes()),
@@ -53,16 +53,16 @@ pub fn advertised(options: &Options) -> Advertised {
 
 /// As in nats-server 2.15.4, a CONNECT with a JWT may exceed the control line limit, unless that limit was lowered.
 fn max_connect_line(options: &Options) -> Option<usize> {
-    const WITH_TOKENS_BYTES: usize = 64 * 1024;
+    const WITH_JWT_BYTES: usize = 64 * 1024;
     if let Some(bytes) = options.max_connect_line_bytes {
         return usize::try_from(bytes).ok();
     }
-    let has_tokens = !options.operators.is_empty()
+    let uses_jwts = !options.operators.is_empty()
         || !options.trusted_keys.is_empty()
         || options.authorization.auth_callout.is_some();
     let control_line = options.limits.max_control_line_bytes as usize;
-    (has_tokens && control_line >= wire::client::MAX_CONTROL_LINE_DEFAULT)
-        .then(|| control_line.max(WITH_TOKENS_BYTES))
+    (uses_jwts && control_line >= wire::client::MAX_CONTROL_LINE_DEFAULT)
+        .then(|| control_line.max(WITH_JWT_BYTES))
 }
 
 pub fn limits(options: &Options) -> Limits {
@@ -99,12 +99,15 @@ pub fn log_protocol(options: &Options) {
 }
 
 /// The TLS options, with the certificates read from disk again.
-pub fn tls_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<Option<TlsOptions>> {
+pub fn tls_options(
+    options: &Options,
+    ocsp_registry: &Arc<Registry>,
+) -> anyhow::Result<Option<TlsOptions>> {
     let Some(configured) = &options.tls else {
         return Ok(None);
     };
     Ok(Some(TlsOptions {
         allow_non_tls: options.allow_non_tls,
-        ..transport::accepting_tls(configured, known).context("tls")?
+        ..transport::accepting_tls(configured, ocsp_registry).context("tls")?
     }))
 }

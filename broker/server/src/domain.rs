@@ -54,7 +54,7 @@ impl Domain {
         let Some(domain) = &self.name else {
             return mappings;
         };
-        if uses_another(sharing) {
+        if imports_jetstream(sharing) {
             return mappings;
         }
         let subjects = match account == self.system_account {
@@ -104,7 +104,7 @@ fn add(mappings: &mut Vec<Mapping>, source: String, subject: String) {
     }
 }
 
-fn uses_another(sharing: &Sharing) -> bool {
+fn imports_jetstream(sharing: &Sharing) -> bool {
     imported_services(sharing)
         .iter()
         .any(|import| subject::matches(import.as_bytes(), b"$JS.API.INFO"))

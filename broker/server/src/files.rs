@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_listens_everywhere_is_found_at_each_address() {
+    fn a_wildcard_listener_has_a_url_per_interface() {
         let urls = urls("tls", "0.0.0.0:1".parse().unwrap());
         assert!(urls.contains(&"tls://127.0.0.1:1".to_owned()), "{urls:?}");
     }

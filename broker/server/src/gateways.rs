@@ -39,7 +39,7 @@ pub fn hub_options(options: &Options) -> anyhow::Result<Option<GatewayOptions>> 
         remote(configured).with_context(|| format!("gateway {:?}", configured.name))
     });
     let remotes: Vec<GatewayRemote> = remotes.collect::<anyhow::Result<_>>()?;
-    let known: Vec<String> = remotes
+    let known_hosts: Vec<String> = remotes
         .iter()
         .flat_map(|remote| hosts(&remote.urls))
         .collect();
@@ -52,10 +52,11 @@ pub fn hub_options(options: &Options) -> anyhow::Result<Option<GatewayOptions>> 
         advertise: gateway.advertise.clone(),
         user: gateway.user.clone().map(|user| (user, password)),
         tls: tls
-            .map(|tls| transport::route_tls(tls, &known))
+            .map(|tls| transport::route_tls(tls, &known_hosts))
             .transpose()
             .context("gateway tls")?,
-        admits: tls.and_then(|tls| transport::admission(tls, &known, gateway.user.as_deref())),
+        admits: tls
+            .and_then(|tls| transport::admission(tls, &known_hosts, gateway.user.as_deref())),
         remotes,
         reject_unknown: gateway.reject_unknown,
         connect_retries: gateway.connect_retries,

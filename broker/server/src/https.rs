@@ -46,12 +46,12 @@ impl HttpsListener {
     pub fn new(listener: TcpListener, certificates: Certificates) -> io::Result<HttpsListener> {
         let address = listener.local_addr()?;
         let (sender, ready) = mpsc::channel(MAX_HANDSHAKES);
-        tokio::spawn(shake_hands(listener, certificates, sender));
+        tokio::spawn(accept_handshakes(listener, certificates, sender));
         Ok(HttpsListener { address, ready })
     }
 }
 
-async fn shake_hands(
+async fn accept_handshakes(
     mut listener: TcpListener,
     certificates: Certificates,
     ready: mpsc::Sender<(TlsStream<TcpStream>, SocketAddr)>,
@@ -119,7 +119,7 @@ mod tests {
     }
 
     /// Whether a client that trusts only this certificate completes a handshake.
-    async fn is_shown(address: SocketAddr, trusted: &Tls) -> bool {
+    async fn handshake_succeeds(address: SocketAddr, trusted: &Tls) -> bool {
         let trusting = Tls {
             cert_file: None,
             key_file: None,
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_present_certificate_is_shown_whoever_dawdles() {
+    async fn the_current_certificate_is_served_despite_a_stalled_handshake() {
         let dir = tempfile::tempdir().unwrap();
         let (first, second) = (certificate(dir.path(), "a"), certificate(dir.path(), "b"));
         let certificates = Certificates::new(ArcSwap::new(config(Some(&first)).unwrap()));
@@ -140,11 +140,11 @@ mod tests {
         let mut listener = HttpsListener::new(listener, certificates.clone()).unwrap();
         let address = listener.local_addr().unwrap();
         let _silent = TcpStream::connect(address).await.unwrap();
-        assert!(is_shown(address, &first).await);
+        assert!(handshake_succeeds(address, &first).await);
         listener.accept().await;
         certificates.store(config(Some(&second)).unwrap());
-        assert!(is_shown(address, &second).await);
-        assert!(!is_shown(address, &first).await);
+        assert!(handshake_succeeds(address, &second).await);
+        assert!(!handshake_succeeds(address, &first).await);
         assert!(config(None).is_err());
     }
 }

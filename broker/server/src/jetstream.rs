@@ -27,7 +27,7 @@ use storage::wal::{self, SyncPolicy, Wal};
 use crate::archive;
 use crate::bus::HubBus;
 use crate::fencing::Superseded;
-use crate::links::{Calls, Links, Presence};
+use crate::links::{Links, PeerServices, RpcClient};
 use crate::sizing::Sizing;
 use crate::{memory, routes, system_account};
 
@@ -41,7 +41,7 @@ pub use federation::federate;
 use recovery::Step;
 
 /// How long bootstrap waits for the remaining servers once a majority is connected.
-const FOUNDING_SETTLE: Duration = Duration::from_secs(1);
+const BOOTSTRAP_SETTLE: Duration = Duration::from_secs(1);
 /// Folder of the write-ahead log in the store directory.
 const LOG_DIR: &str = "wal";
 
@@ -50,7 +50,7 @@ pub struct JetStream {
     pub engine: Engine,
     log: OpenLog,
     /// `None` on a standalone server.
-    presence: Option<Presence>,
+    peer_services: Option<PeerServices>,
     is_join_only: bool,
 }
 
@@ -123,7 +123,7 @@ impl JetStream {
             fs,
             wal: log.wal.clone(),
             consensus,
-            peers: Arc::new(Calls {
+            peers: Arc::new(RpcClient {
                 links: links.clone(),
                 peers: peers.clone(),
             }),
@@ -145,15 +145,15 @@ impl JetStream {
         let mut jetstream = JetStream {
             engine: engine.clone(),
             log,
-            presence: None,
+            peer_services: None,
             is_join_only: step == Step::Join,
         };
         if let Some(name) = cluster {
             let expected = routes::expected_servers(options);
-            let mut founding = Founding::new(name, expected, FOUNDING_SETTLE, rand::random());
+            let mut founding = Founding::new(name, expected, BOOTSTRAP_SETTLE, rand::random());
             founding.is_join_only = jetstream.is_join_only;
             engine.start_clustered(start, founding, identity);
-            jetstream.presence = Some(Presence::begin(links, peers, engine));
+            jetstream.peer_services = Some(PeerServices::start(links, peers, engine));
         } else if let Err(error) = engine.start_alone(start).await {
             drop(engine);
             jetstream.shutdown().await;
@@ -175,8 +175,8 @@ impl JetStream {
     /// Transfers all leaderships and makes everything durable. Clients are no longer served.
     pub async fn shutdown(self) {
         self.engine.shutdown().await;
-        if let Some(presence) = self.presence {
-            presence.end().await;
+        if let Some(peer_services) = self.peer_services {
+            peer_services.stop().await;
         }
         self.log.close().await;
     }

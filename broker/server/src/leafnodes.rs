@@ -29,14 +29,19 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow
 }
 
 /// Reads the certificates. Credentials files are read at each connect.
-pub fn hub_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<LeafOptions> {
+pub fn hub_options(
+    options: &Options,
+    ocsp_registry: &Arc<Registry>,
+) -> anyhow::Result<LeafOptions> {
     let leafnodes = &options.leafnodes;
-    let listener = leafnodes.port.map(|port| listener(options, port, known));
+    let listener = leafnodes
+        .port
+        .map(|port| listener(options, port, ocsp_registry));
     let defaults = options.default_jetstream_domain.iter();
     let open = defaults.filter(|(_, domain)| domain.is_empty());
     Ok(LeafOptions {
         listener: listener.transpose()?,
-        remotes: remotes::of(leafnodes, known)?,
+        remotes: remotes::of(leafnodes, ocsp_registry)?,
         reconnect: leafnodes.reconnect,
         isolate: leafnodes.isolate,
         timeouts: transport::link_timeouts(&leafnodes.timeouts),
@@ -47,10 +52,14 @@ pub fn hub_options(options: &Options, known: &Arc<Registry>) -> anyhow::Result<L
     })
 }
 
-fn listener(options: &Options, port: Port, known: &Arc<Registry>) -> anyhow::Result<LeafListener> {
+fn listener(
+    options: &Options,
+    port: Port,
+    ocsp_registry: &Arc<Registry>,
+) -> anyhow::Result<LeafListener> {
     let leafnodes = &options.leafnodes;
     let configured = leafnodes.tls.as_ref();
-    let encryption = configured.map(|tls| transport::accepting_tls(tls, known));
+    let encryption = configured.map(|tls| transport::accepting_tls(tls, ocsp_registry));
     Ok(LeafListener {
         host: host(options).to_owned(),
         port: port.to_bind(),

@@ -5,7 +5,7 @@ use identity::jwt::{AccountClaims, JetStreamLimits};
 use jetstream::api::account::AccountLimits;
 
 /// The JetStream quota in an account's claims; `None` without JetStream.
-pub fn allowance_of_claims(claims: &AccountClaims) -> Option<Allowance> {
+pub fn quota_of_claims(claims: &AccountClaims) -> Option<Allowance> {
     let granted = &claims.body.limits;
     if granted.tiered_limits.is_empty() {
         let limits = &granted.jetstream;

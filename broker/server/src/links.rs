@@ -28,15 +28,15 @@ use crate::bootstrap;
 use crate::fencing::{Fenced, Superseded};
 
 /// Connection attempts to the address of a disconnected server, to detect that its process has exited.
-const KNOCKS: usize = 5;
-const KNOCK_TIMEOUT: Duration = Duration::from_millis(250);
-const KNOCK_AGAIN: Duration = Duration::from_millis(20);
+const EXIT_PROBES: usize = 5;
+const EXIT_PROBE_TIMEOUT: Duration = Duration::from_millis(250);
+const EXIT_PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The peers that this server has a route to.
 #[derive(Clone)]
 pub struct Links {
     hub: Arc<Hub>,
-    here: NodeId,
+    local_node: NodeId,
     level: ActiveLevel,
     /// The store's lineage, as the engine last reported it.
     lineage: Arc<RwLock<Lineage>>,
@@ -44,19 +44,19 @@ pub struct Links {
     /// The clusters that the configuration fences.
     fenced: Arc<BTreeSet<ClusterId>>,
     superseded: Superseded,
-    places: Arc<RwLock<Places>>,
+    table: Arc<RwLock<PeerTable>>,
     detector: Arc<FailureDetector>,
     max_rtt: Duration,
 }
 
 /// The addresses and announced state of the peers.
 #[derive(Default)]
-struct Places {
-    connected: BTreeMap<NodeId, Place>,
+struct PeerTable {
+    connected: BTreeMap<NodeId, PeerEntry>,
     departed: foreign::Departed,
 }
 
-struct Place {
+struct PeerEntry {
     /// Identifies the process: it changes with a restart, perhaps on another machine.
     server_id: String,
     server_name: String,
@@ -66,7 +66,7 @@ struct Place {
     store: StoreState,
 }
 
-impl Place {
+impl PeerEntry {
     /// `None` until its store belongs to a cluster.
     fn store(&self) -> Option<ForeignStore> {
         Some(ForeignStore {
@@ -77,14 +77,14 @@ impl Place {
     }
 }
 
-impl Places {
+impl PeerTable {
     /// Returns whether the node was known under another server id or address.
-    fn come(&mut self, node: NodeId, place: Place) -> bool {
+    fn upsert(&mut self, node: NodeId, entry: PeerEntry) -> bool {
         let known = self.connected.get(&node).is_some_and(|known| {
-            known.server_id != place.server_id || known.address != place.address
+            known.server_id != entry.server_id || known.address != entry.address
         });
-        self.departed.remove(&place.server_name);
-        self.connected.insert(node, place);
+        self.departed.remove(&entry.server_name);
+        self.connected.insert(node, entry);
         known
     }
 
@@ -94,9 +94,9 @@ impl Places {
 
     /// Removes the node of a server id whose process or route has ended. `None` if the id is of an earlier process: the
     /// routes of a machine that lost power time out long after it is back.
-    fn go(&mut self, server_id: &str) -> Option<NodeId> {
+    fn remove_process(&mut self, server_id: &str) -> Option<NodeId> {
         let mut known = self.connected.iter();
-        let (node, _) = known.find(|(_, place)| place.server_id == server_id)?;
+        let (node, _) = known.find(|(_, entry)| entry.server_id == server_id)?;
         let node = *node;
         if let Some(store) = self.connected.remove(&node)?.store() {
             self.departed.insert(store);
@@ -108,7 +108,7 @@ impl Places {
 impl Links {
     pub fn new(
         hub: Arc<Hub>,
-        here: NodeId,
+        local_node: NodeId,
         level: ActiveLevel,
         max_rtt: Duration,
         fenced: BTreeSet<ClusterId>,
@@ -116,20 +116,20 @@ impl Links {
     ) -> Self {
         Links {
             hub,
-            here,
+            local_node,
             level,
             lineage: Arc::default(),
             store: watch::Sender::default(),
             fenced: Arc::new(fenced),
             superseded,
-            places: Arc::default(),
+            table: Arc::default(),
             detector: Arc::new(FailureDetector::new(max_rtt)),
             max_rtt,
         }
     }
 
     fn hello(&self) -> Value {
-        let (node, levels) = (self.here, self.level.range());
+        let (node, levels) = (self.local_node, self.level.range());
         let lineage = Some(self.lineage.read().clone());
         Hello {
             node,
@@ -144,14 +144,14 @@ impl Links {
         let Some(own) = self.lineage.read().cluster else {
             return Vec::new();
         };
-        let places = self.places.read();
-        let is_foreign = |place: &&Place| {
-            let lineage = place.lineage.as_ref();
+        let table = self.table.read();
+        let is_foreign = |entry: &&PeerEntry| {
+            let lineage = entry.lineage.as_ref();
             lineage.is_some_and(|lineage| lineage.cluster != Some(own))
         };
-        let connected = places.connected.values().filter(is_foreign);
-        let stores = connected.filter_map(Place::store);
-        stores.chain(places.departed.foreign_to(own)).collect()
+        let connected = table.connected.values().filter(is_foreign);
+        let stores = connected.filter_map(PeerEntry::store);
+        stores.chain(table.departed.foreign_to(own)).collect()
     }
 
     /// Whether a peer is on the same side of every forced recovery. A peer of the first release announces no lineage.
@@ -164,7 +164,7 @@ impl Links {
             true => ours.cluster.map(Fenced::Cluster),
             false => theirs
                 .fenced_stores
-                .get(&self.here)
+                .get(&self.local_node)
                 .copied()
                 .map(Fenced::Store),
         };
@@ -181,27 +181,27 @@ impl Links {
     }
 
     /// Whether a peer may take part; logs the refusal if not.
-    fn check(&self, peer: NodeId, place: &Place) -> bool {
-        let is_shared = self.shares_lineage(peer, place.lineage.as_ref());
+    fn check(&self, peer: NodeId, entry: &PeerEntry) -> bool {
+        let is_shared = self.shares_lineage(peer, entry.lineage.as_ref());
         if !is_shared {
             tracing::warn!(
                 %peer,
-                address = place.address,
+                address = entry.address,
                 "JetStream peer refused: a forced recovery separates it from this server"
             );
         }
-        is_shared && self.check_levels(peer, place)
+        is_shared && self.check_levels(peer, entry)
     }
 
     /// Whether a peer shares a feature level with this server; logs the refusal if not.
-    fn check_levels(&self, peer: NodeId, place: &Place) -> bool {
+    fn check_levels(&self, peer: NodeId, entry: &PeerEntry) -> bool {
         let ours = self.level.range();
-        let is_compatible = ours.overlaps(place.levels);
+        let is_compatible = ours.overlaps(entry.levels);
         if !is_compatible {
             tracing::error!(
                 %peer,
-                address = place.address,
-                peer_levels = %place.levels,
+                address = entry.address,
+                peer_levels = %entry.levels,
                 own_levels = %ours,
                 "JetStream peer refused: no common feature level; upgrade the older server"
             );
@@ -217,8 +217,8 @@ impl Links {
             *self.lineage.write() = lineages.borrow_and_update().clone();
             self.hub.routes.set_info_extra(self.hello());
             let mut refused = Vec::new();
-            self.places.write().connected.retain(|node, place| {
-                let is_compatible = self.check(*node, place);
+            self.table.write().connected.retain(|node, entry| {
+                let is_compatible = self.check(*node, entry);
                 refused.extend((!is_compatible).then_some(*node));
                 is_compatible
             });
@@ -243,7 +243,7 @@ impl Links {
     }
 
     /// Notifies JetStream of peers that connect and disconnect.
-    fn follow(&self, event: &RouteEvent, engine: &Engine, peers: &Peers) {
+    fn on_route_event(&self, event: &RouteEvent, engine: &Engine, peers: &Peers) {
         match Hello::decode(&event.extra) {
             Some(Hello {
                 node,
@@ -252,7 +252,7 @@ impl Links {
                 store,
             }) if event.up => {
                 let (server_id, address) = (event.server_id.clone(), event.address.clone());
-                let place = Place {
+                let entry = PeerEntry {
                     server_id,
                     address,
                     levels,
@@ -261,15 +261,15 @@ impl Links {
                     store,
                 };
                 // Checked under the lock, so that a concurrent raise of the level cannot miss the peer.
-                let mut places = self.places.write();
-                if !self.check(node, &place) {
-                    places.connected.remove(&node);
-                    drop(places);
+                let mut table = self.table.write();
+                if !self.check(node, &entry) {
+                    table.connected.remove(&node);
+                    drop(table);
                     return self.disconnect(node, engine, peers);
                 }
-                let is_known = places.connected.contains_key(&node);
-                let has_moved = places.come(node, place);
-                drop(places);
+                let is_known = table.connected.contains_key(&node);
+                let has_moved = table.upsert(node, entry);
+                drop(table);
                 if is_known && !has_moved {
                     // The peer only updated its announcement.
                     return;
@@ -281,7 +281,7 @@ impl Links {
                 self.detect_failure(node, &event.server_id, engine, peers);
             }
             _ => {
-                let Some(node) = self.places.write().go(&event.server_id) else {
+                let Some(node) = self.table.write().remove_process(&event.server_id) else {
                     return;
                 };
                 self.disconnect(node, engine, peers);
@@ -290,20 +290,20 @@ impl Links {
                     engine.peer_ended(node);
                 } else {
                     let (links, address) = (self.clone(), event.address.clone());
-                    tokio::spawn(links.tell_if_ended(node, address, engine.clone()));
+                    tokio::spawn(links.notify_if_exited(node, address, engine.clone()));
                 }
             }
         }
     }
 
     /// Notifies JetStream if a peer's process has exited, so that it need not wait for that peer's timeouts.
-    async fn tell_if_ended(self, node: NodeId, address: String, engine: Engine) {
-        if !has_ended(&address).await {
+    async fn notify_if_exited(self, node: NodeId, address: String, engine: Engine) {
+        if !has_exited(&address).await {
             return;
         }
         // The peer may have reconnected meanwhile.
-        let places = self.places.read();
-        if !places.connected.contains_key(&node) {
+        let table = self.table.read();
+        if !table.connected.contains_key(&node) {
             engine.peer_ended(node);
         }
     }
@@ -326,25 +326,25 @@ impl Links {
 
     /// Whether a server is connected and answers.
     fn is_online(&self, node: NodeId) -> bool {
-        let is_connected = self.places.read().connected.contains_key(&node);
-        node == self.here || is_connected && !self.detector.is_suspected(node)
+        let is_connected = self.table.read().connected.contains_key(&node);
+        node == self.local_node || is_connected && !self.detector.is_suspected(node)
     }
 }
 
 /// The cluster side of this server's JetStream: serves peer RPCs and tracks the peers.
-pub struct Presence {
+pub struct PeerServices {
     links: Links,
     peers: Peers,
     watch: WatchId,
     tasks: JoinSet<()>,
 }
 
-impl Presence {
+impl PeerServices {
     /// Serves peer RPCs, announces this server, and watches routes connect and disconnect.
-    pub fn begin(links: Links, peers: Peers, engine: Engine) -> Presence {
+    pub fn start(links: Links, peers: Peers, engine: Engine) -> PeerServices {
         let (hub, max_rtt) = (links.hub.clone(), links.max_rtt);
         *links.lineage.write() = engine.lineage().borrow().clone();
-        let service = Arc::new(Answers(engine.clone(), links.clone()));
+        let service = Arc::new(RpcService(engine.clone(), links.clone()));
         hub.routes
             .on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
                 if let Some(from) = Hello::decode(&hello.hello) {
@@ -356,11 +356,11 @@ impl Presence {
         let mut tasks = JoinSet::new();
         tasks.spawn(links.clone().announce(engine.clone(), peers.clone()));
         tasks.spawn(foreign::run(links.clone(), engine.clone()));
-        let (following, callers) = (links.clone(), peers.clone());
+        let (watcher, callers) = (links.clone(), peers.clone());
         let watch = hub.routes.on_change(Arc::new(move |event: &RouteEvent| {
-            following.follow(event, &engine, &callers);
+            watcher.on_route_event(event, &engine, &callers);
         }));
-        Presence {
+        PeerServices {
             links,
             peers,
             watch,
@@ -369,29 +369,29 @@ impl Presence {
     }
 
     /// Announces that JetStream has stopped here, and stops all tasks and peer connections.
-    pub async fn end(mut self) {
+    pub async fn stop(mut self) {
         self.tasks.shutdown().await;
         let hub = &self.links.hub;
         hub.routes.set_info_extra(Value::Null);
         hub.routes.end_peer_streams();
         hub.routes.unwatch(self.watch);
         self.links.detector.unwatch_all();
-        *self.links.places.write() = Places::default();
+        *self.links.table.write() = PeerTable::default();
         self.peers.forget_all();
     }
 }
 
 /// Whether a server's last address refuses connections.
-async fn has_ended(address: &str) -> bool {
-    for _ in 0..KNOCKS {
-        let knock = tokio::time::timeout(KNOCK_TIMEOUT, TcpStream::connect(address));
-        if let Ok(Err(error)) = knock.await
+async fn has_exited(address: &str) -> bool {
+    for _ in 0..EXIT_PROBES {
+        let probe = tokio::time::timeout(EXIT_PROBE_TIMEOUT, TcpStream::connect(address));
+        if let Ok(Err(error)) = probe.await
             && error.kind() == io::ErrorKind::ConnectionRefused
         {
             return true;
         }
         // An exiting process may close its listener after its routes.
-        tokio::time::sleep(KNOCK_AGAIN).await;
+        tokio::time::sleep(EXIT_PROBE_INTERVAL).await;
     }
     false
 }
@@ -400,7 +400,7 @@ impl Dialer for Links {
     fn dial(&self, to: NodeId) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
         let links = self.clone();
         Box::pin(async move {
-            let Some(address) = links.places.read().address(to) else {
+            let Some(address) = links.table.read().address(to) else {
                 return Err(io::Error::new(
                     io::ErrorKind::NotConnected,
                     "no route to the server",
@@ -414,12 +414,12 @@ impl Dialer for Links {
 }
 
 /// Sends JetStream's RPCs to peers.
-pub struct Calls {
+pub struct RpcClient {
     pub links: Links,
     pub peers: Peers,
 }
 
-impl PeerCalls for Calls {
+impl PeerCalls for RpcClient {
     fn call(
         &self,
         to: NodeId,
@@ -435,7 +435,7 @@ impl PeerCalls for Calls {
     }
 
     fn online(&self) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = self.links.places.read().connected.keys().copied().collect();
+        let mut nodes: Vec<NodeId> = self.links.table.read().connected.keys().copied().collect();
         nodes.retain(|node| self.is_online(*node));
         nodes
     }
@@ -450,9 +450,9 @@ impl PeerCalls for Calls {
 }
 
 /// Serves the consensus and JetStream RPCs of peers.
-struct Answers(Engine, Links);
+struct RpcService(Engine, Links);
 
-impl Service for Answers {
+impl Service for RpcService {
     fn admits(&self, peer: &Hello) -> bool {
         self.0.env().level.range().overlaps(peer.levels)
             && self.1.shares_lineage(peer.node, peer.lineage.as_ref())
@@ -481,17 +481,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_server_has_ended_when_its_port_refuses_connections() {
+    async fn a_server_has_exited_when_its_port_refuses_connections() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        assert!(!has_ended(&address).await);
+        assert!(!has_exited(&address).await);
         drop(listener);
-        assert!(has_ended(&address).await);
+        assert!(has_exited(&address).await);
     }
 
     #[test]
-    fn the_end_of_a_route_to_an_earlier_process_takes_nobody_away() {
-        let place = |server_id: &str, address: &str| Place {
+    fn a_closed_route_to_an_earlier_process_removes_no_peer() {
+        let entry = |server_id: &str, address: &str| PeerEntry {
             server_id: server_id.to_owned(),
             address: address.to_owned(),
             levels: LevelRange::default(),
@@ -499,15 +499,15 @@ mod tests {
             server_name: String::new(),
             store: StoreState::default(),
         };
-        let mut places = Places::default();
+        let mut table = PeerTable::default();
         let node = NodeId(2);
-        assert!(!places.come(node, place("FIRST", "10.0.0.1:6222")));
-        assert!(!places.come(node, place("FIRST", "10.0.0.1:6222")));
+        assert!(!table.upsert(node, entry("FIRST", "10.0.0.1:6222")));
+        assert!(!table.upsert(node, entry("FIRST", "10.0.0.1:6222")));
         // The node restarts after a power loss, before its old route times out.
-        assert!(places.come(node, place("SECOND", "10.0.0.2:6222")));
-        assert_eq!(places.go("FIRST"), None);
-        assert!(places.connected.contains_key(&node));
-        assert_eq!(places.go("SECOND"), Some(node));
-        assert!(!places.connected.contains_key(&node));
+        assert!(table.upsert(node, entry("SECOND", "10.0.0.2:6222")));
+        assert_eq!(table.remove_process("FIRST"), None);
+        assert!(table.connected.contains_key(&node));
+        assert_eq!(table.remove_process("SECOND"), Some(node));
+        assert!(!table.connected.contains_key(&node));
     }
 }

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_addresses_are_those_of_both_families() {
+    async fn the_wildcard_address_covers_both_families() {
         let listener = bind("0.0.0.0", Port::Random, "tests").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         for host in ["127.0.0.1", "::1"] {
@@ -108,13 +108,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_means_its_address_of_ipv4() {
+    async fn a_host_name_prefers_ipv4() {
         let listener = bind("localhost", Port::Random, "tests").await.unwrap();
         assert!(listener.local_addr().unwrap().is_ipv4());
     }
 
     #[tokio::test]
-    async fn one_address_stays_one() {
+    async fn a_specific_address_is_bound_alone() {
         let listener = bind("[::1]", Port::Random, "tests").await;
         if let Ok(listener) = listener {
             let address = listener.local_addr().unwrap();

@@ -31,7 +31,7 @@ use tracing_subscriber::{Layer, Registry, reload};
 #[derive(Clone)]
 pub struct Log {
     target: Arc<Mutex<Target>>,
-    look: Arc<ArcSwap<Look>>,
+    style: Arc<ArcSwap<Style>>,
     levels: reload::Handle<Levels, Registry>,
 }
 
@@ -43,7 +43,7 @@ enum Target {
 
 /// The format of a line.
 #[derive(Debug, Clone)]
-struct Look {
+struct Style {
     time: bool,
     utc: bool,
     colours: bool,
@@ -63,7 +63,7 @@ impl Log {
     /// Applies new options. If their file cannot be opened, nothing changes.
     pub fn apply(&self, options: &Logging) -> anyhow::Result<()> {
         let target = Target::new(options)?;
-        self.look.store(Arc::new(Look::new(options, &target)));
+        self.style.store(Arc::new(Style::new(options, &target)));
         *self.target.lock() = target;
         // Without a subscriber, as in a second start in one process, there is nothing to change.
         self.levels
@@ -90,9 +90,9 @@ impl Target {
     }
 }
 
-impl Look {
+impl Style {
     fn new(options: &Logging, target: &Target) -> Self {
-        Look {
+        Style {
             time: options.logtime,
             utc: options.logtime_utc,
             colours: matches!(target, Target::Stderr) && io::stderr().is_terminal(),
@@ -126,12 +126,12 @@ impl Levels {
             Level::DEBUG => self.debug,
             _ => true,
         };
-        wanted && !FOREIGN.contains(&root)
+        wanted && !SILENCED_CRATES.contains(&root)
     }
 }
 
 /// Libraries whose logs are meant for their own developers; openraft reports each election as a warning.
-const FOREIGN: [&str; 5] = ["openraft", "rustls", "tokio", "hyper", "mio"];
+const SILENCED_CRATES: [&str; 5] = ["openraft", "rustls", "tokio", "hyper", "mio"];
 
 /// A global filter, not a per-layer one: those drop the event that follows a library's `enabled` check
 /// (tokio-rs/tracing issue 2519).
@@ -159,16 +159,16 @@ impl<S: Subscriber> Layer<S> for Levels {
 /// Starts logging as configured.
 pub fn start(options: &Logging) -> anyhow::Result<Log> {
     let target = Target::new(options)?;
-    let look = Look::new(options, &target);
-    let colours = look.colours;
+    let style = Style::new(options, &target);
+    let colours = style.colours;
     let (levels, handle) = reload::Layer::new(Levels::new(options));
     let log = Log {
         target: Arc::new(Mutex::new(target)),
-        look: Arc::new(ArcSwap::from_pointee(look)),
+        style: Arc::new(ArcSwap::from_pointee(style)),
         levels: handle,
     };
     let lines = tracing_subscriber::fmt::layer()
-        .event_format(Lines(log.look.clone()))
+        .event_format(Lines(log.style.clone()))
         .with_ansi(colours)
         .with_writer(log.clone());
     // A second start in one process keeps the first one's logging.
@@ -214,7 +214,7 @@ impl Write for LogWriter {
     }
 }
 
-struct Lines(Arc<ArcSwap<Look>>);
+struct Lines(Arc<ArcSwap<Style>>);
 
 impl<S, N> FormatEvent<S, N> for Lines
 where
@@ -229,9 +229,9 @@ where
     ) -> fmt::Result {
         let mut fields = Fields::default();
         event.record(&mut fields);
-        let look = self.0.load();
+        let style = self.0.load();
         let level = *event.metadata().level();
-        if let Some(header) = &look.syslog {
+        if let Some(header) = &style.syslog {
             let severity = match fields.fatal {
                 true => Severity::Critical,
                 false => level.into(),
@@ -248,10 +248,10 @@ where
             Level::TRACE => ("TRC", 36),
         };
         write!(out, "[{}] ", std::process::id())?;
-        if look.time {
-            write_time(&mut out, look.utc)?;
+        if style.time {
+            write_time(&mut out, style.utc)?;
         }
-        match look.colours {
+        match style.colours {
             true => write!(out, "[\x1b[{}m{}\x1b[0m] ", label.1, label.0)?,
             false => write!(out, "[{}] ", label.0)?,
         }

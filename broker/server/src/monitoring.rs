@@ -129,10 +129,10 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
             .into_iter()
             .map(|url| format!("{}:{}", url.host, url.port))
             .collect(),
-        write_timeout: shown(options.limits.write_timeout),
-        cluster_write_timeout: shown(options.cluster.write_timeout),
-        leaf_write_timeout: shown(options.leafnodes.timeouts.write_timeout),
-        gateway_write_timeout: shown(options.gateway.timeouts.write_timeout),
+        write_timeout: write_timeout_name(options.limits.write_timeout),
+        cluster_write_timeout: write_timeout_name(options.cluster.write_timeout),
+        leaf_write_timeout: write_timeout_name(options.leafnodes.timeouts.write_timeout),
+        gateway_write_timeout: write_timeout_name(options.gateway.timeouts.write_timeout),
         leaf_ocsp_peer_verify: leaf_tls.is_some_and(ocsp::clients::asks),
         ..ServerFacts::default()
     }
@@ -143,7 +143,7 @@ fn has_users(options: &Options) -> bool {
     !options.authorization.users.is_empty() || accounts.any(|account| !account.users.is_empty())
 }
 
-fn shown(timeout: WriteTimeout) -> &'static str {
+fn write_timeout_name(timeout: WriteTimeout) -> &'static str {
     match timeout {
         WriteTimeout::Default => "",
         WriteTimeout::Close => "close",

@@ -45,13 +45,13 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow
 /// The hub's options for this listener.
 pub fn hub_options(
     options: &Options,
-    known: &Arc<Registry>,
+    ocsp_registry: &Arc<Registry>,
 ) -> anyhow::Result<Option<MqttOptions>> {
     let (configured, default) = (&options.mqtt, MqttOptions::default());
     if configured.port.is_none() {
         return Ok(None);
     }
-    let tls = tls(options).map(|tls| tls_options(tls, options.allow_non_tls, known));
+    let tls = tls(options).map(|tls| tls_options(tls, options.allow_non_tls, ocsp_registry));
     let auth_timeout = configured.authorization.timeout;
     Ok(Some(MqttOptions {
         tls: tls.transpose()?,
@@ -74,10 +74,10 @@ pub fn hub_options(
 fn tls_options(
     configured: &Tls,
     allow_non_tls: bool,
-    known: &Arc<Registry>,
+    ocsp_registry: &Arc<Registry>,
 ) -> anyhow::Result<TlsOptions> {
     Ok(TlsOptions {
-        config: tls::for_clients(configured, known).context("mqtt tls")?,
+        config: tls::for_clients(configured, ocsp_registry).context("mqtt tls")?,
         verify: configured.verify || configured.verify_and_map,
         timeout: configured.timeout,
         // The TLS handshake always comes first on this port.

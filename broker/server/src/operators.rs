@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_operator_says_what_the_configuration_does_not() {
+    fn operator_claims_fill_unset_options() {
         let mut operator = operator();
         operator.body.account_server_url = "http://accounts.example/jwt/v1/".to_owned();
         operator.body.system_account = "SYS".to_owned();

@@ -128,7 +128,7 @@ impl Reloader {
     }
 
     /// The options that the server runs with.
-    pub fn in_force(&self) -> Options {
+    pub fn current_options(&self) -> Options {
         self.bound.apply(self.configured.lock().clone())
     }
 
@@ -153,7 +153,7 @@ impl Reloader {
         let mut after = self.bound.apply(new.clone());
         operators::complete(&mut after, &operators::read(&new)?)?;
         let trust = &self.parts.trust;
-        let mut prepared = prepare(&after, &plan, &trust.known)?;
+        let mut prepared = prepare(&after, &plan, &trust.ocsp_registry)?;
         if self.parts.monitoring.is_some() {
             prepared.monitoring = Some(https::config(after.tls.as_ref())?);
         }
@@ -173,7 +173,7 @@ impl Reloader {
             Ok(staples) => *trust.stapling.lock() = staples.show(&trust.revoked),
             Err(error) => tracing::warn!("Can't restart OCSP features: {error:#}"),
         }
-        trust.known.reload(&after);
+        trust.ocsp_registry.reload(&after);
         warnings::log(&new);
         for change in &plan.changes {
             tracing::info!("Reloaded: {}", change.text);
@@ -184,7 +184,7 @@ impl Reloader {
     }
 
     /// Restarts JetStream if a peer has reported that a forced recovery replaced this server's cluster.
-    pub fn follow_recovery(&self) {
+    pub fn apply_recovery(&self) {
         let mut configured = self.configured.lock();
         let mut options = self.bound.apply(configured.clone());
         let completed = operators::read(&configured)
@@ -201,7 +201,7 @@ impl Reloader {
     /// A new engine knows only the accounts of the configuration, not those with JWTs.
     fn readmit_accounts(&self, options: &Options) {
         let Parts { claims, trust, .. } = &self.parts;
-        claims.follow_jetstream(options, &trust.resolver);
+        claims.reapply(options, &trust.resolver);
     }
 
     /// Turns JetStream on or off as `options` say, and writes the resulting state back to them. Returns whether it was
@@ -286,7 +286,7 @@ impl Reloader {
     ) {
         let Parts { hub, trust, .. } = &self.parts;
         // The accounts were validated when the options were read.
-        let complain = |updated: anyhow::Result<()>| {
+        let log_error = |updated: anyhow::Result<()>| {
             if let Err(error) = updated {
                 tracing::error!("cannot apply all account changes: {error:#}");
             }
@@ -298,12 +298,12 @@ impl Reloader {
         }
         if users_change || is_switched {
             let engine = self.parts.jetstream.running().get();
-            complain(accounts::update(before, after, hub, engine.as_ref()));
+            log_error(accounts::update(before, after, hub, engine.as_ref()));
         }
         let is_moved = place.is_some();
-        complain(trust.resolver.reload(after, place));
+        log_error(trust.resolver.reload(after, place));
         if is_switched {
-            self.parts.claims.follow_jetstream(after, &trust.resolver);
+            self.parts.claims.reapply(after, &trust.resolver);
         }
         if is_moved && system_account::is_enabled(after) {
             let system_account = system_account::name(after);
@@ -335,7 +335,11 @@ fn wait_for<T>(work: impl Future<Output = T>) -> T {
     tokio::task::block_in_place(|| Handle::current().block_on(work))
 }
 
-fn prepare(options: &Options, plan: &Plan, known: &Arc<Registry>) -> anyhow::Result<Prepared> {
+fn prepare(
+    options: &Options,
+    plan: &Plan,
+    ocsp_registry: &Arc<Registry>,
+) -> anyhow::Result<Prepared> {
     if let Some(reason) = unserved::find(options) {
         bail!(reason);
     }
@@ -348,13 +352,13 @@ fn prepare(options: &Options, plan: &Plan, known: &Arc<Registry>) -> anyhow::Res
     };
     Ok(Prepared {
         rules,
-        tls: client_port::tls_options(options, known)?,
+        tls: client_port::tls_options(options, ocsp_registry)?,
         monitoring: None,
-        websocket: websocket::hub_options(options, known)?,
-        mqtt: mqtt::hub_options(options, known)?,
+        websocket: websocket::hub_options(options, ocsp_registry)?,
+        mqtt: mqtt::hub_options(options, ocsp_registry)?,
         cluster: routes::cluster_options(options)?,
         routes: routes::urls(options)?,
-        leafnodes: leafnodes::hub_options(options, known)?,
+        leafnodes: leafnodes::hub_options(options, ocsp_registry)?,
         gateway: gateways::hub_options(options)?,
         place: None,
     })

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_are_taken_apart() {
+    fn urls_are_parsed() {
         let user = Some(("u".to_owned(), "p".to_owned()));
         let route = parse("nats-route://u:p@host:1").unwrap();
         assert_eq!(
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_without_a_password_is_asked_for_too() {
+    fn a_user_without_a_password_still_requires_authentication() {
         let mut options = cluster("a", 1, &[]);
         options.cluster.authorization.user = Some("r".to_owned());
         let of_hub = cluster_options(&options).unwrap().unwrap();

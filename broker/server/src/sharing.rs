@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_import_whose_proof_cannot_be_read_is_left_out() {
+    fn an_import_with_an_invalid_activation_token_is_left_out() {
         let mut claims = AccountClaims::new("A");
         claims.body.imports = vec![jwt::Import {
             subject: "req".to_owned(),

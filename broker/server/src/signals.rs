@@ -9,7 +9,7 @@ use tokio::signal::unix::{Signal as Stream, SignalKind, signal};
 
 /// The action that a signal requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wish {
+pub enum Action {
     /// Stop at once.
     Quit,
     /// Stop, unless the server is already in lame duck mode.
@@ -39,16 +39,16 @@ impl Signals {
         })
     }
 
-    pub async fn next(&mut self) -> Wish {
-        let (name, wish) = tokio::select! {
-            _ = self.interrupt.recv() => ("interrupt", Wish::Quit),
-            _ = self.terminate.recv() => ("terminated", Wish::Stop),
-            _ = self.hang_up.recv() => ("hangup", Wish::Reload),
-            _ = self.user1.recv() => ("user defined signal 1", Wish::Reopen),
-            _ = self.user2.recv() => ("user defined signal 2", Wish::LameDuck),
+    pub async fn next(&mut self) -> Action {
+        let (name, action) = tokio::select! {
+            _ = self.interrupt.recv() => ("interrupt", Action::Quit),
+            _ = self.terminate.recv() => ("terminated", Action::Stop),
+            _ = self.hang_up.recv() => ("hangup", Action::Reload),
+            _ = self.user1.recv() => ("user defined signal 1", Action::Reopen),
+            _ = self.user2.recv() => ("user defined signal 2", Action::LameDuck),
         };
         tracing::info!("Trapped {name:?} signal");
-        wish
+        action
     }
 }
 
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_of_another_make_are_left_alone() {
+    fn a_real_nats_server_is_not_signalled() {
         assert!(is_server(std::process::id() as i32));
         let dir = std::env::temp_dir().join(format!("weir-signals-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();

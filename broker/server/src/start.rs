@@ -20,7 +20,7 @@ use crate::listeners::Listeners;
 use crate::logging::Log;
 use crate::monitoring::Endpoint;
 use crate::reload::{Bound, Parts, Reloader};
-use crate::signals::{Signals, Wish};
+use crate::signals::{Action, Signals};
 use crate::switch::Switch;
 use crate::trust::Trust;
 use crate::{
@@ -29,15 +29,15 @@ use crate::{
 };
 
 /// How long shutdown waits for connections to close.
-const GOODBYES_MAX: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a server with these options until a signal ends it.
 pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Result<()> {
-    refuse_unserved(&configured)?;
+    refuse_unsupported(&configured)?;
     let mut signals = Signals::new()?;
     let server_key = KeyPair::from_entropy(Kind::Server, rand::random());
     let server_id = server_key.public_key();
-    say_hello(&configured, &server_id);
+    log_banner(&configured, &server_id);
     client_port::log_protocol(&configured);
     descriptors::raise_limit(configured.limits.max_connections);
 
@@ -54,11 +54,11 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
         jetstream.disable().await;
     }
     jetstream.announce_domain(&options);
-    let claims = Claims::follow(&options, &hub, jetstream.running(), &trust.resolver);
+    let claims = Claims::watch(&options, &hub, jetstream.running(), &trust.resolver);
 
     let endpoint = monitoring::bind(&options).await?;
     let sources = monitoring::sources(&options, &hub, &jetstream, endpoint.as_ref());
-    trust.show_in(&sources);
+    trust.expose_to(&sources);
     let profiles = monitoring::profile(&options, &sources, &hub).await?;
     let listeners = listeners.listen()?;
     let ports = ports(listeners.ports(&options)?, endpoint.as_ref(), profiles)?;
@@ -82,31 +82,31 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     listeners.serve(&options, &hub)?;
     hub.leaves.set_options(leafnodes::hub_options(
         &options,
-        &reloader.parts().trust.known,
+        &reloader.parts().trust.ocsp_registry,
     )?);
-    crate::uplinks::follow(&hub, jetstream.running());
+    crate::uplinks::watch(&hub, jetstream.running());
     tracing::info!("Server is ready");
 
-    let follow = Following {
+    let handler = SignalHandler {
         system: &system,
         reloader: &reloader,
     };
-    follow.until_the_end(&mut signals).await;
+    handler.run(&mut signals).await;
     if let Some(system) = system.get() {
         system.announce_shutdown();
     }
     jetstream.shutdown().await;
     hub.shutdown();
-    if timeout(GOODBYES_MAX, hub.drained()).await.is_err() {
+    if timeout(DRAIN_TIMEOUT, hub.drained()).await.is_err() {
         tracing::debug!("timed out waiting for connections to close");
     }
-    reloader.parts().trust.known.save();
+    reloader.parts().trust.ocsp_registry.save();
     reloader.parts().files.remove();
     tracing::info!("Server Exiting..");
     Ok(())
 }
 
-pub(crate) fn refuse_unserved(options: &Options) -> anyhow::Result<()> {
+pub(crate) fn refuse_unsupported(options: &Options) -> anyhow::Result<()> {
     warnings::log(options);
     if let Some(reason) = unserved::find(options) {
         bail!(reason);
@@ -117,13 +117,13 @@ pub(crate) fn refuse_unserved(options: &Options) -> anyhow::Result<()> {
 /// Fails if the configured system account does not exist: no system request could reach the server.
 pub(crate) fn refuse_missing_system_account(
     options: &Options,
-    has_token: impl Fn(&str) -> bool,
+    has_jwt: impl Fn(&str) -> bool,
 ) -> anyhow::Result<()> {
     let Some(name) = &options.system_account else {
         return Ok(());
     };
     let is_configured = options.accounts.iter().any(|account| account.name == *name);
-    if is_configured || name == GLOBAL_ACCOUNT || has_token(name) {
+    if is_configured || name == GLOBAL_ACCOUNT || has_jwt(name) {
         return Ok(());
     }
     let remedy = match options.operators.is_empty() && options.trusted_keys.is_empty() {
@@ -133,7 +133,7 @@ pub(crate) fn refuse_missing_system_account(
     bail!("error resolving system account: account missing: {name:?}; {remedy}")
 }
 
-fn say_hello(options: &Options, server_id: &str) {
+fn log_banner(options: &Options, server_id: &str) {
     tracing::info!("Starting nats-server");
     tracing::info!(
         "  Version:  {NATS_VERSION} (weir {})",
@@ -194,7 +194,7 @@ fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
     let reload = reloader.clone();
     let reload = Box::new(move || reload.reload());
     let services = system::start(sources.clone(), hub, &system_account, reload);
-    services.tell_of_certificates(&trust.known);
+    services.tell_of_certificates(&trust.ocsp_registry);
     // A client whose login fetched its account may request its user info at once.
     let serve = services.account_watcher();
     trust.resolver.on_change(Box::new(move |_, claims| {
@@ -206,13 +206,13 @@ fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
 }
 
 /// Acts on signals and on fencing reports until the server must stop.
-struct Following<'a> {
+struct SignalHandler<'a> {
     system: &'a OnceLock<SystemServices>,
     reloader: &'a Arc<Reloader>,
 }
 
-impl Following<'_> {
-    async fn until_the_end(&self, signals: &mut Signals) {
+impl SignalHandler<'_> {
+    async fn run(&self, signals: &mut Signals) {
         let Parts {
             trust,
             log,
@@ -224,48 +224,48 @@ impl Following<'_> {
         if !superseded.borrow().is_empty() {
             superseded.mark_changed();
         }
-        let mut is_leaving = false;
-        let mut leaving = pin!(self.leave());
+        let mut is_lame_duck = false;
+        let mut lame_duck = pin!(self.run_lame_duck());
         loop {
-            let wish = tokio::select! {
-                wish = signals.next() => wish,
-                () = trust.revoked.notified() => Wish::Stop,
-                () = &mut leaving, if is_leaving => Wish::Quit,
+            let action = tokio::select! {
+                action = signals.next() => action,
+                () = trust.revoked.notified() => Action::Stop,
+                () = &mut lame_duck, if is_lame_duck => Action::Quit,
                 Ok(()) = superseded.changed() => {
                     let reloader = self.reloader.clone();
-                    tokio::task::spawn_blocking(move || reloader.follow_recovery()).await.ok();
+                    tokio::task::spawn_blocking(move || reloader.apply_recovery()).await.ok();
                     continue;
                 }
             };
-            match wish {
-                Wish::Stop if is_leaving => {}
-                Wish::Stop | Wish::Quit => {
+            match action {
+                Action::Stop if is_lame_duck => {}
+                Action::Stop | Action::Quit => {
                     tracing::info!("Initiating Shutdown...");
                     return;
                 }
-                Wish::Reopen => match log.reopen() {
+                Action::Reopen => match log.reopen() {
                     Ok(()) => tracing::info!("File log re-opened"),
                     Err(error) => tracing::error!(%error, "cannot reopen log file"),
                 },
-                Wish::Reload => {
+                Action::Reload => {
                     let reloader = self.reloader.clone();
                     // Reloading reads files, so it blocks. It logs its own outcome.
                     let reloaded = tokio::task::spawn_blocking(move || {
                         reloader.reload().ok();
-                        reloader.in_force()
+                        reloader.current_options()
                     });
                     // The reload may have turned JetStream on, which brings a system account.
                     if let Ok(options) = reloaded.await {
                         start_services(self.system, &options, self.reloader);
                     }
                 }
-                Wish::LameDuck => is_leaving = true,
+                Action::LameDuck => is_lame_duck = true,
             }
         }
     }
 
     /// Runs lame duck mode to completion.
-    async fn leave(&self) {
+    async fn run_lame_duck(&self) {
         tracing::info!("Entering lame duck mode, stop accepting new clients");
         if let Some(system) = self.system.get() {
             system.announce_lame_duck();
@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_account_has_to_be_somewhere() {
+    fn the_system_account_must_exist() {
         let account = |name: &str| Account {
             name: name.to_owned(),
             ..Account::default()
@@ -295,8 +295,8 @@ mod tests {
             accounts: vec![account("A")],
             ..Options::default()
         };
-        let check = |options: &Options, has_token: bool| {
-            refuse_missing_system_account(options, |_| has_token).is_ok()
+        let check = |options: &Options, has_jwt: bool| {
+            refuse_missing_system_account(options, |_| has_jwt).is_ok()
         };
         assert!(check(&options, false));
         for (name, is_there) in [("A", true), (GLOBAL_ACCOUNT, true), ("$SYS", false)] {

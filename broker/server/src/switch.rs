@@ -17,7 +17,7 @@ use crate::jetstream::{DefaultStore, JetStream, federate};
 use crate::{accounts, bootstrap};
 
 /// How long tasks and readers of a JetStream that was turned off may keep its files open.
-const REMAINS_MAX: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// JetStream of this server, if it is on.
 pub struct Switch {
@@ -35,9 +35,9 @@ pub struct Switch {
 struct State {
     jetstream: Option<JetStream>,
     /// Tracks the tasks and readers of the previous engine.
-    remains: ShutdownGuard,
+    shutdown_guard: ShutdownGuard,
     /// The server is shutting down.
-    is_over: bool,
+    is_shut_down: bool,
     /// Kept while JetStream is off, so that it comes back with the same store.
     default_store: Option<DefaultStore>,
 }
@@ -83,18 +83,18 @@ impl Switch {
     /// After an error it stays off, and may be turned on later.
     pub async fn turn_on(&self, options: &Options) -> anyhow::Result<()> {
         let mut state = self.state.lock().await;
-        if state.jetstream.is_some() || state.is_over {
+        if state.jetstream.is_some() || state.is_shut_down {
             return Ok(());
         }
         self.has_failed.store(true, Ordering::Relaxed);
         bootstrap::declare_without_jetstream(&self.hub, false);
-        if !state.remains.are_gone() {
+        if !state.shutdown_guard.are_gone() {
             bail!("store files are still in use from before JetStream was disabled");
         }
         tracing::info!("Starting JetStream");
         let store_dir = state.store_dir(options)?;
         let jetstream = JetStream::start(options, &self.hub, store_dir, &self.superseded).await?;
-        tell_offer(options, &jetstream);
+        log_settings(options, &jetstream);
         accounts::admit(options, &jetstream.engine);
         federate(options, &jetstream.engine);
         self.running.set(Some(jetstream.engine.clone()));
@@ -148,9 +148,9 @@ impl Switch {
             domain: self.hub.shared.jetstream().domain.clone(),
         });
         self.running.set(None);
-        state.remains = jetstream.engine.remains();
+        state.shutdown_guard = jetstream.engine.remains();
         jetstream.shutdown().await;
-        let gone = tokio::time::timeout(REMAINS_MAX, state.remains.gone());
+        let gone = tokio::time::timeout(RELEASE_TIMEOUT, state.shutdown_guard.gone());
         match gone.await {
             Ok(()) => tracing::info!("JetStream Shutdown"),
             Err(_) => {
@@ -162,14 +162,14 @@ impl Switch {
     /// Stops JetStream permanently, as quickly as an orderly shutdown allows.
     pub async fn shutdown(&self) {
         let mut state = self.state.lock().await;
-        state.is_over = true;
+        state.is_shut_down = true;
         if let Some(jetstream) = state.jetstream.take() {
             jetstream.shutdown().await;
         }
     }
 }
 
-fn tell_offer(options: &Options, jetstream: &JetStream) {
+fn log_settings(options: &Options, jetstream: &JetStream) {
     let env = jetstream.engine.env();
     let offer = env.offer();
     tracing::info!("---------------- JETSTREAM ----------------");

@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jetstream_has_a_system_account_also_where_nobody_wants_one() {
+    fn jetstream_overrides_no_system_account() {
         let mut options = Options::default();
         assert!(is_enabled(&options));
         options.no_system_account = true;

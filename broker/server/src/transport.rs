@@ -13,10 +13,10 @@ use settings::options::{self, Tls};
 /// Mandatory TLS on a listener for clients or leafnodes.
 pub fn accepting_tls(
     configured: &options::Tls,
-    known: &Arc<Registry>,
+    ocsp_registry: &Arc<Registry>,
 ) -> anyhow::Result<TlsOptions> {
     Ok(TlsOptions {
-        config: tls::for_clients(configured, known)?,
+        config: tls::for_clients(configured, ocsp_registry)?,
         verify: configured.verify || configured.verify_and_map,
         timeout: configured.timeout,
         handshake_first: match configured.handshake_first {

@@ -26,7 +26,7 @@ pub struct Trust {
     pub resolver: Arc<Resolver>,
     pub callouts: Arc<Callouts>,
     /// The OCSP status of peers' certificates.
-    pub known: Arc<Registry>,
+    pub ocsp_registry: Arc<Registry>,
     pub stapling: Mutex<Stapling>,
     /// The engine, which knows the accounts that can have MQTT sessions.
     pub jetstream: Running,
@@ -45,8 +45,8 @@ impl Trust {
         let resolver = Resolver::open(options, rules.clone()).await?;
         let revoked = Arc::new(Notify::new());
         let stapling = Staples::get(options).await?.show(&revoked);
-        let known = Registry::new(options);
-        let saving = known.clone();
+        let ocsp_registry = Registry::new(options);
+        let saving = ocsp_registry.clone();
         tokio::spawn(async move { saving.keep_saved().await });
         let callouts = Callouts::new(server_key);
         callouts.set_tags(&options.server_tags);
@@ -54,7 +54,7 @@ impl Trust {
             rules,
             resolver,
             callouts: Arc::new(callouts),
-            known,
+            ocsp_registry,
             jetstream: Running::default(),
             stapling: Mutex::new(stapling),
             revoked,
@@ -70,7 +70,7 @@ impl Trust {
             self.callouts.clone(),
             self.jetstream.clone(),
         );
-        let mut hub_options = client_port::hub_options(options, server_id, &self.known)?;
+        let mut hub_options = client_port::hub_options(options, server_id, &self.ocsp_registry)?;
         hub_options.server.xkey = Some(self.callouts.xkey());
         let hub = Hub::new(hub_options, Arc::new(gate));
         self.callouts.attach(&hub);
@@ -78,13 +78,13 @@ impl Trust {
     }
 
     /// Exposes the account JWTs and the authentication counters to monitoring.
-    pub fn show_in(&self, sources: &Sources) {
+    pub fn expose_to(&self, sources: &Sources) {
         let resolver = self.resolver.clone();
         sources.show_tokens(move |account| resolver.token(account));
-        let (known, resolver) = (self.known.clone(), self.resolver.clone());
+        let (ocsp_registry, resolver) = (self.ocsp_registry.clone(), self.resolver.clone());
         sources.show_trust(move || TrustStats {
             pinned_account_fails: resolver.unpinned.load(Ordering::Relaxed),
-            ocsp_peer_cache: known.stats(),
+            ocsp_peer_cache: ocsp_registry.stats(),
         });
     }
 }

@@ -9,10 +9,10 @@ use engine::Running;
 use hub::{Hub, LeafRemoteStatus};
 
 /// Delays expire, remotes are reloaded and JetStream restarts without a change of any link.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches the remotes as long as the hub exists.
-pub fn follow(hub: &Arc<Hub>, jetstream: &Running) {
+pub fn watch(hub: &Arc<Hub>, jetstream: &Running) {
     let mut changes = hub.shared.link_changes();
     let (hub, jetstream) = (Arc::downgrade(hub), jetstream.clone());
     tokio::spawn(async move {
@@ -22,7 +22,7 @@ pub fn follow(hub: &Arc<Hub>, jetstream: &Running) {
             if let Some(engine) = jetstream.get() {
                 engine.set_uplinks(accounts);
             }
-            tokio::time::timeout(LOOK_EVERY, changes.changed())
+            tokio::time::timeout(POLL_INTERVAL, changes.changed())
                 .await
                 .ok();
         }

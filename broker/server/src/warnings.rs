@@ -27,9 +27,9 @@ fn risks(options: &Options) -> impl Iterator<Item = &'static str> {
         payload > ADVISABLE_PAYLOAD_BYTES && payload != Limits::NO_PAYLOAD_LIMIT;
     let payloads = "Maximum payloads over 8.00 MB are generally discouraged and could lead to poor performance";
     let between_servers = options.cluster.tls.as_ref();
-    let is_nobody = between_servers.is_some_and(|tls| !tls::has_certificate(tls));
-    let nobody = "cluster tls has no certificate, so other servers will reject routes from this one: set cert_file and key_file";
-    let trusts_anyone = between_servers.is_some_and(|tls| tls.insecure);
+    let lacks_certificate = between_servers.is_some_and(|tls| !tls::has_certificate(tls));
+    let no_certificate = "cluster tls has no certificate, so other servers will reject routes from this one: set cert_file and key_file";
+    let trusts_any_route = between_servers.is_some_and(|tls| tls.insecure);
     let routes = "TLS certificate chain and hostname of solicited routes will not be verified. DO NOT USE IN PRODUCTION!";
     let is_insecure = |tls: &Option<Tls>| tls.as_ref().is_some_and(|tls| tls.insecure);
     let trusts_any_hub = options
@@ -46,8 +46,8 @@ fn risks(options: &Options) -> impl Iterator<Item = &'static str> {
     let gateways = "TLS certificate chain and hostname of solicited gateways will not be verified. DO NOT USE IN PRODUCTION!";
     let all = [
         (has_large_payloads, payloads),
-        (is_nobody, nobody),
-        (trusts_anyone, routes),
+        (lacks_certificate, no_certificate),
+        (trusts_any_route, routes),
         (trusts_any_hub, hubs),
         (trusts_any_gateway, gateways),
     ];
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_advisable_is_said() {
+    fn risky_settings_are_reported() {
         let mut options = Options::default();
         assert_eq!(risks(&options).count(), 0);
         options.limits.max_payload_bytes = ADVISABLE_PAYLOAD_BYTES + 1;

@@ -43,14 +43,14 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) {
 /// The hub's options for this listener.
 pub fn hub_options(
     options: &Options,
-    known: &Arc<Registry>,
+    ocsp_registry: &Arc<Registry>,
 ) -> anyhow::Result<Option<WebSocketOptions>> {
     let configured = &options.websocket;
     let Some(port) = configured.port else {
         return Ok(None);
     };
     let tls = match &configured.tls {
-        Some(tls) if !configured.no_tls => Some(tls_options(tls, known)?),
+        Some(tls) if !configured.no_tls => Some(tls_options(tls, ocsp_registry)?),
         _ => None,
     };
     Ok(Some(WebSocketOptions {
@@ -80,9 +80,9 @@ pub fn hub_options(
     }))
 }
 
-fn tls_options(configured: &Tls, known: &Arc<Registry>) -> anyhow::Result<TlsOptions> {
+fn tls_options(configured: &Tls, ocsp_registry: &Arc<Registry>) -> anyhow::Result<TlsOptions> {
     Ok(TlsOptions {
-        config: tls::for_clients(configured, known).context("websocket tls")?,
+        config: tls::for_clients(configured, ocsp_registry).context("websocket tls")?,
         verify: configured.verify || configured.verify_and_map,
         timeout: configured.timeout,
         // The TLS handshake always comes first on this port.
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_elsewhere_reach_a_server_whose_other_clients_are_here() {
+    fn the_default_host_does_not_follow_the_client_host() {
         let mut options = Options {
             host: "127.0.0.1".to_owned(),
             ..Options::default()

@@ -20,17 +20,17 @@ pub(super) struct HashQueue {
 }
 
 struct Lane {
-    places: Semaphore,
+    queue_slots: Semaphore,
     running: Arc<Semaphore>,
 }
 
 /// Held while a hash is computed.
-pub(super) type Turn = [OwnedSemaphorePermit; 2];
+pub(super) type Permit = [OwnedSemaphorePermit; 2];
 
 impl HashQueue {
     pub(super) fn new(cores: usize) -> HashQueue {
         let lane = |_| Lane {
-            places: Semaphore::new(WAITING_MAX),
+            queue_slots: Semaphore::new(WAITING_MAX),
             running: Arc::new(Semaphore::new(cores)),
         };
         HashQueue {
@@ -41,17 +41,17 @@ impl HashQueue {
     }
 
     /// `None` if the queue is too long. A connection that reauthenticates after a reload waits without a limit.
-    pub(super) async fn turn(&self, user: &str, is_new: bool) -> Option<Turn> {
+    pub(super) async fn acquire(&self, user: &str, is_new: bool) -> Option<Permit> {
         let lane = &self.lanes[self.hasher.hash_one(user) as usize % LANES];
-        let turn = async {
+        let permit = async {
             let of_lane = lane.running.clone().acquire_owned().await.ok()?;
             Some([of_lane, self.cores.clone().acquire_owned().await.ok()?])
         };
         if !is_new {
-            return turn.await;
+            return permit.await;
         }
-        let _place = lane.places.try_acquire().ok()?;
-        tokio::time::timeout(WAIT_MAX, turn).await.ok()?
+        let _slot = lane.queue_slots.try_acquire().ok()?;
+        tokio::time::timeout(WAIT_MAX, permit).await.ok()?
     }
 }
 
@@ -67,15 +67,15 @@ mod tests {
         let lane = |name: &str| queue.hasher.hash_one(name) as usize % LANES;
         let mut names = (0..).map(|number| format!("user{number}"));
         let other = names.find(|name| lane(name) != lane("fleet")).unwrap();
-        let running = queue.turn("fleet", true).await;
+        let running = queue.acquire("fleet", true).await;
         let mut flood: Vec<_> = (0..WAITING_MAX)
-            .map(|_| Box::pin(queue.turn("fleet", true)))
+            .map(|_| Box::pin(queue.acquire("fleet", true)))
             .collect();
         for login in &mut flood {
             assert!(poll!(login).is_pending());
         }
-        assert!(queue.turn("fleet", true).await.is_none());
-        let mut next = Box::pin(queue.turn(&other, true));
+        assert!(queue.acquire("fleet", true).await.is_none());
+        let mut next = Box::pin(queue.acquire(&other, true));
         assert!(poll!(&mut next).is_pending());
         drop(running);
         assert!(next.await.is_some());

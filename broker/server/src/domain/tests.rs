@@ -13,7 +13,7 @@ use crate::jetstream::JetStream;
 use hub::AllowAll;
 
 /// The longest wait for a response.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Client(BufReader<TcpStream>);
 
@@ -33,7 +33,7 @@ impl Client {
     async fn request(&mut self, subject: &str, body: &str) -> (String, String) {
         let request = format!("PUB {subject} inbox {}\r\n{body}\r\n", body.len());
         self.0.write_all(request.as_bytes()).await.unwrap();
-        tokio::time::timeout(PATIENCE, self.next()).await.unwrap()
+        tokio::time::timeout(TIMEOUT, self.next()).await.unwrap()
     }
 
     async fn next(&mut self) -> (String, String) {

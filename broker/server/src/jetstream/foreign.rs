@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_of_nats_server_are_not_passed_over_in_silence() {
+    fn a_store_with_nats_server_streams_is_refused() {
         let (fs, dir) = (SimFs::new(1), Path::new("/data/jetstream"));
         fs.create_dir_all(&dir.join("$G/streams")).unwrap();
         refuse(&fs, dir).expect("there is no stream");

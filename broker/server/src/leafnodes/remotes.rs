@@ -22,7 +22,7 @@ use crate::transport;
 const DEFAULT_PORT: u16 = 7422;
 
 /// The remotes that are not disabled.
-pub fn of(leafnodes: &Leafnodes, known: &Arc<Registry>) -> anyhow::Result<Vec<LeafRemote>> {
+pub fn of(leafnodes: &Leafnodes, ocsp_registry: &Arc<Registry>) -> anyhow::Result<Vec<LeafRemote>> {
     // Loading the system's CA certificates is slow, so remotes without a `tls` block share them.
     let system = LazyCell::new(|| ClientTls {
         config: Arc::new(tls::for_web()),
@@ -30,7 +30,7 @@ pub fn of(leafnodes: &Leafnodes, known: &Arc<Registry>) -> anyhow::Result<Vec<Le
     });
     let client_tls = |configured: Option<&Tls>| match configured {
         Some(configured) => anyhow::Ok(ClientTls {
-            config: tls::to_hub(configured, known)?,
+            config: tls::to_hub(configured, ocsp_registry)?,
             timeout: configured.timeout,
         }),
         None => Ok(ClientTls::clone(&system)),

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_file_is_moved_away_and_the_oldest_are_removed() {
+    fn a_full_file_is_rotated_and_the_oldest_are_removed() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("server.log");
         std::fs::write(dir.path().join("server.log.mine"), "kept").unwrap();
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_moved_is_begun_again() {
+    fn a_moved_file_is_created_again() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("server.log");
         let mut log = LogFile::open(&path, &Logging::default()).unwrap();

@@ -16,9 +16,9 @@ use tracing::Level;
 /// The sockets of the local syslog daemon.
 const LOCAL: [&str; 3] = ["/dev/log", "/var/run/syslog", "/var/run/log"];
 /// How long a line may block its caller.
-const PATIENCE: Duration = Duration::from_millis(200);
+const IO_TIMEOUT: Duration = Duration::from_millis(200);
 /// After a failure, lines are dropped for this long before reconnecting.
-const PAUSE: Duration = Duration::from_secs(5);
+const RECONNECT_DELAY: Duration = Duration::from_secs(5);
 /// The `daemon` facility, as part of a line's priority. Lines to remote services have no facility.
 const DAEMON: u8 = 3 << 3;
 
@@ -63,8 +63,8 @@ impl Address {
                 Ok(Socket::Udp(socket))
             }
             Address::Tcp(address) => {
-                let socket = TcpStream::connect_timeout(&resolve(address)?, PATIENCE)?;
-                socket.set_write_timeout(Some(PATIENCE))?;
+                let socket = TcpStream::connect_timeout(&resolve(address)?, IO_TIMEOUT)?;
+                socket.set_write_timeout(Some(IO_TIMEOUT))?;
                 Ok(Socket::Tcp(socket))
             }
             Address::Unix(path) => stream(path),
@@ -86,7 +86,7 @@ fn datagram(path: &Path) -> io::Result<Socket> {
 
 fn stream(path: &Path) -> io::Result<Socket> {
     let socket = UnixStream::connect(path)?;
-    socket.set_write_timeout(Some(PATIENCE))?;
+    socket.set_write_timeout(Some(IO_TIMEOUT))?;
     Ok(Socket::Stream(socket))
 }
 
@@ -152,7 +152,10 @@ impl Syslog {
             return;
         }
         self.socket = None;
-        if self.failed_at.is_some_and(|at| at.elapsed() < PAUSE) {
+        if self
+            .failed_at
+            .is_some_and(|at| at.elapsed() < RECONNECT_DELAY)
+        {
             return;
         }
         let again = self.address.connect().and_then(|mut socket| {

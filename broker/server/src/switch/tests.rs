@@ -8,7 +8,7 @@ use super::*;
 use hub::AllowAll;
 
 /// The longest wait for a response.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const TURNS: usize = 3;
 
 fn options(dir: &TempDir) -> Options {
@@ -26,25 +26,23 @@ fn options(dir: &TempDir) -> Options {
 /// The response to a request; `None` if there are no responders.
 async fn request(hub: &Hub, subject: &str, body: &str) -> Option<String> {
     let (sender, mut answers) = mpsc::unbounded_channel();
-    let hear = move |delivery: &Delivery<'_>| {
+    let handler = move |delivery: &Delivery<'_>| {
         sender.send(delivery.payload().to_vec()).ok();
     };
     let inbox = hub
         .router
-        .subscribe(GLOBAL_ACCOUNT, "inbox", None, Arc::new(hear));
+        .subscribe(GLOBAL_ACCOUNT, "inbox", None, Arc::new(handler));
     let publish = Publish {
         subject: subject.as_bytes(),
         reply: b"inbox",
         payload: body.as_bytes(),
         ..Publish::default()
     };
-    let is_heard = hub
+    let has_responders = hub
         .router
         .publish(&hub.router.account(GLOBAL_ACCOUNT), &publish);
-    let answer = match is_heard {
-        true => tokio::time::timeout(PATIENCE, answers.recv())
-            .await
-            .unwrap(),
+    let answer = match has_responders {
+        true => tokio::time::timeout(TIMEOUT, answers.recv()).await.unwrap(),
         false => None,
     };
     hub.router.unsubscribe(inbox);
@@ -54,24 +52,22 @@ async fn request(hub: &Hub, subject: &str, body: &str) -> Option<String> {
 async fn turn_on(switch: &Switch, options: &Options) {
     switch.turn_on(options).await.unwrap();
     let engine = switch.running().get().unwrap();
-    tokio::time::timeout(PATIENCE, engine.ready())
-        .await
-        .unwrap();
+    tokio::time::timeout(TIMEOUT, engine.ready()).await.unwrap();
     let account = switch.hub.router.account(GLOBAL_ACCOUNT);
     let serves = || {
-        let is_heard =
+        let has_responders =
             engine.replicas().is_empty() || switch.hub.router.has_interest(&account, "s");
-        engine.meta().is_leader() && is_heard
+        engine.meta().is_leader() && has_responders
     };
     let serving = async {
         while !serves() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, serving).await.unwrap();
+    tokio::time::timeout(TIMEOUT, serving).await.unwrap();
 }
 
-async fn is_there_each_time(options: &Options) {
+async fn assert_data_survives_restarts(options: &Options) {
     let hub = Hub::new(hub::Options::default(), Arc::new(AllowAll));
     let switch = Switch::new(&hub, Running::default());
     turn_on(&switch, options).await;
@@ -86,7 +82,10 @@ async fn is_there_each_time(options: &Options) {
         assert!(stored.contains(&format!("\"seq\":{turn}")), "{stored}");
 
         switch.turn_off().await;
-        assert!(switch.state.lock().await.remains.are_gone(), "turn {turn}");
+        assert!(
+            switch.state.lock().await.shutdown_guard.are_gone(),
+            "turn {turn}"
+        );
         assert!(!hub.shared.jetstream().is_on);
         assert_eq!(request(&hub, "$JS.API.INFO", "").await, None);
         assert_eq!(request(&hub, "s", "lost").await, None);
@@ -101,21 +100,21 @@ async fn is_there_each_time(options: &Options) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lone_server_has_is_there_each_time() {
+async fn standalone_data_survives_restarts() {
     let dir = TempDir::new().unwrap();
-    is_there_each_time(&options(&dir)).await;
+    assert_data_survives_restarts(&options(&dir)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_server_of_a_cluster_has_is_there_each_time() {
+async fn clustered_data_survives_restarts() {
     let dir = TempDir::new().unwrap();
     let mut options = options(&dir);
     options.cluster.port = Some(Port::Fixed(6222));
-    is_there_each_time(&options).await;
+    assert_data_survives_restarts(&options).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_can_be_turned_on_once_what_was_in_the_way_is_gone() {
+async fn it_can_be_turned_on_after_a_failed_start() {
     let dir = TempDir::new().unwrap();
     let options = options(&dir);
     let in_the_way = dir.path().join("store");
