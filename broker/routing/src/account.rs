@@ -26,7 +26,7 @@ use crate::{
     policy::LinkKind,
     rate_limits::RateLimits,
     reply_routes::{self, ReplyRoutes},
-    sharing::{Begun, Links, Shadows, responses::Responses},
+    sharing::{Links, RemoteMeasurements, Shadows, responses::Responses},
     subscription::Sub,
     trace::request::MessageTrace,
     traffic::LinkTraffic,
@@ -85,9 +85,9 @@ pub struct Account {
     pub mappings: Mappings,
     pub message_trace: ArcSwapOption<MessageTrace>,
     /// Pending responses to requests of other accounts; created on first use.
-    pub owed: OnceLock<Arc<Responses>>,
+    pub response_table: OnceLock<Arc<Responses>>,
     /// Requests whose latency other servers measure; created on first use.
-    pub begun: OnceLock<Arc<Begun>>,
+    pub remote_measurements: OnceLock<Arc<RemoteMeasurements>>,
     /// Clients on this server.
     pub connections: AtomicUsize,
     /// The memory charged for its connections and subscriptions.
@@ -144,8 +144,8 @@ impl Account {
             shadows: Shadows::default(),
             mappings: Mappings::default(),
             message_trace: ArcSwapOption::empty(),
-            owed: OnceLock::new(),
-            begun: OnceLock::new(),
+            response_table: OnceLock::new(),
+            remote_measurements: OnceLock::new(),
             connections: AtomicUsize::new(0),
             memory: memory.sessions.holding(name),
             inbound: memory.inbound.share(name),

@@ -73,20 +73,20 @@ fn connection_of(sub: &Sub) -> Option<&Connection> {
 pub fn settle(out: &mut Outbound, target: &Connection) -> bool {
     let pending = out.pending();
     if (pending > target.max_pending / BEHIND_SHARE || !out.charge.covers(pending))
-        && let Some(must_write) = review(out, target)
+        && let Some(must_write) = apply_backpressure(out, target)
     {
         return must_write;
     }
     if out.writer != Writer::Nobody {
         return false;
     }
-    out.writer = Writer::Promised;
+    out.writer = Writer::Scheduled;
     true
 }
 
 /// Overrides [`settle`] if the target must be flushed at once or closed.
 #[inline(never)]
-fn review(out: &mut Outbound, target: &Connection) -> Option<bool> {
+fn apply_backpressure(out: &mut Outbound, target: &Connection) -> Option<bool> {
     let pending = out.pending();
     out.charge.set(pending);
     let (pressure, is_blocked) = (
@@ -112,7 +112,7 @@ fn review(out: &mut Outbound, target: &Connection) -> Option<bool> {
     }
     // A wide fan-out would otherwise hold a copy for every target until the batch ends.
     (pressure > Pressure::None && !is_blocked).then(|| {
-        batch::hurry();
+        batch::flush_next_at_once();
         true
     })
 }

@@ -47,7 +47,7 @@ pub fn run_watching_lag<R>(f: impl FnOnce() -> R) -> (R, Lag) {
 
 /// Schedules a flush of a target that has no writer yet, for the end of the batch. Outside a batch it is flushed at
 /// once.
-pub fn promise(target: &Arc<Connection>) {
+pub fn schedule_flush(target: &Arc<Connection>) {
     if IS_URGENT.take() || DEPTH.get() == 0 {
         target.flush();
     } else {
@@ -55,8 +55,8 @@ pub fn promise(target: &Arc<Connection>) {
     }
 }
 
-/// Makes the next [`promise`] flush at once.
-pub fn hurry() {
+/// Makes the next [`schedule_flush`] flush at once.
+pub fn flush_next_at_once() {
     IS_URGENT.set(true);
 }
 

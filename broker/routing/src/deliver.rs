@@ -28,7 +28,7 @@ use crate::{
     policy::{self, LinkKind, Source},
     reply_routes::ReplyPrefix,
     reserved,
-    sharing::{self, Way},
+    sharing::{self, ImportChain},
     subscription::{Counted, Sub, Target},
     trace::{Missed, Trace},
 };
@@ -53,7 +53,7 @@ pub struct Message<'a> {
     pub body: &'a [u8],
     pub origin: Origin,
     /// The service imports that it crossed to reach this account.
-    pub way: Option<&'a Way<'a>>,
+    pub chain: Option<&'a ImportChain<'a>>,
     /// Present if it came into this account over a link.
     pub relayed: Option<&'a Relayed<'a>>,
 }
@@ -229,10 +229,10 @@ fn to_handler<F: Followed>(message: &Message<'_>, sub: &Sub, followed: F) -> boo
         header_len: message.header_len,
         origin: message.origin,
         trace: followed.trace(),
-        way: message.way,
+        chain: message.chain,
     };
     match followed.trace() {
-        Some(trace) if trace.is_rehearsal() => handler.rehearse(&delivery),
+        Some(trace) if trace.is_dry_run() => handler.rehearse(&delivery),
         _ => handler.deliver(&delivery),
     }
     true
@@ -245,15 +245,15 @@ fn to_client<F: Followed>(
     target: &Arc<Connection>,
     followed: F,
 ) -> bool {
-    let takes = target.is_open() || takes_still(message, target);
+    let takes = target.is_open() || accepts_when_behind(message, target);
     if sub.is_closed() || !takes || !may_receive(message, sub, target) {
         if let Some(trace) = followed.trace() {
-            trace.missed(target, sub, why_not(message, sub, target));
+            trace.missed(target, sub, miss_reason(message, sub, target));
         }
         return false;
     }
     if let Some(trace) = followed.trace()
-        && trace.is_rehearsal()
+        && trace.is_dry_run()
     {
         trace.reached(target, sub);
         return true;
@@ -294,13 +294,13 @@ fn to_client<F: Followed>(
     });
     out.messages += 1;
     out.bytes += body.len() as u64;
-    let promised = settle(&mut out, target);
+    let must_flush = settle(&mut out, target);
     drop(out);
     if let Some(trace) = followed.trace() {
         trace.reached(target, sub);
     }
-    if promised {
-        batch::promise(target);
+    if must_flush {
+        batch::schedule_flush(target);
     }
     if counted == Counted::Last {
         finish(message.account, sub, target);
@@ -311,7 +311,7 @@ fn to_client<F: Followed>(
 /// Whether a connection that is not in the open state accepts a message. One that is too far behind drops those of
 /// clients, which would otherwise have to stall.
 #[cold]
-fn takes_still(message: &Message<'_>, target: &Connection) -> bool {
+fn accepts_when_behind(message: &Message<'_>, target: &Connection) -> bool {
     if target.is_closed() {
         return false;
     }
@@ -333,7 +333,7 @@ fn may_receive(message: &Message<'_>, sub: &Sub, target: &Connection) -> bool {
 }
 
 /// The reason why [`to_client`] does not deliver, for the trace.
-fn why_not(message: &Message<'_>, sub: &Sub, target: &Connection) -> Missed {
+fn miss_reason(message: &Message<'_>, sub: &Sub, target: &Connection) -> Missed {
     if sub.denies(&message.subject) {
         Missed::Denied
     } else if sub.is_closed() {
@@ -369,10 +369,10 @@ impl Connection {
     pub fn send(self: &Arc<Connection>, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut out = self.out.lock();
         out.append(size, encode);
-        let promised = settle(&mut out, self);
+        let must_flush = settle(&mut out, self);
         drop(out);
-        if promised {
-            batch::promise(self);
+        if must_flush {
+            batch::schedule_flush(self);
         }
     }
 
@@ -380,10 +380,10 @@ impl Connection {
     pub fn send_first(self: &Arc<Connection>, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut out = self.out.lock();
         out.prepend(encode);
-        let promised = settle(&mut out, self);
+        let must_flush = settle(&mut out, self);
         drop(out);
-        if promised {
-            batch::promise(self);
+        if must_flush {
+            batch::schedule_flush(self);
         }
     }
 

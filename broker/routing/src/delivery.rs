@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use crate::{account::Account, sharing::Way, trace::Trace};
+use crate::{account::Account, sharing::ImportChain, trace::Trace};
 
 /// An in-process subscriber. Called on the task that read the message, so it must be quick: copy what it needs, hand it
 /// to a queue, return.
@@ -39,7 +39,7 @@ pub struct Delivery<'a> {
     pub origin: Origin,
     /// Present when the message is traced.
     pub trace: Option<&'a Arc<Trace>>,
-    pub(crate) way: Option<&'a Way<'a>>,
+    pub(crate) chain: Option<&'a ImportChain<'a>>,
 }
 
 impl<'a> Delivery<'a> {

@@ -194,19 +194,19 @@ impl Counts {
     }
 
     /// Calls `emit` with every label and weight that is announced on a link.
-    pub fn for_link(&self, link: &Link, subject: &[u8], mut tell: impl FnMut(Label<'_>, u64)) {
-        let mut tell = |label: Label<'_>| match self.weight(link, label, subject) {
+    pub fn for_link(&self, link: &Link, subject: &[u8], mut emit: impl FnMut(Label<'_>, u64)) {
+        let mut emit = |label: Label<'_>| match self.weight(link, label, subject) {
             0 => {}
-            weight => tell(label, weight),
+            weight => emit(label, weight),
         };
-        tell(Label::Plain);
+        emit(Label::Plain);
         if link.ingress_group().is_some() {
-            tell(Label::Ingress);
+            emit(Label::Ingress);
         }
         if let (Dialect::Route { .. }, Some(others)) = (&link.dialect, &self.others) {
             for (site, holder, _) in &others.sites {
                 if let Some(label @ Label::Site(_)) = holder.label(Some(site), link, subject) {
-                    tell(label);
+                    emit(label);
                 }
             }
         }

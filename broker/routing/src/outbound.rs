@@ -58,7 +58,7 @@ pub enum Writer {
     /// No writer: the next task that appends must schedule one.
     Nobody,
     /// Some thread has the connection on its list and writes at the end of its batch.
-    Promised,
+    Scheduled,
     /// Some thread is writing now, and checks the queue again when it has finished.
     Writing,
     /// The socket is full: the connection's own task writes when it drains.

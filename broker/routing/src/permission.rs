@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_counted_and_ends() {
+    fn a_grant_is_used_up() {
         let now = Instant::now();
         let mut grants = grants(2, SECOND);
         grants.grant(b"inbox", now);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_that_share_a_reply_subject_have_their_answers_each() {
+    fn requests_that_share_a_reply_subject_each_get_their_responses() {
         let now = Instant::now();
         let mut grants = grants(1, UNLIMITED);
         grants.grant(b"inbox", now);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_may_come_too_late() {
+    fn a_grant_expires() {
         let now = Instant::now();
         let mut grants = grants(UNLIMITED, SECOND);
         grants.grant(b"inbox", now);

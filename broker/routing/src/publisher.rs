@@ -96,7 +96,7 @@ impl<'a> Publisher<'a> {
             header_len: publish.headers.len(),
             body,
             origin: Origin::SYSTEM,
-            way: None,
+            chain: None,
             relayed: None,
         };
         batch::run(|| deliver::deliver(&message, matches, Unseen))

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_second_has_room_for_so_many() {
+    fn the_limit_applies_per_second() {
         let mut window = Window::default();
         let allowed = |window: &mut Window, at_ms| window.allows(2, at_ms);
         assert!(allowed(&mut window, 5000) && allowed(&mut window, 5400));

@@ -151,11 +151,11 @@ impl Router {
     }
 
     /// The accounts that have a table of pending responses, or hold reply prefixes of other clusters.
-    pub(crate) fn owing_accounts(&self) -> Vec<Arc<Account>> {
+    pub(crate) fn accounts_with_pending_replies(&self) -> Vec<Arc<Account>> {
         let accounts = self.accounts.read();
-        let owing = accounts
-            .values()
-            .filter(|account| account.owed.get().is_some() || account.reply_routes.is_active());
+        let owing = accounts.values().filter(|account| {
+            account.response_table.get().is_some() || account.reply_routes.is_active()
+        });
         owing.cloned().collect()
     }
 

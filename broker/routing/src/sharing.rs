@@ -13,29 +13,29 @@
 //! Everything is decided when a subscription is made or a definition changes: accounts that share
 //! nothing pay nothing per message.
 
-mod afar;
+mod client_info;
+mod import_chain;
 mod latency;
 mod links;
-mod owed;
+mod pending;
+mod pending_snapshot;
+mod remote_latency;
 pub mod responses;
 mod service;
 pub mod shadows;
-mod waiting;
-mod way;
-mod who;
 
 use std::time::Duration;
 
 use identity::jwt::{ActivationClaims, Revocations};
 
-pub use afar::{Begun, is_measured};
+pub use client_info::ClientInfo;
+pub use client_info::{confine_to_account, rfc3339};
+pub use import_chain::ImportChain;
 pub use links::{Definitions, Links};
-pub use owed::OwedAnswer;
+pub use pending_snapshot::OwedAnswer;
+pub use remote_latency::{RemoteMeasurements, is_measured};
 pub use service::{ServiceLink, deliver as request};
 pub use shadows::{Shadow, Shadows, StreamLink, deliver as to_importer};
-pub use way::Way;
-pub use who::ClientInfo;
-pub use who::{confined_to, rfc3339};
 
 /// The exports and imports of one account.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -43,7 +43,7 @@ pub struct Trace {
     account: Arc<Account>,
     /// The subject for the report.
     destination: Vec<u8>,
-    is_rehearsal: bool,
+    is_dry_run: bool,
     /// This server's position on the message's path, such as `1.2`; empty where it was published.
     hop: String,
     report: Mutex<Report>,
@@ -90,7 +90,7 @@ impl Arrival<'_> {
         let Some(request) = Request::parse(block) else {
             return Wish::Unseen;
         };
-        let unless_rehearsal = |wish| match request.is_rehearsal {
+        let unless_dry_run = |wish| match request.is_dry_run {
             true => Wish::Dropped,
             false => wish,
         };
@@ -99,7 +99,7 @@ impl Arrival<'_> {
                 cid = self.connection.id,
                 "message not traced: legacy trace origin account header is not supported"
             );
-            return unless_rehearsal(Wish::Untraced(disabled(block)));
+            return unless_dry_run(Wish::Untraced(disabled(block)));
         }
         let destination = match request.destination {
             Some(subject) => subject.to_vec(),
@@ -116,7 +116,7 @@ impl Arrival<'_> {
         if !is_valid_publish(&destination) {
             let destination = String::from_utf8_lossy(&destination);
             tracing::debug!(%destination, "message not traced: trace destination is not a valid publish subject");
-            return unless_rehearsal(Wish::Unseen);
+            return unless_dry_run(Wish::Unseen);
         }
         if !may_publish(&destination) {
             return Wish::Denied(destination);
@@ -125,7 +125,7 @@ impl Arrival<'_> {
             watcher: self.router.trace_watcher.load_full(),
             account: Arc::clone(account),
             destination,
-            is_rehearsal: request.is_rehearsal,
+            is_dry_run: request.is_dry_run,
             hop: match self.connection.kind {
                 OriginKind::Client => String::new(),
                 _ => request.hop.to_owned(),
@@ -182,8 +182,8 @@ pub enum Missed {
 
 impl Trace {
     /// Whether this is a dry run: the message is neither delivered nor stored.
-    pub fn is_rehearsal(&self) -> bool {
-        self.is_rehearsal
+    pub fn is_dry_run(&self) -> bool {
+        self.is_dry_run
     }
 
     /// The header block to store with the message, so that it is not traced again on delivery.
@@ -226,9 +226,9 @@ impl Trace {
     }
 
     /// Rewrites the subscription of the last egress event to its subject in the exporting account.
-    pub fn heard_as(&self, exported: &[u8]) {
+    pub fn set_exported_subject(&self, exported: &[u8]) {
         if let Some(event) = self.report.lock().events.last_mut() {
-            event.heard_as(exported);
+            event.set_exported_subject(exported);
         }
     }
 

@@ -32,7 +32,7 @@ pub(super) struct Index {
 /// The subscriptions that are counted. A server pays only for those that some link could need.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Counted {
-    Nobody,
+    None,
     Local,
     All,
 }
@@ -40,7 +40,7 @@ enum Counted {
 impl Counted {
     fn includes(self, holder: Holder) -> bool {
         match holder {
-            Holder::Local => self != Counted::Nobody,
+            Holder::Local => self != Counted::None,
             Holder::Route | Holder::RoutedSpoke => self == Counted::All,
             Holder::Ingress | Holder::Spoke | Holder::Hub | Holder::Gateway => true,
         }
@@ -77,7 +77,7 @@ impl Index {
             counted: match (mesh.has_gateways(), mesh.is_clustered) {
                 (true, _) => Counted::All,
                 (false, true) => Counted::Local,
-                (false, false) => Counted::Nobody,
+                (false, false) => Counted::None,
             },
             leaves: Vec::new(),
             inserts: 0,
@@ -85,7 +85,7 @@ impl Index {
         }
     }
 
-    fn enter(&mut self, sub: &Sub) {
+    fn insert(&mut self, sub: &Sub) {
         match sub.queue() {
             Some(queue) if sub.remote().is_some() => {
                 self.list.insert_remote(sub.subject(), queue, sub.clone());
@@ -95,7 +95,7 @@ impl Index {
         self.inserts += 1;
     }
 
-    fn take_out(&mut self, sub: &Sub) -> bool {
+    fn remove(&mut self, sub: &Sub) -> bool {
         let was_there = self.list.remove(sub.subject(), sub.queue(), sub);
         self.removes += u64::from(was_there);
         was_there
@@ -130,7 +130,7 @@ impl Account {
         }
         self.memory.add(memory_of(sub));
         let mut index = self.index.write();
-        index.enter(sub);
+        index.insert(sub);
         self.count(&mut index, Change::of(sub, i64::from(sub.weight)));
         drop(index);
         self.cast_shadows(sub);
@@ -140,7 +140,7 @@ impl Account {
     /// Returns whether the subscription was there.
     pub fn remove(&self, sub: &Sub) -> bool {
         let mut index = self.index.write();
-        if !index.take_out(sub) {
+        if !index.remove(sub) {
             return false;
         }
         self.count(&mut index, Change::of(sub, -i64::from(sub.weight)));
@@ -154,8 +154,8 @@ impl Account {
     /// Replaces a remote subscription by one that differs in its weight alone, in one step.
     pub(crate) fn replace(&self, old: &Sub, new: &Sub) {
         let mut index = self.index.write();
-        index.take_out(old);
-        index.enter(new);
+        index.remove(old);
+        index.insert(new);
         let difference = i64::from(new.weight) - i64::from(old.weight);
         self.count(&mut index, Change::of(new, difference));
         drop(index);
@@ -205,7 +205,7 @@ impl Account {
             return;
         };
         let now = counts.weight(link, label, change.subject);
-        if link.is_news(change.queue.is_some(), change.weight, now)
+        if link.must_announce(change.queue.is_some(), change.weight, now)
             && self.mesh.may_announce(link, change.subject)
         {
             link.announce(&self.name, change.subject, change.queue, label, now);

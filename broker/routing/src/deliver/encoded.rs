@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Followed, LINE_OVERHEAD_BYTES, Message, takes_still, why_not};
+use super::{Followed, LINE_OVERHEAD_BYTES, Message, accepts_when_behind, miss_reason};
 use crate::{backlog::settle, batch, connection::Connection, subscription::Sub, trace::Missed};
 
 /// Writes the messages of one subscription in its client's protocol. Called on the publisher's task.
@@ -29,15 +29,15 @@ pub(super) fn deliver<F: Followed>(
     if !encoded.encoder.accepts(message) {
         return false;
     }
-    let takes = target.is_open() || takes_still(message, target);
+    let takes = target.is_open() || accepts_when_behind(message, target);
     if !takes || sub.denies_delivery(&message.subject, message.shown.as_deref()) {
         if let Some(trace) = followed.trace() {
-            trace.missed(target, sub, why_not(message, sub, target));
+            trace.missed(target, sub, miss_reason(message, sub, target));
         }
         return false;
     }
-    let is_rehearsal = followed.trace().is_some_and(|trace| trace.is_rehearsal());
-    let is_delivered = is_rehearsal || append(message, sub, encoded);
+    let is_dry_run = followed.trace().is_some_and(|trace| trace.is_dry_run());
+    let is_delivered = is_dry_run || append(message, sub, encoded);
     match followed.trace() {
         Some(trace) if is_delivered => trace.reached(target, sub),
         Some(trace) if sub.is_closed() => trace.missed(target, sub, Missed::SubscriptionClosed),
@@ -67,10 +67,10 @@ fn append(message: &Message<'_>, sub: &Sub, encoded: &Encoded) -> bool {
     }
     out.messages += 1;
     out.bytes += (message.body.len() - message.header_len) as u64;
-    let promised = settle(&mut out, target);
+    let must_flush = settle(&mut out, target);
     drop(out);
-    if promised {
-        batch::promise(target);
+    if must_flush {
+        batch::schedule_flush(target);
     }
     true
 }

@@ -111,7 +111,7 @@ fn send_imported<F: Followed>(
     };
     if let Some(trace) = followed.trace() {
         trace.exported(&importer, &subject);
-        if trace.is_rehearsal() {
+        if trace.is_dry_run() {
             return true;
         }
     }
@@ -146,13 +146,13 @@ fn send_on<F: Followed>(message: &Message<'_>, link: &Link, queues: &[&[u8]], fo
     out.append(size, |buf| encode(buf, link, message, prefix, queues));
     out.messages += 1;
     out.bytes += message.body.len() as u64;
-    let promised = settle(&mut out, connection);
+    let must_flush = settle(&mut out, connection);
     drop(out);
     if let Some(trace) = followed.trace() {
         trace.forwarded(connection);
     }
-    if promised {
-        batch::promise(connection);
+    if must_flush {
+        batch::schedule_flush(connection);
     }
     let traffic = message.account.link_traffic(link.kind);
     traffic.outbound.add(1, message.body.len() as u64);

@@ -178,7 +178,7 @@ fn message<'a>(
             kind: OriginKind::Client,
             connection: connection.id,
         },
-        way: None,
+        chain: None,
         relayed: None,
     }
 }

@@ -63,7 +63,7 @@ impl Link {
     }
 
     /// Whether a weight that has changed by `change` to `now` must be announced.
-    pub(crate) fn is_news(&self, is_queue: bool, change: i64, now: u64) -> bool {
+    pub(crate) fn must_announce(&self, is_queue: bool, change: i64, now: u64) -> bool {
         // Gateways choose by round-trip time, not by weight.
         let has_weights = is_queue && !matches!(self.dialect, Dialect::Gateway { .. });
         has_weights || now == 0 || i64::try_from(now) == Ok(change)

@@ -87,7 +87,7 @@ impl Inbound {
                 account.reply_routes.remember(reply, prefix, Instant::now());
             }
             if sharing::is_measured(reply) && !link.kind.is_ingress() {
-                router.begin_measure(account, reply);
+                router.begin_measurement(account, reply);
             }
         }
         let group = link.ingress_group();
@@ -120,7 +120,7 @@ impl Inbound {
                 kind: link.connection.kind,
                 connection: link.connection.id,
             },
-            way: None,
+            chain: None,
             relayed: Some(&relayed),
         };
         let is_for_mesh = |(to, _): (ReplyPrefix, _)| {
@@ -173,7 +173,7 @@ fn attribute_to_spoke(
     let mut texts = received.headers().windows(name.len());
     texts.find(|text| text.eq_ignore_ascii_case(name))?;
     let claimed = headers::get(received.headers(), headers::REQUEST_INFO).unwrap_or_default();
-    let info = sharing::confined_to(account, claimed);
+    let info = sharing::confine_to_account(account, claimed);
     let block = headers::with_trusted(received.headers(), headers::REQUEST_INFO, info);
     Some(trace::with_block(block, received.payload()))
 }

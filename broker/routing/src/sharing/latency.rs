@@ -13,8 +13,8 @@ use wire::headers;
 
 use super::{
     Latency, Sampling,
-    afar::Part,
-    who::{self, ClientInfo, rfc3339},
+    client_info::{self, ClientInfo, rfc3339},
+    remote_latency::RemoteLatency,
 };
 use crate::{
     account::Account,
@@ -30,7 +30,7 @@ const ID_LEN: usize = 22;
 pub(super) type TraceHeaders = BTreeMap<String, Vec<String>>;
 
 /// One request that is measured.
-pub struct Measure {
+pub struct Measurement {
     pub router: Weak<Router>,
     pub exporter: Weak<Account>,
     /// The sampling rule, and the subject for the result.
@@ -40,13 +40,13 @@ pub struct Measure {
     pub started: SystemTime,
     pub started_at: Instant,
     /// The measurement of the responder's server, if that is another one.
-    pub part: Option<Part>,
+    pub remote: Option<RemoteLatency>,
 }
 
 /// How a measured request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    Answered(Origin),
+    Responded(Origin),
     /// The requester has unsubscribed.
     RequestTimeout,
     Unavailable,
@@ -73,7 +73,7 @@ struct Event<'a> {
     total: u64,
 }
 
-impl Measure {
+impl Measurement {
     /// Publishes the result.
     pub fn report(&self, outcome: Outcome) {
         let measured = self.started_at.elapsed();
@@ -83,7 +83,7 @@ impl Measure {
             return;
         };
         let (status, description) = match outcome {
-            Outcome::Answered(_) => (200, ""),
+            Outcome::Responded(_) => (200, ""),
             Outcome::RequestTimeout => (408, "Request Timeout"),
             Outcome::Unavailable => (503, "Service Unavailable"),
             Outcome::ServiceTimeout => (504, "Service Timeout"),
@@ -112,16 +112,16 @@ impl Measure {
             total: 0,
         };
         let measured_ns = measured.as_nanos() as u64;
-        match (outcome, &self.part) {
-            (Outcome::Answered(_), Some(part)) => {
+        match (outcome, &self.remote) {
+            (Outcome::Responded(_), Some(part)) => {
                 let there = part.service.saturating_add(part.responder.rtt);
                 event.service = part.service;
                 event.system = measured_ns.saturating_sub(there);
                 event.total = self.requestor.rtt + measured_ns;
                 event.responder = Some(Cow::Borrowed(&part.responder));
             }
-            (Outcome::Answered(origin), None) => {
-                let responder = who::about(&router, origin, &exporter, true);
+            (Outcome::Responded(origin), None) => {
+                let responder = client_info::of_sender(&router, origin, &exporter, true);
                 event.service = measured_ns.saturating_sub(responder.rtt);
                 event.system = reporting.elapsed().as_nanos() as u64;
                 event.total = self.requestor.rtt + measured_ns + event.system;

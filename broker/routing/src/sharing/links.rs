@@ -8,7 +8,9 @@ use std::{
 
 use subject::Renaming;
 
-use super::{Export, Import, ServiceLink, ShareKind, Sharing, shadows::StreamLink, way::Service};
+use super::{
+    Export, Import, ServiceLink, ShareKind, Sharing, import_chain::Service, shadows::StreamLink,
+};
 use crate::{
     account::Account,
     batch,
@@ -29,11 +31,11 @@ struct Link {
     import: Import,
     /// The export that allows it.
     export: Export,
-    way: Way,
+    binding: Binding,
 }
 
 #[derive(Clone)]
-enum Way {
+enum Binding {
     Stream(Arc<StreamLink>),
     /// The subscription for requests in the importing account.
     Service(Sub),
@@ -66,8 +68,10 @@ impl Router {
     pub fn check_activations(self: &Arc<Self>) {
         let definitions = self.sharing.lock();
         let timed = |sharing: &Sharing| {
-            let mut proofs = sharing.imports.iter().flat_map(|one| &one.activation);
-            proofs.any(|proof| proof.expires_at_s.is_some() || proof.not_before_s.is_some())
+            let mut activations = sharing.imports.iter().flat_map(|one| &one.activation);
+            activations.any(|activation| {
+                activation.expires_at_s.is_some() || activation.not_before_s.is_some()
+            })
         };
         for (importer, _) in definitions.iter().filter(|(_, sharing)| timed(sharing)) {
             self.link(importer, &definitions);
@@ -77,7 +81,7 @@ impl Router {
     /// Expires pending responses, and the reply prefixes of old requests from other clusters.
     pub fn expire_responses(&self) {
         let now = Instant::now();
-        for account in self.owing_accounts() {
+        for account in self.accounts_with_pending_replies() {
             account.expire_responses(now);
             account.reply_routes.expire(now);
         }
@@ -123,42 +127,42 @@ impl Router {
             let known = old
                 .iter()
                 .position(|link| link.import == *import && link.export == *export);
-            let way = match known {
-                Some(known) => Some(old.swap_remove(known).way),
-                None => self.way(&account, import, export),
+            let binding = match known {
+                Some(known) => Some(old.swap_remove(known).binding),
+                None => self.bind(&account, import, export),
             };
-            let Some(way) = way else { continue };
+            let Some(binding) = binding else { continue };
             streams_changed |= known.is_none() && import.kind == ShareKind::Stream;
             links.list.push(Link {
                 import: import.clone(),
                 export: export.clone(),
-                way,
+                binding,
             });
         }
         for link in old {
-            match link.way {
-                Way::Service(sub) => {
+            match link.binding {
+                Binding::Service(sub) => {
                     sub.close();
                     batch::run(|| account.remove(&sub));
                 }
-                Way::Stream(_) => streams_changed = true,
+                Binding::Stream(_) => streams_changed = true,
             }
         }
         if streams_changed {
-            let streams = links.list.iter().filter_map(|link| match &link.way {
-                Way::Stream(stream) => Some(stream.clone()),
-                Way::Service(_) => None,
+            let streams = links.list.iter().filter_map(|link| match &link.binding {
+                Binding::Stream(stream) => Some(stream.clone()),
+                Binding::Service(_) => None,
             });
             account.set_stream_links(streams.collect());
         }
     }
 
-    fn way(
+    fn bind(
         self: &Arc<Self>,
         importer: &Arc<Account>,
         import: &Import,
         export: &Export,
-    ) -> Option<Way> {
+    ) -> Option<Binding> {
         let read = match import.kind {
             ShareKind::Stream => Renaming::new,
             ShareKind::Service => Renaming::of_service,
@@ -183,7 +187,7 @@ impl Router {
                 renaming,
                 allow_trace: import.allow_trace,
             };
-            return Some(Way::Stream(Arc::new(link)));
+            return Some(Binding::Stream(Arc::new(link)));
         }
         let local = local_subject(import, renaming.as_ref());
         let link = ServiceLink {
@@ -213,7 +217,7 @@ impl Router {
             gossip: false,
         });
         batch::run(|| importer.insert(&sub));
-        Some(Way::Service(sub))
+        Some(Binding::Service(sub))
     }
 }
 

@@ -15,10 +15,10 @@ use wire::{
 };
 
 use super::{
-    afar,
+    import_chain::{Crossing, ImportChain},
     latency::Outcome,
-    waiting::{Destination, Expected, Token, Waiting},
-    way::{Crossing, Way},
+    pending::{Destination, PendingResponse, PendingTable, Token},
+    remote_latency,
 };
 use crate::{
     account::Account,
@@ -40,23 +40,23 @@ const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmn
 /// The pending responses of one account.
 pub struct Responses {
     prefix: String,
-    waiting: Mutex<Waiting>,
+    table: Mutex<PendingTable>,
 }
 
 impl Account {
     /// This account's pending responses. The first call subscribes to their reply subjects.
     pub fn responses(self: &Arc<Self>) -> Arc<Responses> {
-        if let Some(responses) = self.owed.get() {
+        if let Some(responses) = self.response_table.get() {
             return responses.clone();
         }
         let mut is_new = false;
-        let responses = self.owed.get_or_init(|| {
+        let responses = self.response_table.get_or_init(|| {
             is_new = true;
             let letter = || char::from(ALPHABET[rand::random_range(..ALPHABET.len())]);
             let prefix: String = (0..PREFIX_LEN).map(|_| letter()).collect();
             Arc::new(Responses {
                 prefix: format!("{SERVICE_REPLY}{prefix}."),
-                waiting: Mutex::default(),
+                table: Mutex::default(),
             })
         });
         if is_new {
@@ -81,10 +81,10 @@ impl Account {
     /// Whether a message on `subject` reaches a subscriber. The reply subject of a request that this
     /// server imported counts only while the requester still listens.
     pub fn has_recipient(&self, subject: &[u8]) -> bool {
-        let is_heard = |account: &Account, subject: &[u8]| {
+        let is_reachable = |account: &Account, subject: &[u8]| {
             account.has_interest(subject) || account.reply_routes.get(subject).is_some()
         };
-        self.at_recipient(subject, is_heard) == Some(true)
+        self.at_recipient(subject, is_reachable) == Some(true)
     }
 
     /// Calls `ask` with the account and subject where a message on `subject` ends up on this server, if it does
@@ -103,14 +103,15 @@ impl Account {
         hops: usize,
         ask: impl FnOnce(&Account, &[u8]) -> T,
     ) -> Option<T> {
-        let responses = self.owed.get().filter(|_| hops > 0);
+        let responses = self.response_table.get().filter(|_| hops > 0);
         let Some((responses, token)) =
-            responses.and_then(|owed| Some((owed, owed.token(subject)?)))
+            responses.and_then(|table| Some((table, table.token(subject)?)))
         else {
             return Some(ask(self, subject));
         };
-        let requester = |expected: &Expected| (expected.account.clone(), expected.reply.clone());
-        let requester = responses.waiting.lock().get(token).map(requester);
+        let requester =
+            |expected: &PendingResponse| (expected.account.clone(), expected.reply.clone());
+        let requester = responses.table.lock().get(token).map(requester);
         requester.and_then(|(account, reply)| {
             let mapped = account.mapped(&reply);
             account.follow_reply(mapped.as_deref().unwrap_or(&reply), hops - 1, ask)
@@ -119,7 +120,7 @@ impl Account {
 
     /// Drops pending responses that have timed out or whose requester has unsubscribed.
     pub fn expire_responses(&self, now: Instant) {
-        if let Some(responses) = self.owed.get() {
+        if let Some(responses) = self.response_table.get() {
             responses.expire(now);
         }
     }
@@ -127,14 +128,14 @@ impl Account {
 
 impl Responses {
     /// Registers a pending response; `None` if there are too many already.
-    pub fn expect(&self, expected: Expected) -> Option<Token> {
-        self.waiting.lock().insert(expected)
+    pub fn expect(&self, expected: PendingResponse) -> Option<Token> {
+        self.table.lock().insert(expected)
     }
 
     /// Calls `show` with every pending response.
-    pub fn with_each<R>(&self, mut show: impl FnMut(Token, &Expected) -> R) -> Vec<R> {
-        let waiting = self.waiting.lock();
-        waiting
+    pub fn with_each<R>(&self, mut show: impl FnMut(Token, &PendingResponse) -> R) -> Vec<R> {
+        let table = self.table.lock();
+        table
             .iter()
             .map(|(token, expected)| show(token, expected))
             .collect()
@@ -143,7 +144,7 @@ impl Responses {
     /// The reply subject of a measured request.
     pub fn measured_subject(&self, token: Token) -> Vec<u8> {
         let mut subject = self.subject(token);
-        subject.extend_from_slice(afar::MARK);
+        subject.extend_from_slice(remote_latency::MARK);
         subject
     }
 
@@ -161,7 +162,7 @@ impl Responses {
     fn token(&self, subject: &[u8]) -> Option<Token> {
         let rest = subject.strip_prefix(self.prefix.as_bytes())?;
         let (letters, mark) = rest.split_at_checked(TOKEN_LEN)?;
-        if !matches!(mark, b"" | afar::MARK | reserved::MEASUREMENT) {
+        if !matches!(mark, b"" | remote_latency::MARK | reserved::MEASUREMENT) {
             return None;
         }
         letters.iter().rev().try_fold(0, |token: Token, letter| {
@@ -173,38 +174,38 @@ impl Responses {
     }
 
     /// Drops the pending response of a request that had no responders.
-    pub fn nobody_serves(&self, token: Token) {
-        let expected = self.waiting.lock().remove(token);
+    pub fn no_responders(&self, token: Token) {
+        let expected = self.table.lock().remove(token);
         if let Some(measure) = expected.and_then(|expected| expected.measure) {
             measure.report(Outcome::Unavailable);
         }
     }
 
     pub fn forget(&self, token: Token) {
-        self.waiting.lock().remove(token);
+        self.table.lock().remove(token);
     }
 
     fn expire(&self, now: Instant) {
-        let (late, others) = self.waiting.lock().check(now);
+        let (late, others) = self.table.lock().check(now);
         // Checked outside the lock, so that requests do not wait for it.
-        let is_unheard = |to: &Destination| {
+        let is_abandoned = |to: &Destination| {
             let mapped = to.account.mapped(&to.reply);
             let reply = mapped.as_deref().unwrap_or(&to.reply);
             !to.account.has_interest(reply) && to.account.reply_routes.get(reply).is_none()
         };
-        let unheard: Vec<Destination> = others.into_iter().filter(is_unheard).collect();
-        let unheard: Vec<Expected> = {
-            let mut waiting = self.waiting.lock();
-            let tokens = unheard.iter().map(|to| to.token);
-            tokens.filter_map(|token| waiting.remove(token)).collect()
+        let abandoned: Vec<Destination> = others.into_iter().filter(is_abandoned).collect();
+        let abandoned: Vec<PendingResponse> = {
+            let mut table = self.table.lock();
+            let tokens = abandoned.iter().map(|to| to.token);
+            tokens.filter_map(|token| table.remove(token)).collect()
         };
-        let report = |ended: Vec<Expected>, outcome| {
+        let report = |ended: Vec<PendingResponse>, outcome| {
             for measure in ended.into_iter().filter_map(|expected| expected.measure) {
                 measure.report(outcome);
             }
         };
         report(late, Outcome::ServiceTimeout);
-        report(unheard, Outcome::RequestTimeout);
+        report(abandoned, Outcome::RequestTimeout);
     }
 }
 
@@ -219,55 +220,57 @@ impl Handler for Listener {
         true
     }
 
-    fn deliver(&self, answer: &Delivery<'_>) {
-        let Some(token) = self.responses.token(answer.routed) else {
+    fn deliver(&self, response: &Delivery<'_>) {
+        let Some(token) = self.responses.token(response.routed) else {
             return;
         };
-        if answer.routed.ends_with(reserved::MEASUREMENT) {
+        if response.routed.ends_with(reserved::MEASUREMENT) {
             // Only servers may report a measurement.
-            if matches!(answer.origin.kind, OriginKind::Route | OriginKind::Gateway)
-                && let Ok(part) = serde_json::from_slice(answer.payload())
+            if matches!(
+                response.origin.kind,
+                OriginKind::Route | OriginKind::Gateway
+            ) && let Ok(part) = serde_json::from_slice(response.payload())
             {
-                self.responses.waiting.lock().complete(token, part);
+                self.responses.table.lock().complete(token, part);
             }
             return;
         }
         let Some(expected) = self
             .responses
-            .waiting
+            .table
             .lock()
-            .take(token, answer.body.is_empty())
+            .take(token, response.body.is_empty())
         else {
             return;
         };
         // A response with a reply subject is itself a request, in the other direction.
-        let back = match answer.reply {
+        let back = match response.reply {
             b"" => None,
             // Acknowledgements have an import of their own.
             ack if ack.starts_with(reserved::ACK) => Some(ack.to_vec()),
-            _ => self.expect_back(answer, &expected),
+            _ => self.expect_back(response, &expected),
         };
         // The trace of a response records that it leaves this account, and ends there.
-        let mut block = answer.trace.map(|trace| {
-            trace.served(&expected.account, answer.routed, &expected.reply);
-            trace::disabled(answer.headers())
+        let mut block = response.trace.map(|trace| {
+            trace.served(&expected.account, response.routed, &expected.reply);
+            trace::disabled(response.headers())
         });
         // With that reply subject, the sender's own header would pass for a server's.
-        let current = block.as_deref().unwrap_or(answer.headers());
+        let current = block.as_deref().unwrap_or(response.headers());
         if headers::request_info(current, back.as_deref().unwrap_or_default()).is_some() {
             block = Some(headers::without(current, |name| {
                 name == headers::REQUEST_INFO.as_bytes()
             }));
         }
-        let rewritten = block.map(|block| trace::with_block(block, answer.payload()));
+        let rewritten = block.map(|block| trace::with_block(block, response.payload()));
         let (header_len, body) = match &rewritten {
             Some((header_len, body)) => (*header_len, &body[..]),
-            None => (answer.header_len, answer.body),
+            None => (response.header_len, response.body),
         };
-        let way = Way {
+        let chain = ImportChain {
             last: &expected.service,
-            crossing: Crossing::Answer,
-            before: answer.way,
+            crossing: Crossing::Response,
+            before: response.chain,
         };
         let mapped = expected.account.mapped(&expected.reply);
         let Some(subject) = Field::new(mapped.as_deref().unwrap_or(&expected.reply)) else {
@@ -277,33 +280,33 @@ impl Handler for Listener {
             account: &expected.account,
             subject,
             // Readers of a stream are shown the subject it was stored with.
-            shown: match answer.subject == answer.routed {
+            shown: match response.subject == response.routed {
                 true => None,
-                false => Field::new(answer.subject),
+                false => Field::new(response.subject),
             },
             reply: back.as_deref().and_then(Field::new),
             header_len,
             body,
-            origin: answer.origin,
+            origin: response.origin,
             relayed: None,
-            way: Some(&way),
+            chain: Some(&chain),
         };
         let delivered = deliver::deliver_uncached(&message, Unseen);
         if !delivered {
             self.responses.forget(token);
         }
         if let Some(measure) = &expected.measure {
-            measure.report(Outcome::Answered(answer.origin));
+            measure.report(Outcome::Responded(response.origin));
         }
     }
 }
 
 impl Listener {
-    fn expect_back(&self, answer: &Delivery<'_>, expected: &Expected) -> Option<Vec<u8>> {
+    fn expect_back(&self, response: &Delivery<'_>, expected: &PendingResponse) -> Option<Vec<u8>> {
         let responses = expected.account.responses();
-        let token = responses.expect(Expected {
+        let token = responses.expect(PendingResponse {
             account: self.account.upgrade()?,
-            reply: answer.reply.into(),
+            reply: response.reply.into(),
             service: expected.service.clone(),
             kind: expected.kind,
             threshold: expected.threshold,
@@ -322,12 +325,12 @@ mod tests {
     fn a_token_is_read_back_from_its_subject() {
         let responses = Responses {
             prefix: "_R_.AbCdEf.".to_owned(),
-            waiting: Mutex::default(),
+            table: Mutex::default(),
         };
         for token in [0, 1, 61, 62, u64::MAX, 0x0123_4567_89ab_cdef] {
             assert_eq!(responses.token(&responses.subject(token)), Some(token));
             let measured = responses.measured_subject(token);
-            assert!(afar::is_measured(&measured));
+            assert!(remote_latency::is_measured(&measured));
             assert_eq!(responses.token(&measured), Some(token));
         }
         for subject in [

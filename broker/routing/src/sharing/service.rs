@@ -9,11 +9,10 @@ use subject::Renaming;
 use wire::{Field, headers};
 
 use super::{
-    Latency, ResponseKind,
-    latency::{self, Measure},
-    waiting::{Expected, Token},
-    way::{self, Crossing, Service, Way},
-    who,
+    Latency, ResponseKind, client_info,
+    import_chain::{self, Crossing, ImportChain, Service},
+    latency::{self, Measurement},
+    pending::{PendingResponse, Token},
 };
 use crate::{
     account::Account,
@@ -45,7 +44,7 @@ pub struct ServiceLink {
 pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Trace>>) -> bool {
     // The server where it was published has already applied the import.
     let is_taken = message.relayed.is_some_and(|relayed| !relayed.uses_imports);
-    if is_taken || !way::may_go_on(message.way, &link.service) {
+    if is_taken || !import_chain::may_cross(message.chain, &link.service) {
         return false;
     }
     let (Some(router), Some(importer)) = (link.router.upgrade(), link.importer.upgrade()) else {
@@ -66,32 +65,34 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
     let Some(subject) = Field::new(mapped.as_deref().unwrap_or(subject)) else {
         return false;
     };
-    let way = Way {
+    let chain = ImportChain {
         last: &link.service,
         crossing: match message.is_from_consumer() {
             true => Crossing::FromConsumer,
             false => Crossing::Request,
         },
-        before: message.way,
+        before: message.chain,
     };
     // Its new reply subject would hide that from `Handler::reads_consumers`.
-    if reserved::is_server_api(&subject) && way::includes(Some(&way), Crossing::FromConsumer) {
+    if reserved::is_server_api(&subject)
+        && import_chain::includes(Some(&chain), Crossing::FromConsumer)
+    {
         return false;
     }
-    let is_rehearsal = trace.is_some_and(|trace| trace.is_rehearsal());
+    let is_dry_run = trace.is_some_and(|trace| trace.is_dry_run());
     if let Some(trace) = trace {
         trace.served(&link.exporter, &message.subject, &subject);
-        if is_rehearsal && !link.allow_trace {
+        if is_dry_run && !link.allow_trace {
             return false;
         }
     }
     let (header_len, body) = with_request_info(message, link, &router, &importer);
     let responses = link.exporter.responses();
     let mut expected: Option<(Token, Vec<u8>)> = None;
-    if let Some(reply) = message.reply.filter(|_| !is_rehearsal) {
+    if let Some(reply) = message.reply.filter(|_| !is_dry_run) {
         let measure = measure(message, link, &router, &importer);
         let is_measured = measure.is_some();
-        let token = responses.expect(Expected {
+        let token = responses.expect(PendingResponse {
             account: importer.clone(),
             reply: reply.as_bytes().into(),
             service: link.service.clone(),
@@ -115,22 +116,22 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
         header_len,
         body: &body,
         origin: message.origin,
-        way: Some(&way),
+        chain: Some(&chain),
         relayed: None,
     };
     let delivered = match trace {
         None => deliver::deliver_uncached(&request, Unseen),
-        Some(trace) => deliver_followed(&request, link, trace, &importer),
+        Some(trace) => deliver_traced(&request, link, trace, &importer),
     };
     if !delivered && let Some((token, _)) = expected {
-        responses.nobody_serves(token);
+        responses.no_responders(token);
     }
     delivered
 }
 
 /// Delivers a traced request. Other servers see it only in the exporting account, so they send their reports to a
 /// subject there, from which they are forwarded to the trace's destination.
-fn deliver_followed(
+fn deliver_traced(
     request: &Message<'_>,
     link: &ServiceLink,
     trace: &Arc<Trace>,
@@ -150,7 +151,7 @@ fn deliver_followed(
         return deliver(trace::disabled(block), None);
     }
     let responses = link.exporter.responses();
-    let token = responses.expect(Expected {
+    let token = responses.expect(PendingResponse {
         account: importer.clone(),
         reply: trace.destination(block).into(),
         service: link.service.clone(),
@@ -181,12 +182,17 @@ fn with_request_info(
     let (block, payload) = message.body.split_at(message.header_len);
     // A server wrote the header of a request that crossed an import; that of a response is its sender's.
     let is_chained = message
-        .way
-        .is_some_and(|way| way.crossing != Crossing::Answer);
+        .chain
+        .is_some_and(|chain| chain.crossing != Crossing::Response);
     let earlier = headers::get(block, headers::REQUEST_INFO).filter(|_| is_chained);
     let info = match earlier {
-        Some(info) => who::passed_on(info, importer, link.share || link.is_system, router),
-        None => who::asks(
+        Some(info) => client_info::forwarded_request_info(
+            info,
+            importer,
+            link.share || link.is_system,
+            router,
+        ),
+        None => client_info::request_info(
             router,
             requester(message),
             importer,
@@ -204,7 +210,7 @@ fn with_request_info(
 /// The origin that a request is attributed to. A response becomes a request only because the importing account chose a
 /// service as its reply subject, so it must not borrow the identity of the client that responded.
 fn requester(message: &Message<'_>) -> Origin {
-    match way::includes(message.way, Crossing::Answer) {
+    match import_chain::includes(message.chain, Crossing::Response) {
         true => Origin::SYSTEM,
         false => message.origin,
     }
@@ -215,18 +221,18 @@ fn measure(
     link: &ServiceLink,
     router: &Arc<Router>,
     importer: &Account,
-) -> Option<Box<Measure>> {
+) -> Option<Box<Measurement>> {
     let latency = link.latency.as_ref()?;
     let block = &message.body[..message.header_len];
     let header = latency::sampled(latency.sampling, block)?;
-    Some(Box::new(Measure {
+    Some(Box::new(Measurement {
         router: Arc::downgrade(router),
         exporter: Arc::downgrade(&link.exporter),
         latency: latency.clone(),
-        requestor: who::about(router, requester(message), importer, link.share),
+        requestor: client_info::of_sender(router, requester(message), importer, link.share),
         header,
         started: SystemTime::now(),
         started_at: Instant::now(),
-        part: None,
+        remote: None,
     }))
 }

@@ -40,7 +40,7 @@ impl StreamLink {
     /// service import: it is not passed on.
     pub(crate) fn imported<'a>(&self, message: &Message<'a>) -> Option<Cow<'a, [u8]>> {
         match &self.renaming {
-            _ if message.way.is_some() => None,
+            _ if message.chain.is_some() => None,
             None => Some(Cow::Borrowed(message.subject.as_bytes())),
             Some(renaming) => renaming.rename(&message.subject).map(Cow::Owned),
         }
@@ -206,13 +206,13 @@ pub fn deliver(
         return deliver::to_local(&local, &shadow.of, Unseen);
     };
     trace.exported(&importer, &subject);
-    if trace.is_rehearsal() && !shadow.link.allow_trace {
+    if trace.is_dry_run() && !shadow.link.allow_trace {
         return true;
     }
     if !shadow.link.allow_trace {
         return deliver::to_local(&local, &shadow.of, Unseen);
     }
     let delivered = deliver::to_local(&local, &shadow.of, Some(trace));
-    trace.heard_as(exported);
+    trace.set_exported_subject(exported);
     delivered
 }

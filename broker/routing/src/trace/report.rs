@@ -35,7 +35,7 @@ pub(super) struct Event {
     r#type: Kind,
     ts: String,
     #[serde(flatten)]
-    what: What,
+    details: Details,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -56,7 +56,7 @@ enum Kind {
 
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
-enum What {
+enum Details {
     Ingress {
         /// nats-server's number for the kind of connection.
         kind: u8,
@@ -128,8 +128,8 @@ impl Report {
 
     /// Records that the sender may not publish the message.
     pub(super) fn refuse(&mut self, reason: String) {
-        if let Some(What::Ingress { error, .. }) =
-            self.events.first_mut().map(|event| &mut event.what)
+        if let Some(Details::Ingress { error, .. }) =
+            self.events.first_mut().map(|event| &mut event.details)
         {
             *error = reason;
         }
@@ -137,18 +137,18 @@ impl Report {
 }
 
 impl Event {
-    fn new(kind: Kind, what: What) -> Event {
+    fn new(kind: Kind, details: Details) -> Event {
         Event {
             r#type: kind,
             ts: now(),
-            what,
+            details,
         }
     }
 
     pub fn ingress(from: &Connection, account: &Account, subject: &[u8]) -> Event {
         Event::new(
             Kind::Ingress,
-            What::Ingress {
+            Details::Ingress {
                 kind: number(from.kind),
                 cid: from.id,
                 name: from.facts.lock().name.clone(),
@@ -160,23 +160,29 @@ impl Event {
     }
 
     pub fn mapping(to: &[u8]) -> Event {
-        Event::new(Kind::SubjectMapping, What::SubjectMapping { to: text(to) })
+        Event::new(
+            Kind::SubjectMapping,
+            Details::SubjectMapping { to: text(to) },
+        )
     }
 
     pub fn stream_export(importer: &Account, to: &[u8]) -> Event {
         let (acc, to) = (importer.name().to_owned(), text(to));
-        Event::new(Kind::StreamExport, What::StreamExport { acc, to })
+        Event::new(Kind::StreamExport, Details::StreamExport { acc, to })
     }
 
     pub fn service_import(by: &Account, from: &[u8], to: &[u8]) -> Event {
         let (acc, from, to) = (by.name().to_owned(), text(from), text(to));
-        Event::new(Kind::ServiceImport, What::ServiceImport { acc, from, to })
+        Event::new(
+            Kind::ServiceImport,
+            Details::ServiceImport { acc, from, to },
+        )
     }
 
     pub fn stream(name: &str) -> Event {
         Event::new(
             Kind::JetStream,
-            What::JetStream {
+            Details::JetStream {
                 stream: name.to_owned(),
                 subject: String::new(),
                 no_interest: false,
@@ -187,12 +193,12 @@ impl Event {
 
     /// Records a stream's outcome; see [`super::StreamEntry::decide`].
     pub fn decide(&mut self, outcome: Result<(&[u8], bool), String>) {
-        if let What::JetStream {
+        if let Details::JetStream {
             subject,
             no_interest,
             error,
             ..
-        } = &mut self.what
+        } = &mut self.details
         {
             self.ts = now();
             match outcome {
@@ -213,7 +219,7 @@ impl Event {
         let account = facts.account.as_ref().map(|account| account.name());
         Event::new(
             Kind::Egress,
-            What::Egress {
+            Details::Egress {
                 kind: number(to.kind),
                 cid: to.id,
                 name: facts.name.clone(),
@@ -229,9 +235,9 @@ impl Event {
         )
     }
 
-    /// See [`super::Trace::heard_as`].
-    pub fn heard_as(&mut self, exported: &[u8]) {
-        if let What::Egress { sub, .. } = &mut self.what {
+    /// See [`super::Trace::set_exported_subject`].
+    pub fn set_exported_subject(&mut self, exported: &[u8]) {
+        if let Details::Egress { sub, .. } = &mut self.details {
             *sub = text(exported);
         }
     }
@@ -239,7 +245,7 @@ impl Event {
     pub fn server(route: &Connection, hop: String) -> Event {
         Event::new(
             Kind::Egress,
-            What::Egress {
+            Details::Egress {
                 kind: number(route.kind),
                 cid: route.id,
                 name: route.facts.lock().name.clone(),

@@ -17,7 +17,7 @@ pub(super) const HOP: &str = "Nats-Trace-Hop";
 /// into another account.
 const ORIGIN_ACCOUNT: &str = "Nats-Trace-Origin-Account";
 /// The W3C Trace Context header, matched case-insensitively.
-const ELSEWHERE: &str = "traceparent";
+const TRACEPARENT: &str = "traceparent";
 
 /// An account's settings for tracing messages that carry a `traceparent` header.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub fn is_possible(block: &[u8], account: &Account) -> bool {
         rest = &rest[end + 1..];
         let asks = match rest.first() {
             Some(b'N') => rest.starts_with(b"Nats-Trace-Dest:"),
-            Some(b't' | b'T') => is_elsewhere(rest) && account.message_trace.load().is_some(),
+            Some(b't' | b'T') => is_traceparent(rest) && account.message_trace.load().is_some(),
             _ => false,
         };
         if asks {
@@ -63,9 +63,9 @@ pub fn is_possible(block: &[u8], account: &Account) -> bool {
     false
 }
 
-fn is_elsewhere(line: &[u8]) -> bool {
-    line.get(..ELSEWHERE.len())
-        .is_some_and(|name| name.eq_ignore_ascii_case(ELSEWHERE.as_bytes()))
+fn is_traceparent(line: &[u8]) -> bool {
+    line.get(..TRACEPARENT.len())
+        .is_some_and(|name| name.eq_ignore_ascii_case(TRACEPARENT.as_bytes()))
 }
 
 /// The trace request in a message's headers.
@@ -75,7 +75,7 @@ pub(super) struct Request<'a> {
     pub headers: BTreeMap<String, Vec<String>>,
     /// The subject for reports; `None` = the account's setting.
     pub destination: Option<&'a [u8]>,
-    pub is_rehearsal: bool,
+    pub is_dry_run: bool,
     pub hop: &'a str,
     pub names_an_account: bool,
 }
@@ -92,10 +92,10 @@ impl<'a> Request<'a> {
         if destination == Some(DISABLED.as_bytes()) {
             return None;
         }
-        if destination.is_none() && !is_sampled_elsewhere(block) {
+        if destination.is_none() && !has_sampled_traceparent(block) {
             return None;
         }
-        let is_rehearsal = destination.is_some()
+        let is_dry_run = destination.is_some()
             && given(ONLY).is_some_and(|value| {
                 [&b"1"[..], b"true", b"on"]
                     .iter()
@@ -112,7 +112,7 @@ impl<'a> Request<'a> {
         Some(Request {
             headers: all,
             destination,
-            is_rehearsal,
+            is_dry_run,
             hop: given(HOP)
                 .and_then(|hop| std::str::from_utf8(hop).ok())
                 .unwrap_or_default(),
@@ -122,9 +122,9 @@ impl<'a> Request<'a> {
 }
 
 /// Whether a `traceparent` has its sampled flag set: the last of its four parts is odd.
-fn is_sampled_elsewhere(block: &[u8]) -> bool {
+fn has_sampled_traceparent(block: &[u8]) -> bool {
     headers::iter(block).any(|(name, value)| {
-        if !name.eq_ignore_ascii_case(ELSEWHERE.as_bytes()) {
+        if !name.eq_ignore_ascii_case(TRACEPARENT.as_bytes()) {
             return false;
         }
         let parts: Vec<&[u8]> = value.trim_ascii().split(|byte| *byte == b'-').collect();
@@ -146,13 +146,13 @@ mod tests {
         let destination = request.destination;
         Some((
             destination.map(|subject| String::from_utf8(subject.to_vec()).unwrap()),
-            request.is_rehearsal,
+            request.is_dry_run,
             request.headers.len(),
         ))
     }
 
     #[test]
-    fn headers_ask_to_be_followed() {
+    fn headers_request_a_trace() {
         let to = |subject: &str| Some(subject.to_owned());
         for (lines, expected) in [
             ("", None),

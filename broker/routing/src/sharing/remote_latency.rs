@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use wire::headers::SERVICE_REPLY;
 
-use super::who::{self, ClientInfo};
+use super::client_info::{self, ClientInfo};
 use crate::{
     account::Account,
     batch,
@@ -29,18 +29,18 @@ pub(super) const MARK: &[u8] = b".T";
 /// The reply subjects of all measured requests.
 const MEASURED: &[u8] = b"_R_.*.*.T";
 /// Limit on requests that await a response. Unanswered ones accumulate; at the limit all are dropped.
-const BEGUN_MAX: usize = 8192;
+const REQUESTS_MAX: usize = 8192;
 
 /// The measurement of the responder's server.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Part {
+pub struct RemoteLatency {
     /// Nanoseconds from the request to the response, without the round trip to the client.
     pub service: u64,
     pub responder: ClientInfo,
 }
 
 /// The arrival times of one account's measured requests from other servers.
-pub struct Begun {
+pub struct RemoteMeasurements {
     router: Weak<Router>,
     account: Weak<Account>,
     requests: Mutex<HashMap<Box<[u8]>, Instant>>,
@@ -55,26 +55,26 @@ pub fn is_measured(reply: &[u8]) -> bool {
 impl Router {
     /// Records the arrival of a measured request from another server.
     #[cold]
-    pub fn begin_measure(self: &Arc<Self>, account: &Arc<Account>, reply: &[u8]) {
+    pub fn begin_measurement(self: &Arc<Self>, account: &Arc<Account>, reply: &[u8]) {
         let mut is_new = false;
-        let begun = account.begun.get_or_init(|| {
+        let measurements = account.remote_measurements.get_or_init(|| {
             is_new = true;
-            Arc::new(Begun {
+            Arc::new(RemoteMeasurements {
                 router: Arc::downgrade(self),
                 account: Arc::downgrade(account),
                 requests: Mutex::default(),
             })
         });
         {
-            let mut requests = begun.requests.lock();
-            if requests.len() >= BEGUN_MAX {
+            let mut requests = measurements.requests.lock();
+            if requests.len() >= REQUESTS_MAX {
                 requests.clear();
             }
             requests.insert(reply.into(), Instant::now());
         }
         if is_new {
             let sub = Sub::new(NewSub {
-                target: Target::Handler(begun.clone()),
+                target: Target::Handler(measurements.clone()),
                 subject: MEASURED,
                 queue: b"",
                 sid: b"",
@@ -87,26 +87,26 @@ impl Router {
     }
 }
 
-impl Handler for Begun {
-    fn deliver(&self, answer: &Delivery<'_>) {
-        if answer.origin.kind != OriginKind::Client {
+impl Handler for RemoteMeasurements {
+    fn deliver(&self, response: &Delivery<'_>) {
+        if response.origin.kind != OriginKind::Client {
             return;
         }
-        let Some(begun) = self.requests.lock().remove(answer.routed) else {
+        let Some(arrived_at) = self.requests.lock().remove(response.routed) else {
             return;
         };
-        let measured_ns = begun.elapsed().as_nanos() as u64;
+        let measured_ns = arrived_at.elapsed().as_nanos() as u64;
         let (Some(router), Some(account)) = (self.router.upgrade(), self.account.upgrade()) else {
             return;
         };
-        let responder = who::about(&router, answer.origin, &account, true);
-        let part = Part {
+        let responder = client_info::of_sender(&router, response.origin, &account, true);
+        let part = RemoteLatency {
             service: measured_ns.saturating_sub(responder.rtt),
             responder,
         };
         let publish = Publish {
             subject: &[
-                answer.routed.strip_suffix(MARK).unwrap_or_default(),
+                response.routed.strip_suffix(MARK).unwrap_or_default(),
                 reserved::MEASUREMENT,
             ]
             .concat(),

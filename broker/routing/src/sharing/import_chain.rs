@@ -16,10 +16,10 @@ pub struct Service {
 
 /// The services that a message has crossed, the last one first.
 #[derive(Clone, Copy)]
-pub struct Way<'a> {
+pub struct ImportChain<'a> {
     pub last: &'a Service,
     pub crossing: Crossing,
-    pub before: Option<&'a Way<'a>>,
+    pub before: Option<&'a ImportChain<'a>>,
 }
 
 /// The role in which a message crossed a service.
@@ -28,18 +28,18 @@ pub enum Crossing {
     Request,
     /// A request that is really a consumer's message, sent to the service's subject.
     FromConsumer,
-    Answer,
+    Response,
 }
 
 /// Whether a message has crossed any service in this role.
-pub fn includes(way: Option<&Way<'_>>, crossing: Crossing) -> bool {
-    std::iter::successors(way, |way| way.before).any(|way| way.crossing == crossing)
+pub fn includes(chain: Option<&ImportChain<'_>>, crossing: Crossing) -> bool {
+    std::iter::successors(chain, |chain| chain.before).any(|chain| chain.crossing == crossing)
 }
 
 /// Whether a message with this chain may cross a service.
-pub fn may_go_on(way: Option<&Way<'_>>, service: &Service) -> bool {
-    let taken = || std::iter::successors(way, |way| way.before);
-    taken().count() < SERVICES_MAX && taken().all(|way| way.last != service)
+pub fn may_cross(chain: Option<&ImportChain<'_>>, service: &Service) -> bool {
+    let taken = || std::iter::successors(chain, |chain| chain.before);
+    taken().count() < SERVICES_MAX && taken().all(|chain| chain.last != service)
 }
 
 #[cfg(test)]
@@ -47,19 +47,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_goes_by_a_service_twice_or_on_for_ever() {
+    fn a_chain_is_bounded_and_has_no_service_twice() {
         let service = |number: usize| Service {
             account: "A".to_owned(),
             subject: format!("s.{number}"),
         };
-        fn follow(way: Option<&Way<'_>>, services: &[Service], next: &Service) -> bool {
+        fn follow(chain: Option<&ImportChain<'_>>, services: &[Service], next: &Service) -> bool {
             match services {
-                [] => may_go_on(way, next),
+                [] => may_cross(chain, next),
                 [last, rest @ ..] => follow(
-                    Some(&Way {
+                    Some(&ImportChain {
                         last,
                         crossing: Crossing::Request,
-                        before: way,
+                        before: chain,
                     }),
                     rest,
                     next,

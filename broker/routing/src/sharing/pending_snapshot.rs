@@ -3,8 +3,8 @@
 use super::{
     Latency,
     latency::TraceHeaders,
+    pending::{PendingResponse, Token},
     responses::Responses,
-    waiting::{Expected, Token},
 };
 use crate::account::Account;
 
@@ -27,14 +27,14 @@ pub struct OwedAnswer {
 impl Account {
     /// The pending responses to other accounts' requests.
     pub fn owed_answers(&self) -> Vec<OwedAnswer> {
-        let Some(responses) = self.owed.get() else {
+        let Some(responses) = self.response_table.get() else {
             return Vec::new();
         };
-        responses.with_each(|token, expected| owed(responses, token, expected))
+        responses.with_each(|token, expected| snapshot(responses, token, expected))
     }
 }
 
-fn owed(responses: &Responses, token: Token, expected: &Expected) -> OwedAnswer {
+fn snapshot(responses: &Responses, token: Token, expected: &PendingResponse) -> OwedAnswer {
     let measure = expected.measure.as_deref();
     let subject = match measure {
         Some(_) => responses.measured_subject(token),

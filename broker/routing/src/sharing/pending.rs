@@ -7,12 +7,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{ResponseKind, afar::Part, latency::Measure, way::Service};
+use super::{
+    ResponseKind, import_chain::Service, latency::Measurement, remote_latency::RemoteLatency,
+};
 use crate::account::Account;
 
 /// Limit on one account's pending responses. Each requesting account has an equal share; a request beyond it gets no
 /// responders.
-const EXPECTED_MAX: usize = 262_144;
+const PENDING_MAX: usize = 262_144;
 /// Limit on the entries that one expiry pass checks.
 const CHECKED_AT_ONCE: usize = 8192;
 
@@ -20,7 +22,7 @@ const CHECKED_AT_ONCE: usize = 8192;
 pub type Token = u64;
 
 /// A pending response.
-pub struct Expected {
+pub struct PendingResponse {
     /// The requesting account.
     pub account: Arc<Account>,
     pub reply: Box<[u8]>,
@@ -31,21 +33,21 @@ pub struct Expected {
     pub threshold: Duration,
     /// The requester's details are shared with the responder.
     pub share: bool,
-    pub measure: Option<Box<Measure>>,
+    pub measure: Option<Box<Measurement>>,
 }
 
-impl Expected {
-    fn asker(&self) -> usize {
+impl PendingResponse {
+    fn requester_key(&self) -> usize {
         Arc::as_ptr(&self.account).addr()
     }
 }
 
 /// The pending responses by token.
 #[derive(Default)]
-pub(super) struct Waiting {
-    expected: BTreeMap<Token, (Expected, Instant)>,
+pub(super) struct PendingTable {
+    expected: BTreeMap<Token, (PendingResponse, Instant)>,
     /// The number of pending responses of each requesting account, by its address.
-    askers: HashMap<usize, usize>,
+    per_requester: HashMap<usize, usize>,
     /// The last token that an expiry pass checked.
     checked: Option<Token>,
 }
@@ -57,13 +59,13 @@ pub(super) struct Destination {
     pub reply: Box<[u8]>,
 }
 
-impl Waiting {
+impl PendingTable {
     /// Registers a pending response; `None` if the requesting account has used up its share.
-    pub fn insert(&mut self, expected: Expected) -> Option<Token> {
-        let asker = expected.asker();
-        let count = self.askers.get(&asker).copied();
-        let others = self.askers.len() - usize::from(count.is_some());
-        if count.unwrap_or(0) >= EXPECTED_MAX / (others + 1) {
+    pub fn insert(&mut self, expected: PendingResponse) -> Option<Token> {
+        let requester_key = expected.requester_key();
+        let count = self.per_requester.get(&requester_key).copied();
+        let others = self.per_requester.len() - usize::from(count.is_some());
+        if count.unwrap_or(0) >= PENDING_MAX / (others + 1) {
             let account = expected.account.name();
             tracing::debug!(
                 account,
@@ -76,39 +78,39 @@ impl Waiting {
             token = rand::random();
         }
         self.expected.insert(token, (expected, Instant::now()));
-        *self.askers.entry(asker).or_default() += 1;
+        *self.per_requester.entry(requester_key).or_default() += 1;
         Some(token)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (Token, &Expected)> {
+    pub fn iter(&self) -> impl Iterator<Item = (Token, &PendingResponse)> {
         let expected = self.expected.iter();
         expected.map(|(token, (expected, _))| (*token, expected))
     }
 
-    pub fn get(&self, token: Token) -> Option<&Expected> {
+    pub fn get(&self, token: Token) -> Option<&PendingResponse> {
         self.expected.get(&token).map(|(expected, _)| expected)
     }
 
-    pub fn remove(&mut self, token: Token) -> Option<Expected> {
+    pub fn remove(&mut self, token: Token) -> Option<PendingResponse> {
         let (expected, _) = self.expected.remove(&token)?;
-        let asker = expected.asker();
-        if let Some(count) = self.askers.get_mut(&asker) {
+        let requester_key = expected.requester_key();
+        if let Some(count) = self.per_requester.get_mut(&requester_key) {
             *count -= 1;
             if *count == 0 {
-                self.askers.remove(&asker);
+                self.per_requester.remove(&requester_key);
             }
         }
         Some(expected)
     }
 
     /// Removes the entry for a response, or copies it if more responses may follow.
-    pub fn take(&mut self, token: Token, is_last: bool) -> Option<Expected> {
+    pub fn take(&mut self, token: Token, is_last: bool) -> Option<PendingResponse> {
         let (expected, since) = self.expected.get_mut(&token)?;
         if expected.kind == ResponseKind::Singleton || is_last {
             return self.remove(token);
         }
         *since = Instant::now();
-        Some(Expected {
+        Some(PendingResponse {
             account: expected.account.clone(),
             reply: expected.reply.clone(),
             service: expected.service.clone(),
@@ -120,16 +122,16 @@ impl Waiting {
     }
 
     /// Stores another server's measurement of the response that arrives next.
-    pub fn complete(&mut self, token: Token, part: Part) {
+    pub fn complete(&mut self, token: Token, part: RemoteLatency) {
         let expected = self.expected.get_mut(&token);
         if let Some(measure) = expected.and_then(|(expected, _)| expected.measure.as_mut()) {
-            measure.part = Some(part);
+            measure.remote = Some(part);
         }
     }
 
     /// Removes the entries that have timed out, and returns the destinations of the others. A large table is checked in
     /// slices, one per call.
-    pub fn check(&mut self, now: Instant) -> (Vec<Expected>, Vec<Destination>) {
+    pub fn check(&mut self, now: Instant) -> (Vec<PendingResponse>, Vec<Destination>) {
         let (mut late, mut others) = (Vec::new(), Vec::new());
         let start = self.checked.map_or(Bound::Unbounded, Bound::Excluded);
         let next = self.expected.range((start, Bound::Unbounded));
@@ -162,8 +164,8 @@ mod tests {
         Account::new(name, Arc::default(), &Default::default())
     }
 
-    fn expected(account: &Arc<Account>) -> Expected {
-        Expected {
+    fn expected(account: &Arc<Account>) -> PendingResponse {
+        PendingResponse {
             account: account.clone(),
             reply: (*b"inbox").into(),
             service: Arc::new(Service {
@@ -178,30 +180,30 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_too_much_leaves_room_for_others() {
+    fn a_greedy_requester_leaves_a_share_for_others() {
         let (greedy, modest) = (account("A"), account("B"));
-        let mut waiting = Waiting::default();
-        let tokens: Vec<Token> = std::iter::from_fn(|| waiting.insert(expected(&greedy))).collect();
-        assert_eq!(tokens.len(), EXPECTED_MAX);
-        assert!(waiting.insert(expected(&modest)).is_some());
-        waiting.remove(tokens[0]);
+        let mut table = PendingTable::default();
+        let tokens: Vec<Token> = std::iter::from_fn(|| table.insert(expected(&greedy))).collect();
+        assert_eq!(tokens.len(), PENDING_MAX);
+        assert!(table.insert(expected(&modest)).is_some());
+        table.remove(tokens[0]);
         // There is half as much for each of them now.
-        assert!(waiting.insert(expected(&greedy)).is_none());
+        assert!(table.insert(expected(&greedy)).is_none());
     }
 
     #[test]
-    fn answers_that_come_too_late_are_found_among_many() {
-        let asker = account("A");
-        let mut waiting = Waiting::default();
+    fn timeouts_are_found_in_a_large_table() {
+        let requester = account("A");
+        let mut table = PendingTable::default();
         for _ in 0..2 * CHECKED_AT_ONCE + 1 {
-            waiting.insert(expected(&asker));
+            table.insert(expected(&requester));
         }
         let now = Instant::now();
-        let (late, others) = waiting.check(now);
+        let (late, others) = table.check(now);
         assert_eq!((late.len(), others.len()), (0, CHECKED_AT_ONCE));
         let later = now + Duration::from_secs(2);
-        let counts = [(); 4].map(|()| waiting.check(later).0.len());
+        let counts = [(); 4].map(|()| table.check(later).0.len());
         assert_eq!(counts, [CHECKED_AT_ONCE, 1, CHECKED_AT_ONCE, 0]);
-        assert!(waiting.askers.is_empty());
+        assert!(table.per_requester.is_empty());
     }
 }

@@ -73,7 +73,7 @@ impl Router {
     /// All details of a client of this server; `None` if it has disconnected.
     pub fn client_info(&self, connection: u64) -> Option<ClientInfo> {
         let mut info = ClientInfo::detailed(&self.connection(connection)?);
-        info.place(self);
+        info.add_location(self);
         Some(info)
     }
 
@@ -128,7 +128,7 @@ impl ClientInfo {
     }
 
     /// Adds the client's server and cluster.
-    fn place(&mut self, router: &Router) {
+    fn add_location(&mut self, router: &Router) {
         self.server = router.server_name().to_owned();
         self.cluster = router.cluster_name().unwrap_or_default();
     }
@@ -139,7 +139,12 @@ impl ClientInfo {
 }
 
 /// The details of a message's sender in an account.
-pub(super) fn about(router: &Router, origin: Origin, account: &Account, share: bool) -> ClientInfo {
+pub(super) fn of_sender(
+    router: &Router,
+    origin: Origin,
+    account: &Account,
+    share: bool,
+) -> ClientInfo {
     let connection = match origin.kind {
         OriginKind::Client => router.connection(origin.connection),
         OriginKind::Leaf => router.leaf_connection(origin.connection),
@@ -148,7 +153,7 @@ pub(super) fn about(router: &Router, origin: Origin, account: &Account, share: b
     match connection {
         Some(connection) if share => {
             let mut info = router.describe(&connection);
-            info.place(router);
+            info.add_location(router);
             info
         }
         Some(connection) => ClientInfo::brief(&connection),
@@ -161,7 +166,7 @@ pub(super) fn about(router: &Router, origin: Origin, account: &Account, share: b
 
 /// The request info header for the first import that a request crosses. System services always receive the requester's
 /// server and cluster, whatever is shared.
-pub(super) fn asks(
+pub(super) fn request_info(
     router: &Router,
     origin: Origin,
     account: &Account,
@@ -169,28 +174,33 @@ pub(super) fn asks(
     is_system: bool,
     reply: Option<&[u8]>,
 ) -> String {
-    let mut info = about(router, origin, account, share);
+    let mut info = of_sender(router, origin, account, share);
     if let Some(reply) = reply.filter(|reply| reply.ends_with(FAST_BATCH)) {
         info.reply = String::from_utf8_lossy(reply).into_owned();
     }
     if is_system {
-        info.place(router);
+        info.add_location(router);
     }
     info.json()
 }
 
 /// The request info header for a further import.
-pub(super) fn passed_on(earlier: &[u8], by: &Account, show_place: bool, router: &Router) -> String {
+pub(super) fn forwarded_request_info(
+    earlier: &[u8],
+    by: &Account,
+    with_location: bool,
+    router: &Router,
+) -> String {
     let mut info: ClientInfo = serde_json::from_slice(earlier).unwrap_or_default();
     info.svc = by.name().to_owned();
-    if show_place && info.server.is_empty() {
-        info.place(router);
+    if with_location && info.server.is_empty() {
+        info.add_location(router);
     }
     info.json()
 }
 
 /// Replaces a request info header that a spoke wrote, keeping only the fields that do not identify the sender.
-pub fn confined_to(account: &Account, claimed: &[u8]) -> String {
+pub fn confine_to_account(account: &Account, claimed: &[u8]) -> String {
     let claimed: ClientInfo = serde_json::from_slice(claimed).unwrap_or_default();
     let info = ClientInfo {
         acc: account.name().to_owned(),
