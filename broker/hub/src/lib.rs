@@ -67,7 +67,7 @@ pub use routing::sharing::{
     Sharing,
 };
 pub use routing::trace::{
-    StreamEntry, Told, Trace, TraceWatcher, report::Report, request::MessageTrace,
+    FinishedTrace, StreamEntry, Trace, TraceWatcher, report::Report, request::MessageTrace,
 };
 pub use routing::traffic::Traffic;
 pub use routing::{

@@ -106,23 +106,23 @@ impl Message<'_> {
     }
 }
 
-/// The trace of a message, if it has one. Nearly all messages use [`Unseen`], for which the tracing code is compiled
+/// The trace of a message, if it has one. Nearly all messages use [`NoTrace`], for which the tracing code is compiled
 /// out.
-pub trait Followed: Copy {
+pub trait MaybeTrace: Copy {
     fn trace(&self) -> Option<&Arc<Trace>>;
 }
 
 #[derive(Clone, Copy)]
-pub struct Unseen;
+pub struct NoTrace;
 
-impl Followed for Unseen {
+impl MaybeTrace for NoTrace {
     #[inline(always)]
     fn trace(&self) -> Option<&Arc<Trace>> {
         None
     }
 }
 
-impl Followed for Option<&Arc<Trace>> {
+impl MaybeTrace for Option<&Arc<Trace>> {
     fn trace(&self) -> Option<&Arc<Trace>> {
         *self
     }
@@ -135,66 +135,66 @@ thread_local! {
 /// Delivers to all plain subscriptions and to one member of each queue group of `matches`, as far as the [`policy`]
 /// lets a message from its source reach them. Returns whether any subscriber received it.
 #[inline]
-pub(crate) fn deliver<F: Followed>(
+pub(crate) fn deliver<F: MaybeTrace>(
     message: &Message<'_>,
     matches: &Matches<Sub>,
-    followed: F,
+    traced: F,
 ) -> bool {
     if message.relayed.is_none()
-        && followed.trace().is_none()
+        && traced.trace().is_none()
         && let Some(prefix) = message.account.reply_routes.get(&message.subject)
         && reply::needs_redirect(message, &prefix, matches)
     {
         return reply::redirect(message, prefix);
     }
-    fan_out(message, matches, followed)
+    fan_out(message, matches, traced)
 }
 
-fn fan_out<F: Followed>(message: &Message<'_>, matches: &Matches<Sub>, followed: F) -> bool {
+fn fan_out<F: MaybeTrace>(message: &Message<'_>, matches: &Matches<Sub>, traced: F) -> bool {
     let mut delivered = false;
     let mut hops = Hops::new();
     if message.relayed.is_none_or(|relayed| relayed.passes == 0) {
         for sub in matches.plain() {
             if let Target::Client(target) = &sub.target {
-                delivered |= to_client(message, sub, target, followed);
+                delivered |= to_client(message, sub, target, traced);
             } else if let Some((remote, _)) = sub.remote() {
                 if policy::rule(message.source(), remote.link.kind).forwards {
                     hops.extend(Hop::to(message, sub));
                 }
             } else {
-                delivered |= to_local(message, sub, followed);
+                delivered |= to_local(message, sub, traced);
             }
         }
     }
     for queue in matches.queues() {
         if message.is_for_queue(&queue.name) {
-            delivered |= queue::to_one(message, queue, &mut hops, followed);
+            delivered |= queue::to_one(message, queue, &mut hops, traced);
         }
     }
     if !hops.is_empty() {
-        delivered |= hops::send(message, &mut hops, followed);
+        delivered |= hops::send(message, &mut hops, traced);
     }
     delivered
 }
 
 /// [`deliver`] for publishers without a cache of matches.
-pub(crate) fn deliver_uncached<F: Followed>(message: &Message<'_>, followed: F) -> bool {
+pub(crate) fn deliver_uncached<F: MaybeTrace>(message: &Message<'_>, traced: F) -> bool {
     // Taken, not borrowed: a handler may publish from inside its delivery.
     let mut matches = MATCHES.take();
     message.account.match_into(&message.subject, &mut matches);
-    let delivered = deliver(message, &matches, followed);
+    let delivered = deliver(message, &matches, traced);
     matches.clear();
     MATCHES.set(matches);
     delivered
 }
 
 /// Gives the message to one subscription of this server.
-pub(crate) fn to_local<F: Followed>(message: &Message<'_>, sub: &Sub, followed: F) -> bool {
+pub(crate) fn to_local<F: MaybeTrace>(message: &Message<'_>, sub: &Sub, traced: F) -> bool {
     match &sub.target {
-        Target::Client(target) => to_client(message, sub, target, followed),
-        Target::Encoded(encoded) => encoded::deliver(message, sub, encoded, followed),
-        Target::Handler(_) => to_handler(message, sub, followed),
-        Target::Service(_) | Target::Shadow(_) => to_other_account(message, sub, followed.trace()),
+        Target::Client(target) => to_client(message, sub, target, traced),
+        Target::Encoded(encoded) => encoded::deliver(message, sub, encoded, traced),
+        Target::Handler(_) => to_handler(message, sub, traced),
+        Target::Service(_) | Target::Shadow(_) => to_other_account(message, sub, traced.trace()),
         Target::Link(_) => false,
     }
 }
@@ -212,7 +212,7 @@ fn to_other_account(message: &Message<'_>, sub: &Sub, trace: Option<&Arc<Trace>>
     }
 }
 
-fn to_handler<F: Followed>(message: &Message<'_>, sub: &Sub, followed: F) -> bool {
+fn to_handler<F: MaybeTrace>(message: &Message<'_>, sub: &Sub, traced: F) -> bool {
     let Target::Handler(handler) = &sub.target else {
         return false;
     };
@@ -228,31 +228,31 @@ fn to_handler<F: Followed>(message: &Message<'_>, sub: &Sub, followed: F) -> boo
         body: message.body,
         header_len: message.header_len,
         origin: message.origin,
-        trace: followed.trace(),
+        trace: traced.trace(),
         chain: message.chain,
     };
-    match followed.trace() {
-        Some(trace) if trace.is_dry_run() => handler.rehearse(&delivery),
+    match traced.trace() {
+        Some(trace) if trace.is_dry_run() => handler.dry_run(&delivery),
         _ => handler.deliver(&delivery),
     }
     true
 }
 
 #[inline]
-fn to_client<F: Followed>(
+fn to_client<F: MaybeTrace>(
     message: &Message<'_>,
     sub: &Sub,
     target: &Arc<Connection>,
-    followed: F,
+    traced: F,
 ) -> bool {
     let takes = target.is_open() || accepts_when_behind(message, target);
     if sub.is_closed() || !takes || !may_receive(message, sub, target) {
-        if let Some(trace) = followed.trace() {
+        if let Some(trace) = traced.trace() {
             trace.missed(target, sub, miss_reason(message, sub, target));
         }
         return false;
     }
-    if let Some(trace) = followed.trace()
+    if let Some(trace) = traced.trace()
         && trace.is_dry_run()
     {
         trace.reached(target, sub);
@@ -270,7 +270,7 @@ fn to_client<F: Followed>(
     let mut out = target.out.lock();
     let Some(counted) = sub.count_delivery() else {
         drop(out);
-        if let Some(trace) = followed.trace() {
+        if let Some(trace) = traced.trace() {
             let why = match sub.is_closed() {
                 true => Missed::SubscriptionClosed,
                 false => Missed::LimitReached,
@@ -296,7 +296,7 @@ fn to_client<F: Followed>(
     out.bytes += body.len() as u64;
     let must_flush = settle(&mut out, target);
     drop(out);
-    if let Some(trace) = followed.trace() {
+    if let Some(trace) = traced.trace() {
         trace.reached(target, sub);
     }
     if must_flush {

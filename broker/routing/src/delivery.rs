@@ -9,7 +9,7 @@ use crate::{account::Account, sharing::ImportChain, trace::Trace};
 pub trait Handler: Send + Sync + 'static {
     fn deliver(&self, delivery: &Delivery<'_>);
     /// A dry run of a traced message, see [`Delivery::trace`]. It must have no side effects.
-    fn rehearse(&self, _: &Delivery<'_>) {}
+    fn dry_run(&self, _: &Delivery<'_>) {}
     /// Whether it receives the deliveries of JetStream consumers. Their users choose both [`Delivery::subject`] and
     /// [`Delivery::routed`] without a permission check, so a handler that executes requests must not.
     fn reads_consumers(&self) -> bool {

@@ -8,7 +8,7 @@ use wire::{Escaped, Field};
 use crate::{
     account::Account,
     batch,
-    deliver::{self, Message, Unseen},
+    deliver::{self, Message, NoTrace},
     delivery::{Origin, Publish},
     ingress::{Envelope, Principal, authorize},
     subscription::Sub,
@@ -99,7 +99,7 @@ impl<'a> Publisher<'a> {
             chain: None,
             relayed: None,
         };
-        batch::run(|| deliver::deliver(&message, matches, Unseen))
+        batch::run(|| deliver::deliver(&message, matches, NoTrace))
     }
 }
 

@@ -27,7 +27,7 @@ use crate::{
 const DISABLED: &str = "trace disabled";
 
 /// The report of a finished trace, and its destination.
-pub struct Told {
+pub struct FinishedTrace {
     pub account: Arc<Account>,
     pub subject: Vec<u8>,
     pub report: Report,
@@ -35,7 +35,7 @@ pub struct Told {
 
 /// Called for every traced message once this server has finished with it. Must be quick, and must not wait for the
 /// router.
-pub type TraceWatcher = Arc<dyn Fn(Told) + Send + Sync>;
+pub type TraceWatcher = Arc<dyn Fn(FinishedTrace) + Send + Sync>;
 
 /// A traced message. Dropping the last reference sends the report.
 pub struct Trace {
@@ -59,12 +59,12 @@ pub struct Arrival<'a> {
 }
 
 /// How to deliver a message that may request a trace.
-pub enum Wish {
+pub enum TraceDecision {
     /// Deliver it without a trace.
-    Unseen,
-    Followed(Arc<Trace>),
+    NotTraced,
+    Traced(Arc<Trace>),
     /// Deliver it with this header block, which disables tracing on other servers.
-    Untraced(Vec<u8>),
+    Disabled(Vec<u8>),
     /// Drop it: it is a dry run that cannot be traced.
     Dropped,
     /// Drop it: its sender may not publish to this trace destination.
@@ -80,7 +80,7 @@ impl Router {
 
 impl Arrival<'_> {
     /// Decides whether the message is traced. `may_publish` checks its sender's publish permissions.
-    pub fn wish(&self, may_publish: impl Fn(&[u8]) -> bool) -> Wish {
+    pub fn decide(&self, may_publish: impl Fn(&[u8]) -> bool) -> TraceDecision {
         let Message {
             account,
             header_len,
@@ -88,27 +88,27 @@ impl Arrival<'_> {
         } = self.message;
         let block = &self.message.body[..*header_len];
         let Some(request) = Request::parse(block) else {
-            return Wish::Unseen;
+            return TraceDecision::NotTraced;
         };
-        let unless_dry_run = |wish| match request.is_dry_run {
-            true => Wish::Dropped,
-            false => wish,
+        let unless_dry_run = |decision| match request.is_dry_run {
+            true => TraceDecision::Dropped,
+            false => decision,
         };
         if request.names_an_account {
             tracing::debug!(
                 cid = self.connection.id,
                 "message not traced: legacy trace origin account header is not supported"
             );
-            return unless_dry_run(Wish::Untraced(disabled(block)));
+            return unless_dry_run(TraceDecision::Disabled(disabled(block)));
         }
         let destination = match request.destination {
             Some(subject) => subject.to_vec(),
             None => {
                 let Some(setting) = account.message_trace.load_full() else {
-                    return Wish::Unseen;
+                    return TraceDecision::NotTraced;
                 };
                 if self.connection.kind == OriginKind::Client && !setting.samples() {
-                    return Wish::Untraced(disabled(block));
+                    return TraceDecision::Disabled(disabled(block));
                 }
                 setting.destination.clone().into_bytes()
             }
@@ -116,12 +116,12 @@ impl Arrival<'_> {
         if !is_valid_publish(&destination) {
             let destination = String::from_utf8_lossy(&destination);
             tracing::debug!(%destination, "message not traced: trace destination is not a valid publish subject");
-            return unless_dry_run(Wish::Unseen);
+            return unless_dry_run(TraceDecision::NotTraced);
         }
         if !may_publish(&destination) {
-            return Wish::Denied(destination);
+            return TraceDecision::Denied(destination);
         }
-        Wish::Followed(Arc::new(Trace {
+        TraceDecision::Traced(Arc::new(Trace {
             watcher: self.router.trace_watcher.load_full(),
             account: Arc::clone(account),
             destination,
@@ -295,7 +295,7 @@ impl StreamEntry {
 impl Drop for Trace {
     fn drop(&mut self) {
         let Some(watcher) = &self.watcher else { return };
-        watcher(Told {
+        watcher(FinishedTrace {
             account: self.account.clone(),
             subject: std::mem::take(&mut self.destination),
             report: std::mem::take(self.report.get_mut()),

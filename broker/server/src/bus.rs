@@ -214,7 +214,7 @@ impl hub::Handler for Adapter {
         self.0.deliver(&incoming(delivery, trace.as_ref()));
     }
 
-    fn rehearse(&self, delivery: &Delivery<'_>) {
+    fn dry_run(&self, delivery: &Delivery<'_>) {
         let trace = delivery.trace.map(BusTrace);
         self.0.rehearse(&incoming(delivery, trace.as_ref()));
     }

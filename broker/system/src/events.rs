@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub::{ClientEvent, ClientInfo, ConnectionSnapshot, Publish, Told};
+use hub::{ClientEvent, ClientInfo, ConnectionSnapshot, FinishedTrace, Publish};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use monitor::accountz::{self, AccountStat};
 use monitor::statsz;
@@ -154,7 +154,7 @@ pub async fn tell_traces(shared: Arc<Shared>) {
             tracing::debug!("message trace event dropped: queue is full");
         }
     }));
-    while let Some(Told {
+    while let Some(FinishedTrace {
         account,
         subject,
         report,

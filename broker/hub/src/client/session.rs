@@ -11,7 +11,7 @@ use std::sync::{Arc, atomic::Ordering};
 use routing::{
     account::Account,
     connection::Connection,
-    deliver::{Followed, Message, Unseen},
+    deliver::{MaybeTrace, Message, NoTrace},
     ingress::{self, Sender},
     protocol_log, reserved,
     subscription::{NewSub, Sub, Target},
@@ -300,14 +300,14 @@ impl Session {
         {
             self.publish_maybe_traced(publish);
         } else {
-            self.dispatch(publish, Unseen);
+            self.dispatch(publish, NoTrace);
         }
         Ok(())
     }
 
     /// Delivers a message to all permitted, matching subscriptions.
     #[inline]
-    fn dispatch<F: Followed>(&mut self, publish: &Publish<'_>, tracer: F) {
+    fn dispatch<F: MaybeTrace>(&mut self, publish: &Publish<'_>, tracer: F) {
         if self.pedantic && !subject::is_valid_publish(&publish.subject) {
             self.report_error(&Error::InvalidPublishSubject);
         }
@@ -330,7 +330,7 @@ impl Session {
     }
 
     #[cold]
-    fn refuse(&self, refusal: &ingress::Refusal, tracer: impl Followed) {
+    fn refuse(&self, refusal: &ingress::Refusal, tracer: impl MaybeTrace) {
         let Some(error) = refusal.error() else { return };
         if let Some(trace) = tracer.trace() {
             trace.refused(error.text().unwrap_or_default());

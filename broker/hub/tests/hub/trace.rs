@@ -24,7 +24,7 @@ impl Reports {
         server
             .hub
             .router
-            .on_trace(std::sync::Arc::new(move |told: hub::Told| {
+            .on_trace(std::sync::Arc::new(move |told: hub::FinishedTrace| {
                 let subject = String::from_utf8(told.subject).unwrap();
                 let to = format!("{} {subject}", told.account.name());
                 sender

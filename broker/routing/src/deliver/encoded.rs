@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Followed, LINE_OVERHEAD_BYTES, Message, accepts_when_behind, miss_reason};
+use super::{LINE_OVERHEAD_BYTES, MaybeTrace, Message, accepts_when_behind, miss_reason};
 use crate::{backlog::settle, batch, connection::Connection, subscription::Sub, trace::Missed};
 
 /// Writes the messages of one subscription in its client's protocol. Called on the publisher's task.
@@ -19,11 +19,11 @@ pub struct Encoded {
     pub encoder: Box<dyn Encoder>,
 }
 
-pub(super) fn deliver<F: Followed>(
+pub(super) fn deliver<F: MaybeTrace>(
     message: &Message<'_>,
     sub: &Sub,
     encoded: &Encoded,
-    followed: F,
+    traced: F,
 ) -> bool {
     let target = &encoded.connection;
     if !encoded.encoder.accepts(message) {
@@ -31,14 +31,14 @@ pub(super) fn deliver<F: Followed>(
     }
     let takes = target.is_open() || accepts_when_behind(message, target);
     if !takes || sub.denies_delivery(&message.subject, message.shown.as_deref()) {
-        if let Some(trace) = followed.trace() {
+        if let Some(trace) = traced.trace() {
             trace.missed(target, sub, miss_reason(message, sub, target));
         }
         return false;
     }
-    let is_dry_run = followed.trace().is_some_and(|trace| trace.is_dry_run());
+    let is_dry_run = traced.trace().is_some_and(|trace| trace.is_dry_run());
     let is_delivered = is_dry_run || append(message, sub, encoded);
-    match followed.trace() {
+    match traced.trace() {
         Some(trace) if is_delivered => trace.reached(target, sub),
         Some(trace) if sub.is_closed() => trace.missed(target, sub, Missed::SubscriptionClosed),
         _ => {}

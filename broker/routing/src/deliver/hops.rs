@@ -3,7 +3,7 @@
 use smallvec::SmallVec;
 use wire::Field;
 
-use super::{Followed, LINE_OVERHEAD_BYTES, Message, line_size};
+use super::{LINE_OVERHEAD_BYTES, MaybeTrace, Message, line_size};
 use crate::{
     backlog::settle,
     batch,
@@ -76,26 +76,26 @@ impl<'a> Hop<'a> {
 }
 
 /// Returns whether the message was sent on any link.
-pub(super) fn send<F: Followed>(message: &Message<'_>, hops: &mut [Hop<'_>], followed: F) -> bool {
+pub(super) fn send<F: MaybeTrace>(message: &Message<'_>, hops: &mut [Hop<'_>], traced: F) -> bool {
     hops.sort_unstable_by_key(Hop::destination);
     let mut is_sent = false;
     for same in hops.chunk_by(|one, other| one.destination() == other.destination()) {
         let queues: SmallVec<[&[u8]; 2]> = same.iter().filter_map(|hop| hop.queue).collect();
         is_sent |= match same[0].import {
-            None => send_on(message, same[0].link, &queues, followed),
-            Some(import) => send_imported(message, same[0].link, import, &queues, followed),
+            None => send_on(message, same[0].link, &queues, traced),
+            Some(import) => send_imported(message, same[0].link, import, &queues, traced),
         };
     }
     is_sent
 }
 
 #[cold]
-fn send_imported<F: Followed>(
+fn send_imported<F: MaybeTrace>(
     message: &Message<'_>,
     link: &Link,
     import: &StreamLink,
     queues: &[&[u8]],
-    followed: F,
+    traced: F,
 ) -> bool {
     let (Some(importer), Some(subject)) = (import.importer.upgrade(), import.imported(message))
     else {
@@ -109,22 +109,22 @@ fn send_imported<F: Followed>(
         subject,
         ..*message
     };
-    if let Some(trace) = followed.trace() {
+    if let Some(trace) = traced.trace() {
         trace.exported(&importer, &subject);
         if trace.is_dry_run() {
             return true;
         }
     }
     // Not traced: the peer would report to the importing account, which did not request a trace.
-    send_on(&message, link, queues, super::Unseen)
+    send_on(&message, link, queues, super::NoTrace)
 }
 
-fn send_on<F: Followed>(message: &Message<'_>, link: &Link, queues: &[&[u8]], followed: F) -> bool {
+fn send_on<F: MaybeTrace>(message: &Message<'_>, link: &Link, queues: &[&[u8]], traced: F) -> bool {
     let connection = &link.connection;
     if connection.is_closed() {
         return false;
     }
-    let marked = match followed.trace() {
+    let marked = match traced.trace() {
         Some(trace) => Some(trace.next_hop(message)),
         None => trace::untraced_hop(message),
     };
@@ -148,7 +148,7 @@ fn send_on<F: Followed>(message: &Message<'_>, link: &Link, queues: &[&[u8]], fo
     out.bytes += message.body.len() as u64;
     let must_flush = settle(&mut out, connection);
     drop(out);
-    if let Some(trace) = followed.trace() {
+    if let Some(trace) = traced.trace() {
         trace.forwarded(connection);
     }
     if must_flush {

@@ -9,7 +9,7 @@ use std::{cell::RefCell, sync::atomic::Ordering};
 use subject::QueueMatch;
 
 use super::{
-    Followed, Message, PASSES_MAX,
+    MaybeTrace, Message, PASSES_MAX,
     hops::{Hop, Hops},
     to_local,
 };
@@ -25,14 +25,14 @@ thread_local! {
 
 /// Delivers the message to one member: at once, or by adding its link to `hops`. Returns whether there is an eligible
 /// one.
-pub(super) fn to_one<'a, F: Followed>(
+pub(super) fn to_one<'a, F: MaybeTrace>(
     message: &Message<'_>,
     queue: &'a QueueMatch<Sub>,
     hops: &mut Hops<'a>,
-    followed: F,
+    traced: F,
 ) -> bool {
     if queue.remote.is_empty() {
-        return to_local_member(message, queue, followed);
+        return to_local_member(message, queue, traced);
     }
     let here = queue.members.len() as u64;
     let elsewhere = weight(message, queue, Tier::Cluster);
@@ -42,13 +42,13 @@ pub(super) fn to_one<'a, F: Followed>(
         _ => here + elsewhere,
     };
     let is_local = candidates > 0 && random_below(candidates) < here;
-    if is_local && to_local_member(message, queue, followed) {
+    if is_local && to_local_member(message, queue, traced) {
         return true;
     }
     let mut hop = by_weight(message, queue, Tier::Cluster, elsewhere);
     if hop.is_none() {
         // The other servers may have just disconnected.
-        if !is_local && to_local_member(message, queue, followed) {
+        if !is_local && to_local_member(message, queue, traced) {
             return true;
         }
         hop = outside_cluster(message, queue);
@@ -57,10 +57,10 @@ pub(super) fn to_one<'a, F: Followed>(
 }
 
 /// Tries the local members, from a random start, until one accepts the message.
-fn to_local_member<F: Followed>(
+fn to_local_member<F: MaybeTrace>(
     message: &Message<'_>,
     queue: &QueueMatch<Sub>,
-    followed: F,
+    traced: F,
 ) -> bool {
     let members = &queue.members;
     if members.is_empty() {
@@ -68,8 +68,7 @@ fn to_local_member<F: Followed>(
     }
     let start = random_below(members.len() as u64) as usize;
     let mut others = members[start + 1..].iter().chain(&members[..start]);
-    to_local(message, &members[start], followed)
-        || others.any(|sub| to_local(message, sub, followed))
+    to_local(message, &members[start], traced) || others.any(|sub| to_local(message, sub, traced))
 }
 
 fn outside_cluster<'a>(message: &Message<'_>, queue: &'a QueueMatch<Sub>) -> Option<Hop<'a>> {

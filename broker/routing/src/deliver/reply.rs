@@ -4,7 +4,7 @@ use subject::Matches;
 use wire::Field;
 
 use super::{
-    Message, Unseen, fan_out,
+    Message, NoTrace, fan_out,
     hops::{self, Hop},
 };
 use crate::{
@@ -68,7 +68,7 @@ pub(crate) fn to_requester(message: &Message<'_>) -> bool {
     };
     if let Some(link) = link {
         return link.filter.allows_outbound(&message.subject, None)
-            && hops::send(message, &mut [Hop::on(&link)], Unseen);
+            && hops::send(message, &mut [Hop::on(&link)], NoTrace);
     }
     let is_plain = |subject: &Field<'_>| !subject.starts_with(reserved::GATEWAY_REPLY);
     let Some(subject) = Field::new(plain).filter(is_plain) else {
@@ -86,7 +86,7 @@ fn to_subscribers(message: &Message<'_>, only_hubs: bool) -> bool {
     let mut matches = Matches::default();
     message.account.match_into(&message.subject, &mut matches);
     if !only_hubs {
-        return fan_out(message, &matches, Unseen);
+        return fan_out(message, &matches, NoTrace);
     }
     let hops = matches
         .plain()
@@ -94,5 +94,5 @@ fn to_subscribers(message: &Message<'_>, only_hubs: bool) -> bool {
         .filter(|sub| sub.subject().starts_with(reserved::GATEWAY_REPLY));
     let mut hops: Vec<Hop<'_>> = hops.filter_map(|sub| Hop::to(message, sub)).collect();
     hops.retain(|hop| hop.link.kind == LinkKind::Hub);
-    hops::send(message, &mut hops, Unseen)
+    hops::send(message, &mut hops, NoTrace)
 }

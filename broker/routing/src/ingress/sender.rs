@@ -11,7 +11,7 @@ use crate::{
     Router,
     account::Account,
     connection::Connection,
-    deliver::{self, Followed, Message, Unseen},
+    deliver::{self, MaybeTrace, Message, NoTrace},
     delivery::{Origin, OriginKind},
     reserved,
     subscription::Sub,
@@ -87,10 +87,10 @@ impl Sender {
     /// Maps, authorizes and delivers a message. `accepted` is called before any delivery, and `unanswered` if no
     /// subscriber receives it.
     #[inline]
-    pub fn publish<F: Followed>(
+    pub fn publish<F: MaybeTrace>(
         &mut self,
         publish: &Publish<'_>,
-        followed: F,
+        traced: F,
         accepted: impl FnOnce(),
         unanswered: impl FnOnce(&Message<'_>),
     ) -> Result<(), Refusal> {
@@ -105,7 +105,7 @@ impl Sender {
         accepted();
         let message = message(account, &self.connection, publish);
         if let Some(mapped) = &mapped {
-            deliver_mapped(&message, mapped, followed, unanswered);
+            deliver_mapped(&message, mapped, traced, unanswered);
             return Ok(());
         }
         let matches = match self.cache.get(account.generation(), &publish.subject) {
@@ -125,13 +125,13 @@ impl Sender {
                             true => publish.subject.as_bytes(),
                             false => &mapped,
                         };
-                        deliver_mapped(&message, subject, followed, unanswered);
+                        deliver_mapped(&message, subject, traced, unanswered);
                         return Ok(());
                     }
                 }
             }
         };
-        if !deliver::deliver(&message, matches, followed) {
+        if !deliver::deliver(&message, matches, traced) {
             unanswered(&message);
         }
         Ok(())
@@ -156,7 +156,7 @@ impl Sender {
         deliver::deliver(
             &message(account, &self.connection, publish),
             matches,
-            Unseen,
+            NoTrace,
         )
     }
 }
@@ -184,13 +184,13 @@ fn message<'a>(
 }
 
 #[cold]
-fn deliver_mapped<F: Followed>(
+fn deliver_mapped<F: MaybeTrace>(
     message: &Message<'_>,
     subject: &[u8],
-    followed: F,
+    traced: F,
     unanswered: impl FnOnce(&Message<'_>),
 ) {
-    if let Some(trace) = followed.trace()
+    if let Some(trace) = traced.trace()
         && *subject != *message.subject
     {
         trace.mapped(subject);
@@ -206,7 +206,7 @@ fn deliver_mapped<F: Followed>(
         subject,
         ..*message
     };
-    if !deliver::deliver_uncached(&message, followed) {
+    if !deliver::deliver_uncached(&message, traced) {
         unanswered(&message);
     }
 }

@@ -8,7 +8,7 @@ use wire::{Field, headers, route};
 use super::{Link, message, mqtt};
 use crate::{
     account::Account,
-    deliver::{self, Message, Relayed, Unseen},
+    deliver::{self, Message, NoTrace, Relayed},
     delivery::Origin,
     ingress::{Envelope, Principal, Refusal, authorize},
     policy::{LinkKind, Source},
@@ -17,7 +17,7 @@ use crate::{
     router::Router,
     sharing,
     subscription::Sub,
-    trace::{self, Arrival, Wish},
+    trace::{self, Arrival, TraceDecision},
 };
 
 /// The size of the match cache per link and account.
@@ -225,7 +225,7 @@ fn deliver_traced(
     };
     let block = &message.body[..message.header_len];
     if block.is_empty() || !trace::request::is_possible(block, message.account) {
-        deliver::deliver(&message, matches, Unseen);
+        deliver::deliver(&message, matches, NoTrace);
         return;
     }
     let arrival = Arrival {
@@ -251,14 +251,16 @@ fn deliver_traced(
                     )
                     .is_ok())
     };
-    match arrival.wish(may_publish) {
-        Wish::Unseen | Wish::Untraced(_) => drop(deliver::deliver(&message, matches, Unseen)),
-        Wish::Followed(trace) => {
+    match arrival.decide(may_publish) {
+        TraceDecision::NotTraced | TraceDecision::Disabled(_) => {
+            deliver::deliver(&message, matches, NoTrace);
+        }
+        TraceDecision::Traced(trace) => {
             if message.subject != arrived.subject {
                 trace.mapped(&message.subject);
             }
             deliver::deliver(&message, matches, Some(&trace));
         }
-        Wish::Dropped | Wish::Denied(_) => {}
+        TraceDecision::Dropped | TraceDecision::Denied(_) => {}
     }
 }

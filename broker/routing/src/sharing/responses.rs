@@ -23,7 +23,7 @@ use super::{
 use crate::{
     account::Account,
     batch,
-    deliver::{self, Message, Unseen},
+    deliver::{self, Message, NoTrace},
     delivery::{Delivery, Handler, OriginKind},
     reserved,
     subscription::{NewSub, Sub, Target},
@@ -291,7 +291,7 @@ impl Handler for Listener {
             relayed: None,
             chain: Some(&chain),
         };
-        let delivered = deliver::deliver_uncached(&message, Unseen);
+        let delivered = deliver::deliver_uncached(&message, NoTrace);
         if !delivered {
             self.responses.forget(token);
         }

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     account::Account,
-    deliver::{self, Message, Unseen},
+    deliver::{self, Message, NoTrace},
     delivery::Origin,
     reserved,
     router::Router,
@@ -120,7 +120,7 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
         relayed: None,
     };
     let delivered = match trace {
-        None => deliver::deliver_uncached(&request, Unseen),
+        None => deliver::deliver_uncached(&request, NoTrace),
         Some(trace) => deliver_traced(&request, link, trace, &importer),
     };
     if !delivered && let Some((token, _)) = expected {

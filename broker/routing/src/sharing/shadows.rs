@@ -19,7 +19,7 @@ use wire::Field;
 
 use crate::{
     account::Account,
-    deliver::{self, Message, Unseen},
+    deliver::{self, Message, NoTrace},
     subscription::{NewSub, Sub, Target},
     trace::Trace,
 };
@@ -203,14 +203,14 @@ pub fn deliver(
         ..*message
     };
     let Some(trace) = trace else {
-        return deliver::to_local(&local, &shadow.of, Unseen);
+        return deliver::to_local(&local, &shadow.of, NoTrace);
     };
     trace.exported(&importer, &subject);
     if trace.is_dry_run() && !shadow.link.allow_trace {
         return true;
     }
     if !shadow.link.allow_trace {
-        return deliver::to_local(&local, &shadow.of, Unseen);
+        return deliver::to_local(&local, &shadow.of, NoTrace);
     }
     let delivered = deliver::to_local(&local, &shadow.of, Some(trace));
     trace.set_exported_subject(exported);

@@ -1,8 +1,8 @@
 //! Messages that may request tracing; see [`routing::trace`].
 
 use routing::{
-    deliver::Unseen,
-    trace::{Arrival, Wish, with_block},
+    deliver::NoTrace,
+    trace::{Arrival, TraceDecision, with_block},
 };
 use wire::{Error, Field, client::Publish};
 
@@ -13,19 +13,19 @@ impl Session {
     #[cold]
     pub(super) fn publish_maybe_traced(&mut self, publish: &Publish<'_>) {
         match self.trace_decision(publish, publish.message.len()) {
-            Wish::Unseen => self.dispatch(publish, Unseen),
-            Wish::Followed(trace) => self.dispatch(publish, Some(&trace)),
-            Wish::Untraced(block) => {
+            TraceDecision::NotTraced => self.dispatch(publish, NoTrace),
+            TraceDecision::Traced(trace) => self.dispatch(publish, Some(&trace)),
+            TraceDecision::Disabled(block) => {
                 let (header_len, message) = with_block(block, publish.payload());
                 let publish = Publish {
                     header_len,
                     message: &message,
                     ..*publish
                 };
-                self.dispatch(&publish, Unseen);
+                self.dispatch(&publish, NoTrace);
             }
-            Wish::Dropped => {}
-            Wish::Denied(subject) => {
+            TraceDecision::Dropped => {}
+            TraceDecision::Denied(subject) => {
                 let subject = String::from_utf8_lossy(&subject).into_owned();
                 self.report_error(&Error::PublishDenied { subject });
             }
@@ -61,15 +61,15 @@ impl Session {
             header_len,
             message: &message[..header_len],
         };
-        if let Wish::Followed(trace) = self.trace_decision(&publish, size) {
+        if let TraceDecision::Traced(trace) = self.trace_decision(&publish, size) {
             trace.refused("maximum payload exceeded".to_owned());
         }
     }
 
     /// `size` counts headers and payload.
-    fn trace_decision(&self, publish: &Publish<'_>, size: usize) -> Wish {
+    fn trace_decision(&self, publish: &Publish<'_>, size: usize) -> TraceDecision {
         let Some(sender) = &self.sender else {
-            return Wish::Unseen;
+            return TraceDecision::NotTraced;
         };
         let message = sender.message(publish);
         let arrival = Arrival {
@@ -78,7 +78,7 @@ impl Session {
             message: &message,
             size,
         };
-        arrival.wish(|subject| {
+        arrival.decide(|subject| {
             sender.permissions().can_publish(subject) && sender.authorize(subject, None).is_ok()
         })
     }
