@@ -77,7 +77,7 @@ impl Io {
         let endpoint = Endpoint::new(new, socket, transport);
         let connection = &endpoint.connection;
         connection.set_trait(traits::WEBSOCKET, cookies.is_some());
-        connection.set_trait(traits::MISSES, limits.no_fast_producer_stall);
+        connection.set_trait(traits::DROPS_WHEN_SLOW, limits.no_fast_producer_stall);
         connection.facts.lock().cookies = cookies;
         endpoint
     }

@@ -18,7 +18,7 @@ use bytes::BufMut;
 use routing::{
     account::Account,
     batch::{self, Lag},
-    connection::{Connection, NewConnection, Socket, wish},
+    connection::{Connection, NewConnection, Socket, signal},
     ingress::Throttle,
     outbound::Writer,
     protocol_log,
@@ -117,7 +117,7 @@ pub(crate) trait Protocol: Send {
     fn end(&mut self);
     /// Whether this connection is stalled when its subscribers are far behind.
     fn stalls_on_slow_consumers(&self) -> bool;
-    /// Handles events that do not come from the socket; see [`wish::EVENTS`]. Returns whether reading is paused.
+    /// Handles events that do not come from the socket; see [`signal::EVENTS`]. Returns whether reading is paused.
     fn events(&mut self) -> bool {
         false
     }
@@ -323,13 +323,13 @@ impl<P: Protocol> Driver<P> {
         if self.connection.is_closed() {
             return Poll::Ready(Turn::End);
         }
-        let wishes = self.connection.take_wishes();
-        if wishes & wish::REFRESH_LIMITS != 0 {
+        let signals = self.connection.take_signals();
+        if signals & signal::REFRESH_LIMITS != 0 {
             self.protocol.refresh_limits();
         }
-        if wishes & wish::REAUTHENTICATE != 0 {
-            if wishes & wish::EVENTS != 0 {
-                self.connection.wish(wish::EVENTS);
+        if signals & signal::REAUTHENTICATE != 0 {
+            if signals & signal::EVENTS != 0 {
+                self.connection.signal(signal::EVENTS);
             }
             return Poll::Ready(Turn::Reauthenticate);
         }
@@ -337,7 +337,7 @@ impl<P: Protocol> Driver<P> {
             self.close_on_io_error(CloseReason::WriteError, &error);
             return Poll::Ready(Turn::End);
         }
-        if wishes & wish::EVENTS != 0 || self.protocol.has_events() {
+        if signals & signal::EVENTS != 0 || self.protocol.has_events() {
             self.is_paused = batch::run(|| self.protocol.events());
             if self.connection.is_closed() {
                 return Poll::Ready(Turn::End);
@@ -721,7 +721,7 @@ fn write_through(
         let state = if poll.is_pending() {
             Writer::Blocked
         } else {
-            Writer::Nobody
+            Writer::Idle
         };
         connection.out.lock().put_back(chunk, written, state);
         match poll {

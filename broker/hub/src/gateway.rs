@@ -22,7 +22,7 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use routing::{
     batch,
-    connection::{Connection, wish},
+    connection::{Connection, signal},
     snapshot::snapshot,
 };
 use tokio::{net::TcpListener, sync::watch};
@@ -171,7 +171,7 @@ impl Gateways {
             options.allows(name) && !is_removed
         });
         for entry in table.connections.values() {
-            entry.connection.wish(wish::REAUTHENTICATE);
+            entry.connection.signal(signal::REAUTHENTICATE);
         }
         drop(table);
         self.dial_configured();

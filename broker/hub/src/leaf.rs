@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use routing::{
     account::Account,
     batch,
-    connection::wish,
+    connection::signal,
     link::Link,
     policy::LinkKind,
     snapshot::{rtt, snapshot},
@@ -166,7 +166,7 @@ impl Leaves {
         self.options.store(options.clone());
         self.set_remotes(&options.remotes);
         for connection in self.router.leaf_connections.lock().values() {
-            connection.wish(wish::REAUTHENTICATE);
+            connection.signal(signal::REAUTHENTICATE);
         }
         self.routes.announce();
         self.announce();

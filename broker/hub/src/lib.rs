@@ -63,8 +63,8 @@ pub use routing::memory::Memory;
 pub use routing::protocol_log::set_protocol_log;
 pub use routing::publisher::Publisher;
 pub use routing::sharing::{
-    Access, ClientInfo, Export, Import, Latency, OwedAnswer, ResponseKind, Sampling, ShareKind,
-    Sharing,
+    Access, ClientInfo, Export, Import, Latency, PendingResponseSnapshot, ResponseKind, Sampling,
+    ShareKind, Sharing,
 };
 pub use routing::trace::{
     FinishedTrace, StreamEntry, Trace, TraceWatcher, report::Report, request::MessageTrace,
@@ -73,7 +73,7 @@ pub use routing::traffic::Traffic;
 pub use routing::{
     Router,
     connection::PeerTls,
-    snapshot::{ConnectionSnapshot, Remains, SubscriptionSnapshot},
+    snapshot::{ClosedRecord, ConnectionSnapshot, SubscriptionSnapshot},
 };
 pub use shared::{ByKind, ClientEvent, ClientWatcher, Phase, Shared};
 pub use stream::AsyncStream;

@@ -71,7 +71,7 @@ pub(crate) fn record_login(
 ) {
     let mut facts = connection.facts.lock();
     facts.account = account;
-    facts.was_let_in = true;
+    facts.was_admitted = true;
     facts.is_logging_in = false;
     facts.login = Some(Box::new(login));
     facts.options = has_credentials(&options).then_some(options);

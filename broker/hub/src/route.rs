@@ -36,7 +36,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use routing::{
-    connection::{Connection, wish},
+    connection::{Connection, signal},
     delivery::WatchId,
 };
 use std::{net::SocketAddr, time::SystemTime};
@@ -417,7 +417,7 @@ impl Routes {
             .mesh()
             .set_route_permissions(permissions, &self.router.accounts());
         for route in self.connections() {
-            route.wish(wish::REAUTHENTICATE);
+            route.signal(signal::REAUTHENTICATE);
         }
         let routes = self.clone();
         tokio::spawn(async move { routes.recheck_peers().await });

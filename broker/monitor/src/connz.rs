@@ -170,8 +170,8 @@ fn subscriptions(
     leaves: &mut LeafInterest,
     connection: &ConnectionSnapshot,
 ) -> Vec<SubscriptionSnapshot> {
-    match &connection.remains {
-        Some(remains) => remains.subscriptions.clone(),
+    match &connection.closed_record {
+        Some(closed_record) => closed_record.subscriptions.clone(),
         None if connection.is_leaf => leaves.of(hub, connection),
         None => hub.router.subscriptions_of(connection.cid),
     }
@@ -221,12 +221,12 @@ fn info(
         true => subscriptions(hub, leaves, &connection),
         false => Vec::new(),
     };
-    let (certificates, jwt) = match (options.auth, &connection.remains) {
+    let (certificates, jwt) = match (options.auth, &connection.closed_record) {
         (false, _) => Default::default(),
-        (true, Some(remains)) => (Vec::new(), remains.token.clone()),
+        (true, Some(closed_record)) => (Vec::new(), closed_record.jwt.clone()),
         (true, None) => (
             hub.router.certificates_of(connection.cid),
-            hub.router.token_of(connection.cid),
+            hub.router.jwt_of(connection.cid),
         ),
     };
     let login = connection.login.as_deref().filter(|_| options.auth);
@@ -241,7 +241,7 @@ fn info(
     // Nobody has chosen the global account, so it is not named.
     if account == GLOBAL_ACCOUNT {
         account.clear();
-        if connection.remains.is_some() {
+        if connection.closed_record.is_some() {
             name_tag.clear();
         }
     }
@@ -298,7 +298,7 @@ fn info(
         subscriptions_list_detail: match detailed {
             true => subscriptions
                 .into_iter()
-                .map(match connection.remains {
+                .map(match connection.closed_record {
                     Some(_) => SubDetail::new,
                     None => SubDetail::of_connection,
                 })

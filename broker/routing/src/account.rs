@@ -18,13 +18,13 @@ use subject::{Generation, MatchCache, Matches, Sublist};
 use self::index::Index;
 use crate::{
     delivery::WatchId,
-    elsewhere::Elsewhere,
     lookups::{Caches, Lookups},
     mappings::Mappings,
     memory::{CONNECTION_BYTES, Memory},
     mesh::Mesh,
     policy::LinkKind,
     rate_limits::RateLimits,
+    remote_counts::RemoteCounts,
     reply_routes::{self, ReplyRoutes},
     sharing::{Links, RemoteMeasurements, Shadows, responses::Responses},
     subscription::Sub,
@@ -95,9 +95,9 @@ pub struct Account {
     /// Its memory share for operations that are still arriving.
     pub inbound: Arc<Share>,
     pub rate_limits: Arc<RateLimits>,
-    pub elsewhere: Elsewhere,
+    pub remote_clients: RemoteCounts,
     /// Its leafnode links on other servers.
-    pub leaves_elsewhere: Elsewhere,
+    pub remote_leaves: RemoteCounts,
     pub in_messages: AtomicU64,
     pub in_bytes: AtomicU64,
     /// Traffic to and from other servers, by kind of link.
@@ -150,8 +150,8 @@ impl Account {
             memory: memory.sessions.holding(name),
             inbound: memory.inbound.share(name),
             rate_limits: Arc::default(),
-            elsewhere: Elsewhere::default(),
-            leaves_elsewhere: Elsewhere::default(),
+            remote_clients: RemoteCounts::default(),
+            remote_leaves: RemoteCounts::default(),
             in_messages: AtomicU64::new(0),
             in_bytes: AtomicU64::new(0),
             link_traffic: Default::default(),
@@ -213,7 +213,7 @@ impl Account {
     pub fn join(&self) -> Result<(), wire::Error> {
         let max = usize::try_from(self.limits().max_connections).unwrap_or(usize::MAX);
         let has_memory = self.has_memory();
-        let before = self.connections.fetch_add(1, Ordering::Relaxed) + self.elsewhere.total();
+        let before = self.connections.fetch_add(1, Ordering::Relaxed) + self.remote_clients.total();
         self.memory.add(CONNECTION_BYTES);
         if !has_memory || max != usize::MAX && before + self.leaf_count() >= max {
             self.leave();

@@ -77,7 +77,7 @@ pub fn settle(out: &mut Outbound, target: &Connection) -> bool {
     {
         return must_write;
     }
-    if out.writer != Writer::Nobody {
+    if out.writer != Writer::Idle {
         return false;
     }
     out.writer = Writer::Scheduled;
@@ -98,7 +98,7 @@ fn apply_backpressure(out: &mut Outbound, target: &Connection) -> Option<bool> {
     } else if pending > target.max_pending / BEHIND_SHARE {
         batch::note_lag(Lag::Behind);
     }
-    if is_critical(out, target) && target.has_trait(traits::MISSES) {
+    if is_critical(out, target) && target.has_trait(traits::DROPS_WHEN_SLOW) {
         target.set_full(true);
     }
     // A link that all accounts share is closed only when it alone has used up the pool.

@@ -31,8 +31,8 @@ use crate::{
     subscription::Sub,
 };
 
-/// Requests to the connection's own task, as bits of [`Connection::take_wishes`].
-pub mod wish {
+/// Requests to the connection's own task, as bits of [`Connection::take_signals`].
+pub mod signal {
     /// Flush the queue: with TLS only the task itself can.
     pub const FLUSH: u8 = 1;
     /// The user's permissions may have changed: authenticate again.
@@ -60,7 +60,7 @@ pub mod traits {
     /// Came over WebSocket.
     pub const WEBSOCKET: u8 = 64;
     /// When it is far behind, messages to it are dropped instead of stalling their publishers.
-    pub const MISSES: u8 = 128;
+    pub const DROPS_WHEN_SLOW: u8 = 128;
 }
 
 /// Whether a connection accepts messages.
@@ -98,7 +98,7 @@ pub struct Connection {
     socket: RwLock<Option<Arc<dyn Socket>>>,
     pub out: Mutex<Outbound>,
     waker: AtomicWaker,
-    wishes: AtomicU8,
+    signals: AtomicU8,
     state: AtomicU8,
     reason: Mutex<Option<CloseReason>>,
     pub max_pending: usize,
@@ -151,7 +151,7 @@ pub struct Facts {
     /// Its credentials are being verified.
     pub is_logging_in: bool,
     /// It was admitted to the account.
-    pub was_let_in: bool,
+    pub was_admitted: bool,
     /// The account whose auth callout refused it; empty if none did.
     pub refused_by: Box<str>,
     /// The reason for that refusal.
@@ -187,7 +187,7 @@ impl Connection {
             socket: RwLock::new(new.socket),
             out: Mutex::new(Outbound::new(new.pool)),
             waker: AtomicWaker::new(),
-            wishes: AtomicU8::new(0),
+            signals: AtomicU8::new(0),
             state: AtomicU8::new(state::OPEN),
             reason: Mutex::new(None),
             max_pending: new.max_pending,
@@ -335,17 +335,17 @@ impl Connection {
         self.reason.lock().unwrap_or(CloseReason::ClientClosed)
     }
 
-    /// Wakes the connection's task with a request; see [`wish`].
-    pub fn wish(&self, what: u8) {
-        self.wishes.fetch_or(what, Ordering::AcqRel);
+    /// Wakes the connection's task with a request; see [`signal`].
+    pub fn signal(&self, what: u8) {
+        self.signals.fetch_or(what, Ordering::AcqRel);
         self.waker.wake();
     }
 
-    pub fn take_wishes(&self) -> u8 {
-        if self.wishes.load(Ordering::Relaxed) == 0 {
+    pub fn take_signals(&self) -> u8 {
+        if self.signals.load(Ordering::Relaxed) == 0 {
             return 0;
         }
-        self.wishes.swap(0, Ordering::AcqRel)
+        self.signals.swap(0, Ordering::AcqRel)
     }
 
     pub fn register(&self, waker: &std::task::Waker) {
@@ -367,10 +367,10 @@ impl Connection {
         }
         let Some(socket) = socket.as_ref() else {
             let waiting = out.pending() > 0;
-            out.writer = Writer::Nobody;
+            out.writer = Writer::Idle;
             drop(out);
             if waiting {
-                self.wish(wish::FLUSH);
+                self.signal(signal::FLUSH);
             }
             return;
         };
@@ -389,7 +389,7 @@ impl Connection {
                 if blocked {
                     Writer::Blocked
                 } else {
-                    Writer::Nobody
+                    Writer::Idle
                 },
             );
             if blocked {
@@ -410,7 +410,7 @@ impl Connection {
     pub fn unblock(&self) {
         let mut out = self.out.lock();
         if out.writer == Writer::Blocked {
-            out.writer = Writer::Nobody;
+            out.writer = Writer::Idle;
         }
     }
 

@@ -315,7 +315,8 @@ fn accepts_when_behind(message: &Message<'_>, target: &Connection) -> bool {
     if target.is_closed() {
         return false;
     }
-    let is_full = target.has_trait(traits::MISSES) && is_critical(&target.out.lock(), target);
+    let is_full =
+        target.has_trait(traits::DROPS_WHEN_SLOW) && is_critical(&target.out.lock(), target);
     target.set_full(is_full);
     !is_full || message.origin.kind != OriginKind::Client
 }

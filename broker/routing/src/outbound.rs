@@ -56,7 +56,7 @@ pub enum WriteTimeout {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writer {
     /// No writer: the next task that appends must schedule one.
-    Nobody,
+    Idle,
     /// Some thread has the connection on its list and writes at the end of its batch.
     Scheduled,
     /// Some thread is writing now, and checks the queue again when it has finished.
@@ -119,7 +119,7 @@ impl Outbound {
             written: 0,
             pending: 0,
             sent: 0,
-            writer: Writer::Nobody,
+            writer: Writer::Idle,
             blocked_since: None,
             chunk_since: None,
             messages: 0,
@@ -209,7 +209,7 @@ impl Outbound {
         self.writer = if chunk.is_some() {
             writer
         } else {
-            Writer::Nobody
+            Writer::Idle
         };
         if chunk.is_none() {
             self.blocked_since = None;
@@ -265,7 +265,7 @@ mod tests {
             let now = step.min(chunk.rest().len());
             written.extend_from_slice(&chunk.rest()[..now]);
             chunk.advance(now);
-            out.put_back(chunk, now, Writer::Nobody);
+            out.put_back(chunk, now, Writer::Idle);
         }
         written
     }
@@ -282,7 +282,7 @@ mod tests {
             }
             assert_eq!(out.pending(), expected.len());
             assert!(drain(&mut out, step) == expected, "step {step}");
-            assert_eq!((out.pending(), out.writer), (0, Writer::Nobody));
+            assert_eq!((out.pending(), out.writer), (0, Writer::Idle));
         }
     }
 
@@ -336,7 +336,7 @@ mod tests {
         let mut chunk = out.take_for(Writer::Writing).unwrap();
         out.clear();
         chunk.advance(5);
-        out.put_back(chunk, 5, Writer::Nobody);
+        out.put_back(chunk, 5, Writer::Idle);
         assert_eq!(out.pending(), 0);
     }
 }

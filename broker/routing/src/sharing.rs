@@ -32,7 +32,7 @@ pub use client_info::ClientInfo;
 pub use client_info::{confine_to_account, rfc3339};
 pub use import_chain::ImportChain;
 pub use links::{Definitions, Links};
-pub use pending_snapshot::OwedAnswer;
+pub use pending_snapshot::PendingResponseSnapshot;
 pub use remote_latency::{RemoteMeasurements, is_measured};
 pub use service::{ServiceLink, deliver as request};
 pub use shadows::{Shadow, Shadows, StreamLink, deliver as to_importer};

@@ -52,7 +52,7 @@ pub struct ConnectionSnapshot {
     pub is_leaf: bool,
     pub account: String,
     /// It was admitted to that account, and counted there.
-    pub was_let_in: bool,
+    pub was_admitted: bool,
     /// The account's display name.
     pub account_tag: String,
     /// The account whose auth callout refused it; empty if none did.
@@ -65,7 +65,7 @@ pub struct ConnectionSnapshot {
     pub stop: Option<SystemTime>,
     pub reason: Option<CloseReason>,
     /// Set on closed connections.
-    pub remains: Option<Arc<Remains>>,
+    pub closed_record: Option<Arc<ClosedRecord>>,
 }
 
 impl ConnectionSnapshot {
@@ -101,20 +101,20 @@ const MAX_REMEMBERED: usize = 32;
 
 /// The record of a closed connection, besides its counters.
 #[derive(Clone, Debug, Default)]
-pub struct Remains {
+pub struct ClosedRecord {
     /// The first of its subscriptions; [`ConnectionSnapshot::subscriptions`] counts all.
     pub subscriptions: Vec<SubscriptionSnapshot>,
     /// The JWT that it presented, unless that is a bearer token.
-    pub token: Option<String>,
+    pub jwt: Option<String>,
     pub count: usize,
 }
 
-impl Remains {
+impl ClosedRecord {
     /// Must be taken before the connection's subscriptions are ended.
-    pub fn of(connection: &Connection) -> Remains {
-        Remains {
+    pub fn of(connection: &Connection) -> ClosedRecord {
+        ClosedRecord {
             subscriptions: subscriptions(connection, MAX_REMEMBERED),
-            token: token(connection),
+            jwt: jwt(connection),
             count: connection.subs.lock().len()
                 + connection.remote_interest.load(Ordering::Relaxed),
         }
@@ -162,10 +162,10 @@ impl Router {
         client.map_or(Vec::new(), |client| subscriptions(&client, usize::MAX))
     }
 
-    /// The JWT that one live client presented; see [`token`].
-    pub fn token_of(&self, cid: u64) -> Option<String> {
+    /// The JWT that one live client presented; see [`jwt`].
+    pub fn jwt_of(&self, cid: u64) -> Option<String> {
         let client = self.clients.lock().get(&cid).cloned();
-        client.and_then(|client| token(&client))
+        client.and_then(|client| jwt(&client))
     }
 
     /// The certificates that one live client presented, in DER, its own first.
@@ -230,7 +230,7 @@ pub fn snapshot(connection: &Connection) -> ConnectionSnapshot {
         mqtt_client: connection.is_mqtt().then(|| facts.mqtt_client.to_string()),
         is_leaf: connection.kind == OriginKind::Leaf,
         account: account.map_or(String::new(), |account| account.name().to_owned()),
-        was_let_in: facts.was_let_in,
+        was_admitted: facts.was_admitted,
         account_tag: account.map_or(String::new(), |account| account.tag()),
         refused_by: facts.refused_by.to_string(),
         refused_for: facts.refused_for.to_string(),
@@ -241,7 +241,7 @@ pub fn snapshot(connection: &Connection) -> ConnectionSnapshot {
         login: facts.login.clone(),
         stop: None,
         reason: None,
-        remains: None,
+        closed_record: None,
     }
 }
 
@@ -260,7 +260,7 @@ pub fn subscriptions(client: &Connection, max: usize) -> Vec<SubscriptionSnapsho
 }
 
 /// The JWT that a client presented, unless it could serve as a credential.
-pub fn token(client: &Connection) -> Option<String> {
+pub fn jwt(client: &Connection) -> Option<String> {
     let facts = client.facts.lock();
     facts
         .login

@@ -113,7 +113,7 @@ fn new_leafnodes(changes: &[ClientEvent]) -> BTreeSet<u64> {
 fn last_of_accounts(changes: &[ClientEvent]) -> BTreeMap<String, usize> {
     let connections = changes.iter().map(ClientEvent::connection).enumerate();
     connections
-        .filter(|(_, connection)| connection.was_let_in)
+        .filter(|(_, connection)| connection.was_admitted)
         .map(|(at, connection)| (connection.account.clone(), at))
         .collect()
 }

@@ -31,7 +31,7 @@ use crate::{
     login::{ReauthFailure, kind_of},
     shared::ClientEvent,
 };
-use routing::snapshot::{Remains, snapshot};
+use routing::snapshot::{ClosedRecord, snapshot};
 
 /// Buffer space for a short control message.
 const SHORT_BYTES: usize = 256;
@@ -145,11 +145,11 @@ impl Protocol for Session {
 
     fn end(&mut self) {
         self.connection.close(CloseReason::ClientClosed);
-        let remains = Remains::of(&self.connection);
+        let closed_record = ClosedRecord::of(&self.connection);
         self.leave_account();
         self.clients
             .shared
-            .record_closed_client(&self.connection, remains);
+            .record_closed_client(&self.connection, closed_record);
     }
 }
 

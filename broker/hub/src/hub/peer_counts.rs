@@ -15,9 +15,12 @@ impl Hub {
         let Some(account) = self.router.existing_account(account) else {
             return;
         };
-        account.elsewhere.set(server_id, count);
+        account.remote_clients.set(server_id, count);
         if let Ok(max) = usize::try_from(account.limits().max_connections) {
-            self.enforce_connection_limit(&account, max.saturating_sub(account.elsewhere.total()));
+            self.enforce_connection_limit(
+                &account,
+                max.saturating_sub(account.remote_clients.total()),
+            );
         }
     }
 
@@ -25,15 +28,15 @@ impl Hub {
     /// here.
     pub fn set_remote_leafnodes(&self, account: &str, server_id: &str, count: usize) {
         if let Some(account) = self.router.existing_account(account) {
-            account.leaves_elsewhere.set(server_id, count);
+            account.remote_leaves.set(server_id, count);
         }
     }
 
     /// Clears the client and leafnode counts of a server that is gone.
     pub fn clear_remote_counts(&self, server_id: &str) {
         for account in self.router.accounts() {
-            account.elsewhere.set(server_id, 0);
-            account.leaves_elsewhere.set(server_id, 0);
+            account.remote_clients.set(server_id, 0);
+            account.remote_leaves.set(server_id, 0);
         }
     }
 

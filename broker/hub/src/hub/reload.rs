@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use routing::connection::{Connection, wish};
+use routing::connection::{Connection, signal};
 use wire::{CloseReason, Error};
 
 use super::Hub;
@@ -19,10 +19,10 @@ impl Hub {
         self.shared.limits.store(Arc::new(limits));
         let mut clients: Vec<_> = self.router.clients.lock().values().cloned().collect();
         for client in &clients {
-            client.wish(wish::REFRESH_LIMITS);
+            client.signal(signal::REFRESH_LIMITS);
         }
         for link in self.link_connections() {
-            link.wish(wish::REFRESH_LIMITS);
+            link.signal(signal::REFRESH_LIMITS);
         }
         clients.sort_unstable_by_key(|client| client.id);
         for client in clients.iter().skip(max) {
@@ -56,7 +56,7 @@ impl Hub {
                     .is_some_and(|own| own.name() == account);
             drop(facts);
             if is_affected {
-                connection.wish(wish::REAUTHENTICATE);
+                connection.signal(signal::REAUTHENTICATE);
             }
         }
     }
@@ -65,7 +65,7 @@ impl Hub {
     /// clients are disconnected, and subscriptions that are no longer allowed are removed.
     pub fn reauthenticate_all(&self) {
         for connection in self.clients_and_leafnodes() {
-            connection.wish(wish::REAUTHENTICATE);
+            connection.signal(signal::REAUTHENTICATE);
         }
     }
 

@@ -356,7 +356,7 @@ impl LeafSession {
         }
         {
             let mut facts = connection.facts.lock();
-            (facts.account, facts.was_let_in) = (Some(account.clone()), true);
+            (facts.account, facts.was_admitted) = (Some(account.clone()), true);
         }
         let established = Established {
             link: link.clone(),

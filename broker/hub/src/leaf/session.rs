@@ -13,7 +13,7 @@ use routing::{
     ingress::Throttle,
     link::{Link, inbound::Inbound, subscriptions::RemoteSubscriptions},
     protocol_log,
-    snapshot::{Remains, snapshot},
+    snapshot::{ClosedRecord, snapshot},
 };
 use wire::{
     CloseReason, ConnectOptions, Error, ServerInfo, leaf,
@@ -319,7 +319,7 @@ impl Protocol for LeafSession {
         connection.close(CloseReason::ClientClosed);
         leaves.router.leaf_connections.lock().remove(&connection.id);
         let (label, reason) = (protocol_log::name(connection), connection.close_reason());
-        let remains = Remains::of(connection);
+        let closed_record = ClosedRecord::of(connection);
         if let Some(error) = &self.error {
             leaves
                 .shared
@@ -353,7 +353,7 @@ impl Protocol for LeafSession {
             );
             leaves.shared.notify_link_change();
         }
-        leaves.shared.record_closed_leaf(connection, remains);
+        leaves.shared.record_closed_leaf(connection, closed_record);
     }
 }
 

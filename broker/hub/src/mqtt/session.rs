@@ -16,7 +16,7 @@ use ::mqtt::{
 use identity::Login;
 use routing::{
     batch,
-    connection::{Connection, traits, wish},
+    connection::{Connection, signal, traits},
     ingress::Sender,
     outbound::{Charge, Pressure},
     protocol_log,
@@ -36,7 +36,7 @@ use crate::{
     options::MqttOptions,
     shared::ClientEvent,
 };
-use routing::snapshot::{Remains, snapshot};
+use routing::snapshot::{ClosedRecord, snapshot};
 
 /// How long a connection is not read when its store is congested.
 const CONGESTION_PAUSE: Duration = Duration::from_millis(5);
@@ -149,7 +149,7 @@ impl Protocol for Session {
 
     fn refresh_limits(&mut self) {
         let connection = &self.host.connection;
-        connection.set_trait(traits::MISSES, !self.stalls_on_slow_consumers());
+        connection.set_trait(traits::DROPS_WHEN_SLOW, !self.stalls_on_slow_consumers());
         let login = connection.facts.lock().login.clone();
         if let Some(login) = login {
             self.apply_limits(&login);
@@ -183,7 +183,7 @@ impl Protocol for Session {
         if self.backlog.is_empty() {
             self.backlog = VecDeque::new();
         } else if !is_blocked {
-            connection.wish(wish::EVENTS);
+            connection.signal(signal::EVENTS);
         } else if self.backlog_bytes > connection.max_pending
             || self.charge.pressure() == Pressure::Exhausted
         {
@@ -216,12 +216,12 @@ impl Protocol for Session {
         let BrokerHost {
             mqtt, connection, ..
         } = &self.host;
-        let remains = Remains::of(connection);
+        let closed_record = ClosedRecord::of(connection);
         self.host.drop_subscriptions();
         if let Some(membership) = &self.host.membership {
             membership.sender.account().leave();
         }
-        mqtt.shared.record_closed_client(connection, remains);
+        mqtt.shared.record_closed_client(connection, closed_record);
         let mut closed = Session::new(
             mqtt.clone(),
             connection.clone(),
@@ -317,7 +317,7 @@ impl Session {
             max_payload: mqtt.shared.limits().max_payload,
         };
         let connection = self.host.connection.clone();
-        let wake = Box::new(move || connection.wish(wish::EVENTS));
+        let wake = Box::new(move || connection.signal(signal::EVENTS));
         let is_configured = mqtt
             .shared
             .authenticator()

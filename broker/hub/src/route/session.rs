@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use routing::{
     batch,
-    connection::{Connection, traits, wish},
+    connection::{Connection, signal, traits},
     link::{
         Dialect, Link, filter::Filter, inbound::InboundByAccount,
         subscriptions::RemoteSubscriptions,
@@ -373,7 +373,7 @@ impl RouteSession {
         self.link = Some((link, subscriptions));
         self.connection.set_trait(traits::INTRODUCED, true);
         // A reload during the handshake did not see this connection.
-        self.connection.wish(wish::REAUTHENTICATE);
+        self.connection.signal(signal::REAUTHENTICATE);
         self.connection.facts.lock().name = info.server_name.as_str().into();
         if self.routes.shared.phase() == Phase::Stopped {
             self.connection.close(CloseReason::ServerShutdown);

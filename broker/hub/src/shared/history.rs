@@ -12,7 +12,7 @@ use routing::{connection::Connection, delivery::OriginKind, protocol_log};
 use wire::CloseReason;
 
 use super::{ClientEvent, Shared};
-use routing::snapshot::{ConnectionSnapshot, Remains, snapshot};
+use routing::snapshot::{ClosedRecord, ConnectionSnapshot, snapshot};
 
 /// A count for each kind of connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,12 +78,16 @@ impl Shared {
     }
 
     /// Moves a client from the live connections to the closed ones.
-    pub(crate) fn record_closed_client(&self, connection: &Arc<Connection>, remains: Remains) {
+    pub(crate) fn record_closed_client(
+        &self,
+        connection: &Arc<Connection>,
+        closed_record: ClosedRecord,
+    ) {
         if self.router.clients.lock().remove(&connection.id).is_none() {
             return;
         }
         let reason = connection.close_reason();
-        let snapshot = closed(connection, reason, remains);
+        let snapshot = closed(connection, reason, closed_record);
         tracing::debug!(
             "{} - Client connection closed: {}",
             protocol_log::name(connection),
@@ -97,9 +101,9 @@ impl Shared {
     }
 
     /// Adds a leafnode to the closed connections.
-    pub(crate) fn record_closed_leaf(&self, connection: &Connection, remains: Remains) {
+    pub(crate) fn record_closed_leaf(&self, connection: &Connection, closed_record: ClosedRecord) {
         let reason = connection.close_reason();
-        let snapshot = closed(connection, reason, remains);
+        let snapshot = closed(connection, reason, closed_record);
         if connection.facts.lock().introduced {
             self.notify_watcher(|| ClientEvent::Disconnected(snapshot.clone()));
         }
@@ -109,7 +113,7 @@ impl Shared {
 
     /// Records a client that closed before anything but its address was known.
     pub(crate) fn record_unregistered(&self, connection: &Connection, reason: CloseReason) {
-        self.record_closed(closed(connection, reason, Remains::default()));
+        self.record_closed(closed(connection, reason, ClosedRecord::default()));
     }
 
     fn record_closed(&self, snapshot: ConnectionSnapshot) {
@@ -180,13 +184,17 @@ impl Shared {
     }
 }
 
-fn closed(connection: &Connection, reason: CloseReason, remains: Remains) -> ConnectionSnapshot {
+fn closed(
+    connection: &Connection,
+    reason: CloseReason,
+    closed_record: ClosedRecord,
+) -> ConnectionSnapshot {
     ConnectionSnapshot {
         stop: Some(SystemTime::now()),
         reason: Some(reason),
         pending_bytes: 0,
-        subscriptions: remains.count,
-        remains: Some(Arc::new(remains)),
+        subscriptions: closed_record.count,
+        closed_record: Some(Arc::new(closed_record)),
         ..snapshot(connection)
     }
 }

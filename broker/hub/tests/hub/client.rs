@@ -449,7 +449,10 @@ async fn monitoring_sees_live_and_closed_connections() {
         Some("Protocol Violation")
     );
     assert_eq!(closed.subscriptions, 1);
-    assert_eq!(closed.remains.unwrap().subscriptions[0].subject, "foo");
+    assert_eq!(
+        closed.closed_record.unwrap().subscriptions[0].subject,
+        "foo"
+    );
     let totals = server.hub.totals();
     assert_eq!((totals.connections, totals.total_connections), (0, 1));
     assert_eq!(

@@ -135,7 +135,7 @@ pub(super) fn imports(hub: &Hub, account: &str, imports: &[Import]) -> Vec<Impor
 }
 
 pub(super) fn responses(account: &Account) -> BTreeMap<String, ImportInfo> {
-    let shown = account.owed_answers().into_iter().map(|owed| {
+    let shown = account.pending_responses().into_iter().map(|owed| {
         let import = ImportInfo {
             subject: owed.reply,
             account: owed.account,

@@ -246,7 +246,7 @@ impl Account {
     pub fn attach_leaf(&self, link: &Arc<Link>) -> bool {
         let max = usize::try_from(self.limits().max_leafnodes).unwrap_or(usize::MAX);
         let mut index = self.index.write();
-        if index.leaves.len() + self.leaves_elsewhere.total() >= max {
+        if index.leaves.len() + self.remote_leaves.total() >= max {
             return false;
         }
         index.count_all();

@@ -79,12 +79,12 @@ impl Router {
 
     /// A connection's details and JWT, without its server and cluster.
     pub fn describe(&self, connection: &ConnectionSnapshot) -> ClientInfo {
-        let token = match &connection.remains {
-            Some(remains) => remains.token.clone(),
-            None => self.token_of(connection.cid),
+        let jwt = match &connection.closed_record {
+            Some(closed_record) => closed_record.jwt.clone(),
+            None => self.jwt_of(connection.cid),
         };
         ClientInfo {
-            jwt: token.unwrap_or_default(),
+            jwt: jwt.unwrap_or_default(),
             client_id: connection.mqtt_client.clone().unwrap_or_default(),
             ..ClientInfo::detailed(connection)
         }

@@ -10,7 +10,7 @@ use crate::account::Account;
 
 /// A response that another account awaits from this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwedAnswer {
+pub struct PendingResponseSnapshot {
     /// The subject that this account responds on.
     pub subject: String,
     /// The requester's account and reply subject.
@@ -26,7 +26,7 @@ pub struct OwedAnswer {
 
 impl Account {
     /// The pending responses to other accounts' requests.
-    pub fn owed_answers(&self) -> Vec<OwedAnswer> {
+    pub fn pending_responses(&self) -> Vec<PendingResponseSnapshot> {
         let Some(responses) = self.response_table.get() else {
             return Vec::new();
         };
@@ -34,14 +34,18 @@ impl Account {
     }
 }
 
-fn snapshot(responses: &Responses, token: Token, expected: &PendingResponse) -> OwedAnswer {
+fn snapshot(
+    responses: &Responses,
+    token: Token,
+    expected: &PendingResponse,
+) -> PendingResponseSnapshot {
     let measure = expected.measure.as_deref();
     let subject = match measure {
         Some(_) => responses.measured_subject(token),
         None => responses.subject(token),
     };
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    OwedAnswer {
+    PendingResponseSnapshot {
         subject: text(&subject),
         account: expected.account.name().to_owned(),
         reply: text(&expected.reply),

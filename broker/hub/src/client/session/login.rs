@@ -61,7 +61,7 @@ impl Session {
         let server = self.clients.shared.limits();
         self.limits.max_control_line = server.max_control_line;
         self.connection
-            .set_trait(traits::MISSES, server.no_fast_producer_stall);
+            .set_trait(traits::DROPS_WHEN_SLOW, server.no_fast_producer_stall);
         drop(server);
         let login = self.connection.facts.lock().login.clone();
         match login {

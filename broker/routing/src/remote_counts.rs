@@ -9,13 +9,13 @@ use parking_lot::Mutex;
 
 /// The clients of one account on other servers.
 #[derive(Default)]
-pub struct Elsewhere {
+pub struct RemoteCounts {
     total: AtomicUsize,
     /// By server id.
     clients: Mutex<BTreeMap<String, usize>>,
 }
 
-impl Elsewhere {
+impl RemoteCounts {
     pub fn total(&self) -> usize {
         self.total.load(Ordering::Relaxed)
     }
