@@ -1,5 +1,5 @@
-//! Certificates: TLS configurations from files, revocation checks by OCSP, and the HTTP client that those and account
-//! resolvers use.
+//! TLS configurations loaded from files, OCSP revocation checks, and the HTTP client used by OCSP
+//! and account resolvers.
 
 pub mod ocsp;
 #[cfg(any(test, feature = "testing"))]
@@ -7,7 +7,7 @@ pub mod testing;
 pub mod tls;
 pub mod web;
 
-/// Unix time in seconds, against which certificates and tokens are checked.
+/// Current Unix time in seconds, for validating certificates and JWTs.
 pub fn now_s() -> i64 {
     let since = std::time::SystemTime::UNIX_EPOCH
         .elapsed()

@@ -1,15 +1,16 @@
-//! Whether certificates are revoked, as their authorities say (OCSP).
+//! Certificate revocation checks (OCSP).
 //!
-//! - `ocsp` (here): staples, with which this server proves that its own certificates are good.
-//! - [`message`]: questions to authorities, and their answers.
-//! - [`clients`], [`servers`]: checks of certificates that others show; [`cache`] keeps what is known.
+//! - This module: stapling for this server's own certificates.
+//! - [`message`]: encoding of OCSP requests and verification of responses.
+//! - [`clients`], [`servers`]: checks of peer certificates.
+//! - [`cache`]: cached responses for peer certificates.
 
-#[cfg(test)]
-mod authority;
 mod cache;
 pub mod clients;
 mod message;
 pub mod servers;
+#[cfg(test)]
+mod test_ca;
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -33,32 +34,32 @@ use tokio::task::JoinHandle;
 use crate::now_s;
 use crate::tls;
 use crate::web::{Body, Web};
-use message::{Answer, Link, Status};
+use message::{ChainLink, SingleResponse, Status};
 
-/// How long a responder may take when nobody waits.
+/// Responder timeout for staple fetches, which no handshake waits for.
 const RESPONDER_TIMEOUT: Duration = Duration::from_secs(30);
-/// When the next answer is asked for if the present one does not say until when it holds.
-const UNTIL_NEXT: Duration = Duration::from_secs(24 * 60 * 60);
-/// Pause before an answer is asked for again that should have been here.
-const RETRY: Duration = Duration::from_secs(2 * 60);
-/// Responders that are asked are given this much time at least.
-const MIN_PAUSE: Duration = Duration::from_secs(1);
-/// Folder of staples, in the store directory.
-const FOLDER: &str = "ocsp";
+/// Refresh interval for a response without `nextUpdate`.
+const DEFAULT_REFRESH_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+/// Retry interval once the current response has expired.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2 * 60);
+/// Minimum interval between requests to a responder.
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// Subdirectory of the store directory that holds the staples.
+const STAPLE_DIR: &str = "ocsp";
 
-/// Staples by the certificate that they are about. They belong to certificates, not to listeners:
-/// whoever shows a certificate finds its staple here.
+/// Staples by certificate fingerprint. A staple belongs to a certificate, not to a listener, so
+/// every listener that presents the certificate looks it up here.
 static STAPLES: LazyLock<RwLock<HashMap<Fingerprint, Arc<Staple>>>> =
     LazyLock::new(Default::default);
 
 type Fingerprint = [u8; 32];
 
-/// The newest answer about one certificate.
-pub struct Staple(ArcSwap<Held>);
+/// The latest OCSP response for one certificate.
+pub struct Staple(ArcSwap<StapledResponse>);
 
-struct Held {
+struct StapledResponse {
     response: Vec<u8>,
-    answer: Answer,
+    parsed: SingleResponse,
 }
 
 /// The staple of a certificate, if it has one.
@@ -71,50 +72,50 @@ pub fn staple(certificate: &[u8]) -> Option<Arc<Staple>> {
 }
 
 impl Staple {
-    /// What clients are shown. Nothing when it is too old: a certificate that demands a staple is then
-    /// refused by those who care.
+    /// The response to staple, or `None` outside its validity period. Clients that enforce
+    /// Must-Staple then reject the certificate.
     pub fn response(&self) -> Option<Vec<u8>> {
-        let held = self.0.load();
-        let holds = held.answer.holds_at(now_s(), 0);
-        holds.then(|| held.response.clone())
+        let stapled = self.0.load();
+        let is_valid = stapled.parsed.is_valid_at(now_s(), 0);
+        is_valid.then(|| stapled.response.clone())
     }
 }
 
-impl Answer {
-    /// `skew_s` is by how much clocks may differ.
-    fn holds_at(&self, now_s: i64, skew_s: i64) -> bool {
+impl SingleResponse {
+    /// `skew_s` is the allowed clock skew.
+    fn is_valid_at(&self, now_s: i64, skew_s: i64) -> bool {
         let ends_s = self.next_update_s.map(|next| next.saturating_add(skew_s));
         self.this_update_s <= now_s.saturating_add(skew_s) && ends_s.is_none_or(|end| end >= now_s)
     }
 
-    /// When to ask again.
-    fn pause(&self, now_s: i64) -> Duration {
+    /// Time until the next refresh.
+    fn refresh_delay(&self, now_s: i64) -> Duration {
         match self.next_update_s {
-            None => UNTIL_NEXT,
+            None => DEFAULT_REFRESH_INTERVAL,
             Some(next) => match u64::try_from(next - now_s) {
-                Ok(left_s) => (Duration::from_secs(left_s) / 2).max(MIN_PAUSE),
-                Err(_) => RETRY,
+                Ok(remaining_s) => (Duration::from_secs(remaining_s) / 2).max(MIN_REFRESH_INTERVAL),
+                Err(_) => RETRY_INTERVAL,
             },
         }
     }
 }
 
-/// A certificate of this server that has to have a staple.
-struct Wanted {
-    /// Who is shown the certificate, for people.
+/// A certificate of this server that needs a staple.
+struct StapleTarget {
+    /// The kind of connection that uses the certificate, for log messages.
     kind: &'static str,
     file: PathBuf,
     certificate: Vec<u8>,
     issuer: Vec<u8>,
-    /// The server does not go on with a certificate that is revoked.
-    ends_server: bool,
+    /// Whether the server shuts down if the certificate is revoked.
+    stops_server: bool,
 }
 
-/// The staples of one configuration, before they are kept fresh.
+/// The staples fetched for one configuration, not yet installed.
 #[derive(Default)]
-pub struct Staples(Vec<(Wanted, Arc<Staple>, Arc<Responders>)>);
+pub struct Staples(Vec<(StapleTarget, Arc<Staple>, Arc<Responders>)>);
 
-/// Keeps staples fresh until it is dropped.
+/// Refreshes staples until it is dropped.
 #[derive(Default)]
 pub struct Stapling(Vec<JoinHandle<()>>);
 
@@ -129,59 +130,59 @@ impl Drop for Stapling {
 impl Staples {
     /// Validates the certificates that need a staple without asking a responder.
     pub fn check(options: &Options) -> anyhow::Result<()> {
-        for one in wanted(options)? {
-            if options.ocsp.urls.is_empty() && message::responders(&one.certificate).is_empty() {
+        for target in staple_targets(options)? {
+            if options.ocsp.urls.is_empty() && message::responders(&target.certificate).is_empty() {
                 bail!(
                     "no available ocsp servers for certificate at '{}'",
-                    one.file.display()
+                    target.file.display()
                 );
             }
         }
         Ok(())
     }
 
-    /// Gets a staple for each certificate that needs one, from disk or from its authority.
+    /// Gets a staple for each certificate that needs one, from disk or from its responder.
     pub async fn get(options: &Options) -> anyhow::Result<Staples> {
         let mut staples = Staples::default();
-        let wanted = wanted(options)?;
-        if wanted.is_empty() {
+        let targets = staple_targets(options)?;
+        if targets.is_empty() {
             return Ok(staples);
         }
         let responders = Arc::new(Responders::new(options));
-        for one in wanted {
-            let held = responders.known_or_new(&one).await.with_context(|| {
+        for target in targets {
+            let stapled = responders.load_or_fetch(&target).await.with_context(|| {
                 format!(
                     "bad OCSP status update for certificate at '{}'",
-                    one.file.display()
+                    target.file.display()
                 )
             })?;
-            if held.answer.status != Status::Good && one.ends_server {
+            if stapled.parsed.status != Status::Good && target.stops_server {
                 bail!(
                     "found existing OCSP status for certificate at '{}': {}",
-                    one.file.display(),
-                    held.answer.status
+                    target.file.display(),
+                    stapled.parsed.status
                 );
             }
-            let staple = Arc::new(Staple(ArcSwap::from_pointee(held)));
-            staples.0.push((one, staple, responders.clone()));
+            let staple = Arc::new(Staple(ArcSwap::from_pointee(stapled)));
+            staples.0.push((target, staple, responders.clone()));
         }
         Ok(staples)
     }
 
-    /// Shows them from now on, and keeps them fresh. `revoked` is notified when the server must not go
-    /// on.
+    /// Starts serving and refreshing the staples. `revoked` is notified when the server must shut
+    /// down.
     pub fn show(self, revoked: &Arc<Notify>) -> Stapling {
-        let by_certificate = self.0.iter().map(|(wanted, staple, _)| {
-            let fingerprint = fingerprint(&wanted.certificate);
+        let by_certificate = self.0.iter().map(|(target, staple, _)| {
+            let fingerprint = fingerprint(&target.certificate);
             (fingerprint, staple.clone())
         });
         *STAPLES.write() = by_certificate.collect();
-        let tasks = self.0.into_iter().map(|(wanted, staple, responders)| {
-            tracing::info!("OCSP Stapling enabled for {} connections", wanted.kind);
+        let tasks = self.0.into_iter().map(|(target, staple, responders)| {
+            tracing::info!("OCSP Stapling enabled for {} connections", target.kind);
             let revoked = revoked.clone();
             tokio::spawn(async move {
-                keep_fresh(&wanted, &staple, &responders).await;
-                if wanted.ends_server {
+                refresh_staple(&target, &staple, &responders).await;
+                if target.stops_server {
                     revoked.notify_one();
                 }
             })
@@ -190,37 +191,37 @@ impl Staples {
     }
 }
 
-/// Asks again and again until the certificate is not good any more.
-async fn keep_fresh(wanted: &Wanted, staple: &Staple, responders: &Responders) {
-    let (kind, file) = (wanted.kind, wanted.file.display());
+/// Refreshes a staple until the certificate's status is no longer good.
+async fn refresh_staple(target: &StapleTarget, staple: &Staple, responders: &Responders) {
+    let (kind, file) = (target.kind, target.file.display());
     loop {
-        let answer = staple.0.load().answer;
-        if answer.status != Status::Good {
+        let parsed = staple.0.load().parsed;
+        if parsed.status != Status::Good {
             tracing::error!(
                 "Found OCSP status for {kind} certificate at '{file}': {}",
-                answer.status
+                parsed.status
             );
             return;
         }
-        let pause = answer.pause(now_s());
+        let delay = parsed.refresh_delay(now_s());
         tracing::info!(
-            "Found OCSP status for {kind} certificate at '{file}': good, checking again in {pause:?}"
+            "Found OCSP status for {kind} certificate at '{file}': good, checking again in {delay:?}"
         );
-        tokio::time::sleep(pause).await;
-        while let Err(error) = responders.renew(wanted, staple).await {
-            let pause = staple.0.load().answer.pause(now_s());
+        tokio::time::sleep(delay).await;
+        while let Err(error) = responders.refresh(target, staple).await {
+            let delay = staple.0.load().parsed.refresh_delay(now_s());
             tracing::error!(
-                "Bad OCSP status update for certificate '{file}': {error:#}, trying again in {pause:?}"
+                "Bad OCSP status update for certificate '{file}': {error:#}, trying again in {delay:?}"
             );
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
         }
     }
 }
 
-/// Who is asked about this server's certificates, and where answers are kept.
+/// Fetches OCSP responses for this server's certificates and stores them on disk.
 struct Responders {
     web: Web,
-    /// In place of those that certificates name.
+    /// Overrides the responder URLs in the certificates.
     urls: Vec<String>,
     directory: Option<PathBuf>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -232,59 +233,63 @@ impl Responders {
         Responders {
             web: Web::new(tls::for_web(), RESPONDER_TIMEOUT),
             urls: options.ocsp.urls.clone(),
-            directory: store_dir.map(|store_dir| store_dir.join(FOLDER)),
+            directory: store_dir.map(|store_dir| store_dir.join(STAPLE_DIR)),
             algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
         }
     }
 
-    /// The answer from before the server started, or from before the configuration was read again, if
-    /// it still holds.
-    async fn known_or_new(&self, wanted: &Wanted) -> anyhow::Result<Held> {
-        let known = self.directory.as_ref().and_then(|directory| {
-            let response = load(directory, &wanted.certificate)?;
-            self.read(wanted, response).ok()
+    /// Returns the response stored before a restart or reload if it is still valid, or fetches a
+    /// new one.
+    async fn load_or_fetch(&self, target: &StapleTarget) -> anyhow::Result<StapledResponse> {
+        let stored = self.directory.as_ref().and_then(|directory| {
+            let response = load(directory, &target.certificate)?;
+            self.validate(target, response).ok()
         });
-        match known {
-            Some(known) => Ok(known),
-            None => self.ask(wanted).await,
+        match stored {
+            Some(stored) => Ok(stored),
+            None => self.fetch(target).await,
         }
     }
 
-    async fn renew(&self, wanted: &Wanted, staple: &Staple) -> anyhow::Result<()> {
-        let held = self.ask(wanted).await?;
-        staple.0.store(Arc::new(held));
+    async fn refresh(&self, target: &StapleTarget, staple: &Staple) -> anyhow::Result<()> {
+        let stapled = self.fetch(target).await?;
+        staple.0.store(Arc::new(stapled));
         Ok(())
     }
 
-    fn read(&self, wanted: &Wanted, response: Vec<u8>) -> anyhow::Result<Held> {
-        let link = wanted.link();
-        let answer = link.read(&response, &self.algorithms)?;
-        if !answer.holds_at(now_s(), 0) {
+    fn validate(
+        &self,
+        target: &StapleTarget,
+        response: Vec<u8>,
+    ) -> anyhow::Result<StapledResponse> {
+        let link = target.link();
+        let parsed = link.verify_response(&response, &self.algorithms)?;
+        if !parsed.is_valid_at(now_s(), 0) {
             bail!("OCSP response is expired or not yet valid");
         }
-        Ok(Held { response, answer })
+        Ok(StapledResponse { response, parsed })
     }
 
-    async fn ask(&self, wanted: &Wanted) -> anyhow::Result<Held> {
-        let question = wanted.link().question()?;
-        let named = match self.urls.is_empty() {
-            true => message::responders(&wanted.certificate),
+    async fn fetch(&self, target: &StapleTarget) -> anyhow::Result<StapledResponse> {
+        let request = target.link().encode_request()?;
+        let urls = match self.urls.is_empty() {
+            true => message::responders(&target.certificate),
             false => self.urls.clone(),
         };
         let mut failure = anyhow::anyhow!("no available ocsp servers");
-        for url in named {
+        for url in urls {
             let url = url.trim_end_matches('/');
-            let answer = match post(&self.web, url, &question).await {
-                Ok(answer) => Ok(answer),
-                Err(_) => get(&self.web, url, &question).await,
+            let fetched = match post(&self.web, url, &request).await {
+                Ok(fetched) => Ok(fetched),
+                Err(_) => get(&self.web, url, &request).await,
             };
-            match answer.and_then(|response| self.read(wanted, response)) {
-                Ok(held) => {
+            match fetched.and_then(|response| self.validate(target, response)) {
+                Ok(stapled) => {
                     if let Some(directory) = &self.directory {
-                        save(directory, &wanted.certificate, &held.response)
+                        save(directory, &target.certificate, &stapled.response)
                             .context("cannot save OCSP response")?;
                     }
-                    return Ok(held);
+                    return Ok(stapled);
                 }
                 Err(error) => failure = error,
             }
@@ -293,18 +298,18 @@ impl Responders {
     }
 }
 
-async fn post(web: &Web, url: &str, question: &[u8]) -> anyhow::Result<Vec<u8>> {
+async fn post(web: &Web, url: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
     let body = Body {
-        bytes: question,
+        bytes: request,
         content_type: "application/ocsp-request",
         accept: "application/ocsp-response",
     };
     Ok(web.post(url, &body).await?.to_vec())
 }
 
-async fn get(web: &Web, url: &str, question: &[u8]) -> anyhow::Result<Vec<u8>> {
+async fn get(web: &Web, url: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
     let mut escaped = String::new();
-    for char in STANDARD.encode(question).chars() {
+    for char in STANDARD.encode(request).chars() {
         match char {
             '+' => escaped.push_str("%2B"),
             '/' => escaped.push_str("%2F"),
@@ -315,17 +320,17 @@ async fn get(web: &Web, url: &str, question: &[u8]) -> anyhow::Result<Vec<u8>> {
     Ok(web.get(&format!("{url}/{escaped}")).await?.to_vec())
 }
 
-impl Wanted {
-    fn link(&self) -> Link<'_> {
-        Link {
+impl StapleTarget {
+    fn link(&self) -> ChainLink<'_> {
+        ChainLink {
             certificate: &self.certificate,
             issuer: &self.issuer,
         }
     }
 }
 
-/// The certificates of the configuration that have to have a staple.
-fn wanted(options: &Options) -> anyhow::Result<Vec<Wanted>> {
+/// The configured certificates that need a staple.
+fn staple_targets(options: &Options) -> anyhow::Result<Vec<StapleTarget>> {
     let websocket = &options.websocket;
     let (cluster, leafnodes, gateway) = (&options.cluster, &options.leafnodes, &options.gateway);
     let blocks = [
@@ -359,13 +364,13 @@ fn wanted(options: &Options) -> anyhow::Result<Vec<Wanted>> {
             gateway.tls.as_ref().filter(|_| gateway.port.is_some()),
         ),
     ];
-    let mut wanted = Vec::new();
+    let mut targets = Vec::new();
     for (kind, block, tls) in blocks {
         let Some(tls) = tls else { continue };
         for file in tls::certificate_files(tls) {
             let chain = tls::certificates(file).context(block)?;
-            let demands = message::must_staple(&chain[0]);
-            let ends_server = match (options.ocsp.mode, demands) {
+            let must_staple = message::must_staple(&chain[0]);
+            let stops_server = match (options.ocsp.mode, must_staple) {
                 (OcspMode::Never, true) => {
                     tracing::warn!(
                         "Certificate at '{}' has MustStaple but OCSP is disabled",
@@ -377,19 +382,19 @@ fn wanted(options: &Options) -> anyhow::Result<Vec<Wanted>> {
                 (OcspMode::Auto, true) => false,
                 _ => continue,
             };
-            wanted.push(Wanted {
+            targets.push(StapleTarget {
                 kind,
                 file: file.to_owned(),
                 issuer: issuer(tls, &chain)?,
                 certificate: chain[0].to_vec(),
-                ends_server,
+                stops_server,
             });
         }
     }
-    Ok(wanted)
+    Ok(targets)
 }
 
-/// The authority of the first certificate: the next one in the file, or one that is trusted.
+/// The issuer of the leaf certificate, from the rest of the chain or from the trusted CAs.
 fn issuer(tls: &Tls, chain: &[rustls::pki_types::CertificateDer<'_>]) -> anyhow::Result<Vec<u8>> {
     let trusted = tls::authorities(tls)?;
     let candidates = chain[1..].iter().chain(&trusted).map(|der| &**der);
@@ -405,7 +410,7 @@ fn fingerprint(certificate: &[u8]) -> Fingerprint {
     Sha256::digest(certificate).into()
 }
 
-/// The file with the answer about a certificate.
+/// The path of the stored response for a certificate.
 fn file(directory: &Path, certificate: &[u8]) -> PathBuf {
     let mut name = String::new();
     for byte in fingerprint(certificate) {

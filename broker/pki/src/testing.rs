@@ -1,11 +1,11 @@
-//! A web server for tests.
+//! An HTTP server for tests.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-/// Answers one connection after the other with what `answer` makes
-/// of the request. Returns its address.
-pub async fn serve(answer: impl Fn(&[u8]) -> Vec<u8> + Send + 'static) -> String {
+/// Serves connections one at a time, replying with the result of `handler`. Returns the server's
+/// address.
+pub async fn serve(handler: impl Fn(&[u8]) -> Vec<u8> + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0")
         .await
         .expect("a test server works");
@@ -16,15 +16,15 @@ pub async fn serve(answer: impl Fn(&[u8]) -> Vec<u8> + Send + 'static) -> String
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = Vec::new();
-            while !is_whole(&request) && stream.read_buf(&mut request).await.unwrap_or(0) > 0 {}
-            // Who has heard enough hangs up.
-            stream.write_all(&answer(&request)).await.ok();
+            while !is_complete(&request) && stream.read_buf(&mut request).await.unwrap_or(0) > 0 {}
+            // The client may close the connection before the response is complete.
+            stream.write_all(&handler(&request)).await.ok();
         }
     });
     address
 }
 
-fn is_whole(request: &[u8]) -> bool {
+fn is_complete(request: &[u8]) -> bool {
     let text = String::from_utf8_lossy(request).to_lowercase();
     let Some((head, _)) = text.split_once("\r\n\r\n") else {
         return false;

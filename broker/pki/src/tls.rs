@@ -4,10 +4,10 @@ mod any_purpose;
 mod certificates;
 mod expiry;
 mod names;
-mod own_authority;
 mod pins;
 mod reasons;
-mod stricter;
+mod self_signed_ca;
+mod verifiers;
 
 use std::sync::Arc;
 
@@ -27,47 +27,50 @@ use settings::options::{Tls, TlsVersion};
 
 use crate::ocsp::{self, clients::Registry};
 
-use certificates::{Choice, identity};
+use certificates::{CertificateResolver, identity};
 pub use certificates::{certificate_files, certificates, has_certificate};
 pub use expiry::not_after;
 pub use names::{is_for_host, names, owner_and_issuer, subject};
 pub use pins::is_pinned;
-use stricter::Judge;
-pub use stricter::{Condition, Shown};
+use verifiers::VerifyHook;
+pub use verifiers::{CertificateCheck, PeerCertificate};
 
-/// The accepting side where clients connect, whose certificates may be looked up. Without a certificate no
-/// handshake succeeds: something in front of the server encrypts.
-pub fn for_clients(tls: &Tls, known: &Arc<Registry>) -> anyhow::Result<Arc<ServerConfig>> {
-    let Some(rules) = tls.ocsp_peer.as_ref().filter(|rules| rules.verify) else {
-        return accepting(tls, |verifier| verifier);
+/// Server configuration for client connections, with optional OCSP checks of their certificates.
+/// Without a server certificate no handshake succeeds: a proxy is expected to terminate TLS.
+pub fn for_clients(tls: &Tls, registry: &Arc<Registry>) -> anyhow::Result<Arc<ServerConfig>> {
+    let Some(ocsp_peer) = tls.ocsp_peer.as_ref().filter(|ocsp_peer| ocsp_peer.verify) else {
+        return server_config(tls, |verifier| verifier);
     };
     if !tls.verify {
         bail!("ocsp_peer requires verify");
     }
-    let condition = ocsp::clients::not_revoked(rules, known, authorities(tls)?);
-    accepting(tls, |verifier| stricter::clients(verifier, condition))
+    let check = ocsp::clients::not_revoked(ocsp_peer, registry, authorities(tls)?);
+    server_config(tls, |verifier| {
+        verifiers::client_with_check(verifier, check)
+    })
 }
 
-/// The accepting side between servers, which always show each other certificates. Without one this server stays alone.
+/// Server configuration for connections between servers, which always use mutual TLS. Without a
+/// certificate no other server can connect.
 pub fn for_servers(tls: &Tls) -> anyhow::Result<Arc<ServerConfig>> {
     let strict = Tls {
         verify: true,
         ..tls.clone()
     };
-    accepting(&strict, |verifier| verifier)
+    server_config(&strict, |verifier| verifier)
 }
 
-/// The accepting side.
+/// Server configuration that requires a server certificate.
 pub fn server(tls: &Tls) -> anyhow::Result<Arc<ServerConfig>> {
     if !has_certificate(tls) {
         bail!("tls requires cert_file and key_file, or certs");
     }
-    accepting(tls, |verifier| verifier)
+    server_config(tls, |verifier| verifier)
 }
 
-fn accepting(
+fn server_config(
     tls: &Tls,
-    stricter: impl FnOnce(Arc<dyn ClientCertVerifier>) -> Arc<dyn ClientCertVerifier>,
+    wrap: impl FnOnce(Arc<dyn ClientCertVerifier>) -> Arc<dyn ClientCertVerifier>,
 ) -> anyhow::Result<Arc<ServerConfig>> {
     let provider = provider(tls)?;
     let builder = ServerConfig::builder_with_provider(provider.clone())
@@ -75,11 +78,11 @@ fn accepting(
     let verifier = client_verifier(tls, &provider)?;
     let verifies = verifier.is_some();
     let builder = match verifier {
-        Some(verifier) => builder.with_client_cert_verifier(stricter(verifier)),
+        Some(verifier) => builder.with_client_cert_verifier(wrap(verifier)),
         None => builder.with_no_client_auth(),
     };
-    let choice = Choice::read(tls, &provider)?;
-    let mut config = builder.with_cert_resolver(Arc::new(choice));
+    let resolver = CertificateResolver::read(tls, &provider)?;
+    let mut config = builder.with_cert_resolver(Arc::new(resolver));
     config.ignore_client_order = true;
     if verifies {
         // rustls verifies no certificate when a session is resumed, though it may have expired or been revoked since.
@@ -89,7 +92,7 @@ fn accepting(
     Ok(Arc::new(config))
 }
 
-/// Who checks the certificates of clients, if they have to show one.
+/// The client certificate verifier, or `None` if no client certificate is requested.
 fn client_verifier(
     tls: &Tls,
     provider: &Arc<CryptoProvider>,
@@ -99,13 +102,13 @@ fn client_verifier(
         false => None,
         true => {
             let roots = Arc::new(roots(tls)?);
-            let judge = tolerant(tls, &roots, provider)?;
+            let hook = compatibility_hook(tls, &roots, provider)?;
             let builder = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
             let builder = match is_required {
                 true => builder,
                 false => builder.allow_unauthenticated(),
             };
-            Some(stricter::judged_clients(builder.build()?, judge))
+            Some(verifiers::client_with_hook(builder.build()?, hook))
         }
     };
     if tls.pinned_certs.is_empty() {
@@ -113,34 +116,40 @@ fn client_verifier(
     }
     let verifier = verifier.filter(|_| is_required);
     let verifier = verifier.context("pinned_certs requires verify and ca_file")?;
-    Ok(Some(stricter::clients(verifier, pins::pinned(tls))))
+    Ok(Some(verifiers::client_with_check(
+        verifier,
+        pins::pinned(tls),
+    )))
 }
 
-/// Accepts what nats-server accepts and the library does not, as far as the library can still check it.
-fn tolerant(
+/// Accepts certificates that nats-server accepts and rustls rejects, as far as rustls can still
+/// verify them.
+fn compatibility_hook(
     tls: &Tls,
     roots: &Arc<RootCertStore>,
     provider: &Arc<CryptoProvider>,
-) -> anyhow::Result<Judge> {
-    Ok(stricter::in_turn([
-        own_authority::accepted(configured_authorities(tls)?),
-        any_purpose::accepted(roots.clone(), provider.clone()),
-        reasons::explained(),
+) -> anyhow::Result<VerifyHook> {
+    Ok(verifiers::chain([
+        self_signed_ca::accept(configured_authorities(tls)?),
+        any_purpose::accept(roots.clone(), provider.clone()),
+        reasons::explain(),
     ]))
 }
 
-/// The dialling side.
+/// Client configuration for outbound connections.
 pub fn client(tls: &Tls) -> anyhow::Result<Arc<ClientConfig>> {
-    Ok(Arc::new(dialling(tls, |verifier| verifier)?))
+    Ok(Arc::new(client_config(tls, |verifier| verifier)?))
 }
 
-/// The dialling side of a leafnode, which may look up the hub's certificate.
-pub fn to_hub(tls: &Tls, known: &Arc<Registry>) -> anyhow::Result<Arc<ClientConfig>> {
-    let Some(rules) = tls.ocsp_peer.as_ref().filter(|rules| rules.verify) else {
+/// Client configuration for a leafnode, with an optional OCSP check of the hub's certificate.
+pub fn to_hub(tls: &Tls, registry: &Arc<Registry>) -> anyhow::Result<Arc<ClientConfig>> {
+    let Some(ocsp_peer) = tls.ocsp_peer.as_ref().filter(|ocsp_peer| ocsp_peer.verify) else {
         return client(tls);
     };
-    let condition = ocsp::clients::not_revoked(rules, known, authorities(tls)?);
-    let config = dialling(tls, |verifier| stricter::servers(verifier, condition))?;
+    let check = ocsp::clients::not_revoked(ocsp_peer, registry, authorities(tls)?);
+    let config = client_config(tls, |verifier| {
+        verifiers::server_with_check(verifier, check)
+    })?;
     Ok(Arc::new(config))
 }
 
@@ -150,59 +159,62 @@ pub fn pin_check(tls: &Tls) -> hub::Admission {
     Arc::new(move |certificates| is_pinned(&tls, certificates))
 }
 
-/// The dialling side between servers. Where this server proves that its own certificate is not
-/// revoked, the others have to. Servers tell each other addresses, while certificates may have names only: so who
-/// is dialled by an address may also be one of the `hosts` that this server trusts by name.
+/// Client configuration for connections between servers. If this server staples, the remote server
+/// must staple too.
+///
+/// Servers advertise IP addresses, while certificates may contain only DNS names. A server dialled
+/// by address may therefore present a certificate for any of the trusted `hosts`.
 pub fn between_servers(tls: &Tls, hosts: &[String]) -> anyhow::Result<Arc<ClientConfig>> {
     let own = identity(tls)?.and_then(|(chain, _)| chain.into_iter().next());
     let Some(own) = own.filter(|_| !tls.insecure) else {
         return client(tls);
     };
-    let condition = ocsp::servers::stapled(own, authorities(tls)?);
+    let check = ocsp::servers::require_staple(own, authorities(tls)?);
     let names = hosts.iter().cloned().filter_map(|host| {
         let name = ServerName::try_from(host).ok()?;
         matches!(name, ServerName::DnsName(_)).then_some(name)
     });
     let names = names.collect();
-    let verifier =
-        |verifier| stricter::named_servers(stricter::servers(verifier, condition), names);
-    Ok(Arc::new(dialling(tls, verifier)?))
+    let verifier = |verifier| {
+        verifiers::server_with_fallback_names(verifiers::server_with_check(verifier, check), names)
+    };
+    Ok(Arc::new(client_config(tls, verifier)?))
 }
 
-fn dialling(
+fn client_config(
     tls: &Tls,
-    stricter: impl FnOnce(Arc<dyn ServerCertVerifier>) -> Arc<dyn ServerCertVerifier>,
+    wrap: impl FnOnce(Arc<dyn ServerCertVerifier>) -> Arc<dyn ServerCertVerifier>,
 ) -> anyhow::Result<ClientConfig> {
     let provider = provider(tls)?;
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(versions(tls))?;
     let verifier: Arc<dyn ServerCertVerifier> = match tls.insecure {
-        true => Arc::new(AcceptAnyone(provider.clone())),
+        true => Arc::new(InsecureVerifier(provider.clone())),
         false => {
             let roots = Arc::new(roots(tls)?);
-            let judge = tolerant(tls, &roots, &provider)?;
+            let hook = compatibility_hook(tls, &roots, &provider)?;
             let builder = WebPkiServerVerifier::builder_with_provider(roots, provider);
-            stricter::judged_servers(builder.build()?, judge)
+            verifiers::server_with_hook(builder.build()?, hook)
         }
     };
     let verifier: Arc<dyn ServerCertVerifier> = match tls.pinned_certs.is_empty() {
         true => verifier,
-        false => stricter::servers(verifier, pins::pinned(tls)),
+        false => verifiers::server_with_check(verifier, pins::pinned(tls)),
     };
     let builder = builder
         .dangerous()
-        .with_custom_certificate_verifier(stricter(verifier));
+        .with_custom_certificate_verifier(wrap(verifier));
     let mut config = match identity(tls)? {
         Some((certificates, key)) => builder.with_client_auth_cert(certificates, key)?,
         None => builder.with_no_client_auth(),
     };
-    // As on the accepting side.
+    // A resumed session skips certificate verification; see `server_config`.
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
-/// The ciphers and key exchanges that are configured, as far as this server has them. Those of
-/// TLS 1.3 cannot be chosen, as in nats-server.
+/// A provider with the configured cipher suites and key exchange groups that are supported. As in
+/// nats-server, TLS 1.3 suites are not configurable.
 fn provider(tls: &Tls) -> anyhow::Result<Arc<CryptoProvider>> {
     let mut provider = aws_lc_rs::default_provider();
     // AWS-LC seeds its generator from CPU jitter on first use. On a throttled CPU that can outlast
@@ -212,12 +224,12 @@ fn provider(tls: &Tls) -> anyhow::Result<Arc<CryptoProvider>> {
         .fill(&mut [0])
         .map_err(rustls::Error::from)?;
     if !tls.cipher_suites.is_empty() {
-        let (newer, older): (Vec<_>, Vec<_>) = provider
+        let (tls13, tls12): (Vec<_>, Vec<_>) = provider
             .cipher_suites
             .into_iter()
             .partition(|suite| suite.tls13().is_some());
-        let named = |name: &String| older.iter().copied().find(|suite| is_named(suite, name));
-        provider.cipher_suites = newer;
+        let named = |name: &String| tls12.iter().copied().find(|suite| is_named(suite, name));
+        provider.cipher_suites = tls13;
         provider
             .cipher_suites
             .extend(tls.cipher_suites.iter().filter_map(named));
@@ -240,7 +252,7 @@ fn provider(tls: &Tls) -> anyhow::Result<Arc<CryptoProvider>> {
     Ok(Arc::new(provider))
 }
 
-/// Ciphers and key exchanges that are configured and that this server does not have.
+/// Warnings for configured cipher suites and key exchange groups that are not supported.
 pub fn without_effect(options: &Options) -> Vec<String> {
     let blocks = [
         ("tls", &options.tls),
@@ -253,11 +265,11 @@ pub fn without_effect(options: &Options) -> Vec<String> {
     ];
     let suites = aws_lc_rs::ALL_CIPHER_SUITES;
     let groups = aws_lc_rs::ALL_KX_GROUPS;
-    // Those of TLS 1.3 are always there, and have other names here.
-    let is_newer = |name: &str| !name.contains("_WITH_");
-    let is_suite = |name: &str| is_newer(name) || suites.iter().any(|suite| is_named(suite, name));
+    // TLS 1.3 suites are always enabled, and rustls names them differently.
+    let is_tls13 = |name: &str| !name.contains("_WITH_");
+    let is_suite = |name: &str| is_tls13(name) || suites.iter().any(|suite| is_named(suite, name));
     let is_group = |name: &str| groups.iter().any(|group| group.name() == curve(name));
-    let mut unknown = Vec::new();
+    let mut warnings = Vec::new();
     let hubs = options.leafnodes.remotes.iter();
     let hubs = hubs.map(|remote| ("leafnode remote tls", &remote.tls));
     let clusters = options.gateway.remotes.iter();
@@ -267,19 +279,19 @@ pub fn without_effect(options: &Options) -> Vec<String> {
         let suites = tls.cipher_suites.iter().filter(|name| !is_suite(name));
         let groups = tls.curve_preferences.iter().filter(|name| !is_group(name));
         let named = suites.chain(groups);
-        unknown
+        warnings
             .extend(named.map(|name| format!("{block}: {name} is not supported and is ignored")));
     }
-    unknown
+    warnings
 }
 
-/// The place of a cipher among those that both sides have, as nats-server has it: the shorter key of AES is
-/// long enough and costs less. The order in the configuration does not count.
+/// The rank of a cipher suite in negotiation. As in nats-server, AES-128 comes first: it is strong
+/// enough and cheaper. The configured order is ignored.
 fn preference(suite: &SupportedCipherSuite) -> usize {
     let name = suite.suite().as_str().unwrap_or_default();
     let ciphers = ["AES_128_GCM", "AES_256_GCM"];
-    let place = ciphers.iter().position(|cipher| name.contains(cipher));
-    place.unwrap_or(ciphers.len())
+    let rank = ciphers.iter().position(|cipher| name.contains(cipher));
+    rank.unwrap_or(ciphers.len())
 }
 
 fn is_named(suite: &SupportedCipherSuite, name: &str) -> bool {
@@ -306,7 +318,7 @@ fn versions(tls: &Tls) -> &'static [&'static SupportedProtocolVersion] {
     }
 }
 
-/// Whom to trust: the configured authorities, or else those that the machine trusts.
+/// The trusted CAs: those in `ca_file`, or else the system's.
 pub fn authorities(tls: &Tls) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     match tls.ca_file {
         Some(_) => configured_authorities(tls),
@@ -326,7 +338,7 @@ fn roots(tls: &Tls) -> anyhow::Result<RootCertStore> {
         }
         return Ok(roots);
     }
-    // Machines have certificates that nobody can use any more.
+    // System trust stores can contain obsolete certificates that do not parse.
     let (usable, _) = roots.add_parsable_certificates(authorities(tls)?);
     match usable {
         0 => bail!("no trusted CA certificates found on this system; set ca_file"),
@@ -334,7 +346,7 @@ fn roots(tls: &Tls) -> anyhow::Result<RootCertStore> {
     }
 }
 
-/// For questions to web servers that the machine trusts.
+/// Client configuration for HTTPS requests, using the system's trusted CAs.
 pub fn for_web() -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -347,11 +359,12 @@ pub fn for_web() -> ClientConfig {
         .with_no_client_auth()
 }
 
-/// The verifier of `insecure: true`: the connection is encrypted, the peer is not known.
+/// The verifier for `insecure: true`: the connection is encrypted, but the peer is not
+/// authenticated.
 #[derive(Debug)]
-struct AcceptAnyone(Arc<CryptoProvider>);
+struct InsecureVerifier(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for AcceptAnyone {
+impl ServerCertVerifier for InsecureVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -1,4 +1,4 @@
-//! What this server asks web servers for: account tokens, the state of certificates.
+//! HTTP client for fetching account JWTs and OCSP responses.
 
 use std::time::Duration;
 
@@ -15,31 +15,31 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use rustls::ClientConfig;
 
-/// The longest answer that is read.
-const MAX_ANSWER_BYTES: usize = 1024 * 1024;
-/// How often an answer may name another place.
+/// Maximum size of a response body.
+const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
+/// Maximum number of redirects to follow.
 const MAX_REDIRECTS: usize = 5;
-/// Connections to one server that are kept for the next question.
+/// Maximum number of idle connections per host.
 const MAX_IDLE: usize = 4;
 
-/// Asks web servers, each time at most as long as it is told.
+/// An HTTP client with a timeout for each request.
 pub struct Web {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     timeout: Duration,
 }
 
-/// Where a question goes, and who asks.
+/// The URI and credentials of a request.
 #[derive(Debug, PartialEq)]
 struct Target {
     uri: Uri,
     authorization: Option<String>,
 }
 
-/// What is sent, beside nothing.
+/// The body of a POST request.
 pub struct Body<'a> {
     pub bytes: &'a [u8],
     pub content_type: &'a str,
-    /// The type of the answer.
+    /// The expected content type of the response.
     pub accept: &'a str,
 }
 
@@ -56,35 +56,35 @@ impl Web {
         Web { client, timeout }
     }
 
-    /// What is at a URL.
+    /// Sends a GET request and returns the response body.
     pub async fn get(&self, url: &str) -> anyhow::Result<Bytes> {
-        self.ask(url, None).await
+        self.send(url, None).await
     }
 
-    /// The answer to what is sent there.
+    /// Sends a POST request and returns the response body.
     pub async fn post(&self, url: &str, body: &Body<'_>) -> anyhow::Result<Bytes> {
-        self.ask(url, Some(body)).await
+        self.send(url, Some(body)).await
     }
 
-    async fn ask(&self, url: &str, body: Option<&Body<'_>>) -> anyhow::Result<Bytes> {
-        let answer = tokio::time::timeout(self.timeout, self.follow(url, body)).await;
-        let answer = answer.context("request timed out").flatten();
-        answer.with_context(|| format!("could not fetch <{:?}>", redacted(url)))
+    async fn send(&self, url: &str, body: Option<&Body<'_>>) -> anyhow::Result<Bytes> {
+        let result = tokio::time::timeout(self.timeout, self.follow_redirects(url, body)).await;
+        let result = result.context("request timed out").flatten();
+        result.with_context(|| format!("could not fetch <{:?}>", redacted(url)))
     }
 
-    async fn follow(&self, url: &str, body: Option<&Body<'_>>) -> anyhow::Result<Bytes> {
+    async fn follow_redirects(&self, url: &str, body: Option<&Body<'_>>) -> anyhow::Result<Bytes> {
         let mut target = Target::parse(url)?;
         for _ in 0..=MAX_REDIRECTS {
             let response = self.client.request(target.request(body)?).await?;
-            let elsewhere = location(&response, &target.uri);
-            if let Some(elsewhere) = elsewhere.filter(|_| body.is_none()) {
-                target = Target::parse(&elsewhere)?;
+            let redirect = location(&response, &target.uri);
+            if let Some(redirect) = redirect.filter(|_| body.is_none()) {
+                target = Target::parse(&redirect)?;
                 continue;
             }
             if !response.status().is_success() {
                 bail!("{}", response.status());
             }
-            let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect();
+            let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect();
             return match body.await {
                 Ok(body) => Ok(body.to_bytes()),
                 Err(error) => bail!("{error}"),
@@ -104,7 +104,8 @@ impl Target {
         };
         Ok(Target {
             uri: format!("{scheme}://{host}{path}").parse()?,
-            authorization: user.map(|user| format!("Basic {}", STANDARD.encode(unescaped(user)))),
+            authorization: user
+                .map(|user| format!("Basic {}", STANDARD.encode(percent_decode(user)))),
         })
     }
 
@@ -124,8 +125,8 @@ impl Target {
     }
 }
 
-/// Where an answer says that the thing is. Without a server it is on the same.
-fn location<B>(response: &Response<B>, asked: &Uri) -> Option<String> {
+/// The target of a redirect. An absolute path is resolved against the request's host.
+fn location<B>(response: &Response<B>, base: &Uri) -> Option<String> {
     if !response.status().is_redirection() {
         return None;
     }
@@ -133,14 +134,14 @@ fn location<B>(response: &Response<B>, asked: &Uri) -> Option<String> {
     match location.starts_with('/') {
         true => Some(format!(
             "{}://{}{location}",
-            asked.scheme_str()?,
-            asked.authority()?
+            base.scheme_str()?,
+            base.authority()?
         )),
         false => Some(location.to_owned()),
     }
 }
 
-/// A URL without the password in it.
+/// The URL with its password masked.
 fn redacted(url: &str) -> String {
     let password = url.split_once("://").and_then(|(scheme, rest)| {
         let (user, rest) = rest.rsplit_once('@')?;
@@ -150,8 +151,8 @@ fn redacted(url: &str) -> String {
     password.unwrap_or_else(|| url.to_owned())
 }
 
-/// Text of a URL with its `%40` read.
-fn unescaped(text: &str) -> Vec<u8> {
+/// Decodes percent escapes such as `%40`.
+fn percent_decode(text: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {
@@ -186,9 +187,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn questions_and_answers() {
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let heard = asked.clone();
+    async fn get_and_post_with_redirects_and_credentials() {
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let recorded = requests.clone();
         let server = serve(move |request| {
             let request = String::from_utf8_lossy(request).into_owned();
             let response = match request.split(' ').nth(1) {
@@ -197,37 +198,37 @@ mod tests {
                 Some("/") => answer("200 OK", b"answered"),
                 _ => answer("404 Not Found", b"nothing"),
             };
-            heard.lock().push(request);
+            recorded.lock().push(request);
             response
         })
         .await;
         let web = web(Duration::from_secs(10));
         let found = web.get(&format!("http://me:p%40ss@{server}/a")).await;
         assert_eq!(found.unwrap(), "here");
-        let question = Body {
+        let body = Body {
             bytes: b"question",
             content_type: "a/b",
             accept: "c/d",
         };
-        let answered = web.post(&format!("http://{server}/"), &question).await;
-        assert_eq!(answered.unwrap(), "answered");
+        let posted = web.post(&format!("http://{server}/"), &body).await;
+        assert_eq!(posted.unwrap(), "answered");
         let missing = web.get(&format!("http://me:secret@{server}/c")).await;
         let error = format!("{:#}", missing.unwrap_err());
         assert!(
             error.contains("404") && error.contains("me:xxxxx@"),
             "{error}"
         );
-        let asked = asked.lock();
+        let requests = requests.lock();
         // `me:p@ss`.
-        assert!(asked[0].starts_with("GET /a ") && asked[0].contains("Basic bWU6cEBzcw=="));
-        assert!(asked[1].starts_with("GET /b "));
-        assert!(asked[2].starts_with("POST / ") && asked[2].contains("a/b"));
-        assert!(asked[2].ends_with("question"));
+        assert!(requests[0].starts_with("GET /a ") && requests[0].contains("Basic bWU6cEBzcw=="));
+        assert!(requests[1].starts_with("GET /b "));
+        assert!(requests[2].starts_with("POST / ") && requests[2].contains("a/b"));
+        assert!(requests[2].ends_with("question"));
     }
 
     #[tokio::test]
-    async fn answers_are_bounded_in_time_and_size() {
-        let long = vec![b'x'; MAX_ANSWER_BYTES + 1];
+    async fn responses_are_bounded_in_time_and_size() {
+        let long = vec![b'x'; MAX_RESPONSE_BYTES + 1];
         let server = serve(move |_| answer("200 OK", &long)).await;
         let url = format!("http://{server}/");
         assert!(web(Duration::from_secs(10)).get(&url).await.is_err());

@@ -1,7 +1,7 @@
-//! What authorities said of others' certificates, kept as long as it holds (`ocsp_cache`).
+//! Cache of OCSP responses for peer certificates (`ocsp_cache`).
 //!
-//! The file is nats-server's own, so that revocations are not forgotten when one server takes the
-//! other's place.
+//! The file has nats-server's format, so that revocations survive a migration between the two
+//! servers.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -20,24 +20,24 @@ use super::Fingerprint;
 use super::message::Status;
 
 const FILE: &str = "cache.json";
-/// Answers that are held; a further one takes the place of another.
-const MAX_ANSWERS: usize = 100_000;
-/// Most bytes of one answer.
-const ANSWER_BYTES_MAX: usize = 1024 * 1024;
+/// Cache capacity. Beyond it, a new response evicts another.
+const MAX_RESPONSES: usize = 100_000;
+/// Maximum size of one response.
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Answers by the certificate they are about.
+/// OCSP responses by certificate fingerprint.
 pub struct Cache {
-    rules: OcspCache,
-    answers: HashMap<Fingerprint, Kept>,
+    config: OcspCache,
+    responses: HashMap<Fingerprint, CachedResponse>,
     hits: i64,
     misses: i64,
-    has_news: bool,
+    is_dirty: bool,
 }
 
-/// An answer as it came. Whoever uses it checks its signature.
+/// A raw response as received. Callers must verify its signature.
 #[derive(Clone)]
-pub struct Kept {
-    /// Whose certificate it is, for people.
+pub struct CachedResponse {
+    /// The certificate's subject, for display only.
     pub subject: String,
     pub cached_at: Timestamp,
     pub status: Status,
@@ -45,7 +45,7 @@ pub struct Kept {
     pub response: Vec<u8>,
 }
 
-/// The same in the file.
+/// The file format of a [`CachedResponse`].
 #[derive(Serialize, Deserialize)]
 struct Entry {
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -59,98 +59,102 @@ struct Entry {
 }
 
 impl Cache {
-    /// With what the file has.
-    pub fn open(rules: &OcspCache) -> Cache {
-        let answers = match &rules.store {
+    /// Opens the cache and loads its file.
+    pub fn open(config: &OcspCache) -> Cache {
+        let responses = match &config.store {
             Some(directory) => load(&directory.join(FILE)),
             None => HashMap::new(),
         };
         Cache {
-            rules: rules.clone(),
-            answers,
+            config: config.clone(),
+            responses,
             hits: 0,
             misses: 0,
-            has_news: false,
+            is_dirty: false,
         }
     }
 
     pub fn save_interval(&self) -> Duration {
-        self.rules.save_interval
+        self.config.save_interval
     }
 
-    pub fn get(&mut self, certificate: &Fingerprint) -> Option<Kept> {
-        self.rules.store.as_ref()?;
-        let kept = self.answers.get(certificate).cloned();
-        match kept {
+    pub fn get(&mut self, certificate: &Fingerprint) -> Option<CachedResponse> {
+        self.config.store.as_ref()?;
+        let cached = self.responses.get(certificate).cloned();
+        match cached {
             Some(_) => self.hits += 1,
             None => self.misses += 1,
         }
-        kept
+        cached
     }
 
-    pub fn put(&mut self, certificate: Fingerprint, answer: Kept) {
-        if self.rules.store.is_none() {
+    pub fn put(&mut self, certificate: Fingerprint, response: CachedResponse) {
+        if self.config.store.is_none() {
             return;
         }
-        if self.answers.len() >= MAX_ANSWERS && !self.answers.contains_key(&certificate) {
-            let mut others = self.answers.iter();
-            let least = others.find(|(_, kept)| kept.status != Status::Revoked);
-            let least = least.or_else(|| self.answers.iter().next());
-            if let Some(least) = least.map(|(certificate, _)| *certificate) {
-                self.answers.remove(&least);
+        if self.responses.len() >= MAX_RESPONSES && !self.responses.contains_key(&certificate) {
+            let mut others = self.responses.iter();
+            let victim = others.find(|(_, cached)| cached.status != Status::Revoked);
+            let victim = victim.or_else(|| self.responses.iter().next());
+            if let Some(victim) = victim.map(|(certificate, _)| *certificate) {
+                self.responses.remove(&victim);
             }
         }
-        self.answers.insert(certificate, answer);
-        self.has_news = true;
+        self.responses.insert(certificate, response);
+        self.is_dirty = true;
     }
 
-    /// What [`Cache::get`] found was of no use. It is dropped, unless it says what is to be kept in mind.
-    pub fn forget(&mut self, certificate: &Fingerprint) {
-        let Some(kept) = self.answers.get(certificate) else {
+    /// Counts the last [`Cache::get`] as a miss because its response was unusable. Removes the
+    /// response, unless it is a revocation and `preserve_revoked` is set.
+    pub fn invalidate(&mut self, certificate: &Fingerprint) {
+        let Some(cached) = self.responses.get(certificate) else {
             return;
         };
         self.hits -= 1;
         self.misses += 1;
-        if kept.status != Status::Revoked || !self.rules.preserve_revoked {
-            self.answers.remove(certificate);
-            self.has_news = true;
+        if cached.status != Status::Revoked || !self.config.preserve_revoked {
+            self.responses.remove(certificate);
+            self.is_dirty = true;
         }
     }
 
-    /// `None` if nothing is kept.
+    /// `None` if the cache is disabled.
     pub fn stats(&self) -> Option<OcspCacheStats> {
-        self.rules.store.as_ref()?;
-        let with = |status| {
-            let of_status = self.answers.values().filter(|kept| kept.status == status);
+        self.config.store.as_ref()?;
+        let count = |status| {
+            let of_status = self
+                .responses
+                .values()
+                .filter(|cached| cached.status == status);
             of_status.count() as i64
         };
         Some(OcspCacheStats {
             cache_type: "local",
             cache_hits: self.hits,
             cache_misses: self.misses,
-            cached_responses: self.answers.len() as i64,
-            cached_revoked_responses: with(Status::Revoked),
-            cached_good_responses: with(Status::Good),
-            cached_unknown_responses: with(Status::Unknown),
+            cached_responses: self.responses.len() as i64,
+            cached_revoked_responses: count(Status::Revoked),
+            cached_good_responses: count(Status::Good),
+            cached_unknown_responses: count(Status::Unknown),
         })
     }
 
-    /// The file and what belongs into it, if that has changed since it was last asked for.
-    pub fn news(&mut self) -> Option<(PathBuf, Vec<u8>)> {
-        let file = self.rules.store.as_ref()?.join(FILE);
-        if !std::mem::take(&mut self.has_news) {
+    /// The path and contents of the cache file, if the cache has changed since the last call.
+    pub fn take_unsaved(&mut self) -> Option<(PathBuf, Vec<u8>)> {
+        let file = self.config.store.as_ref()?.join(FILE);
+        if !std::mem::take(&mut self.is_dirty) {
             return None;
         }
-        let entries = self.answers.iter();
+        let entries = self.responses.iter();
         let entries: BTreeMap<String, Entry> = entries
-            .map(|(certificate, kept)| (STANDARD.encode(certificate), Entry::from(kept)))
+            .map(|(certificate, cached)| (STANDARD.encode(certificate), Entry::from(cached)))
             .collect();
-        // Strings and times can always be written.
+        // Serializing strings and timestamps cannot fail.
         Some((file, serde_json::to_vec_pretty(&entries).ok()?))
     }
 }
 
-/// Writes what [`Cache::news`] says.
+/// Writes the result of [`Cache::take_unsaved`].
 pub fn save(file: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(directory) = file.parent() {
         DiskFs.create_dir_all(directory)?;
@@ -158,7 +162,7 @@ pub fn save(file: &Path, content: &[u8]) -> io::Result<()> {
     write_file_atomic(&DiskFs, file, content)
 }
 
-fn load(file: &Path) -> HashMap<Fingerprint, Kept> {
+fn load(file: &Path) -> HashMap<Fingerprint, CachedResponse> {
     let content = match std::fs::read(file) {
         Ok(content) => content,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return HashMap::new(),
@@ -176,27 +180,27 @@ fn load(file: &Path) -> HashMap<Fingerprint, Kept> {
     };
     let readable = entries.into_iter().filter_map(|(certificate, entry)| {
         let certificate = STANDARD.decode(certificate).ok()?.try_into().ok()?;
-        Some((certificate, entry.read()?))
+        Some((certificate, entry.decode()?))
     });
-    readable.take(MAX_ANSWERS).collect()
+    readable.take(MAX_RESPONSES).collect()
 }
 
-impl From<&Kept> for Entry {
-    fn from(kept: &Kept) -> Entry {
+impl From<&CachedResponse> for Entry {
+    fn from(cached: &CachedResponse) -> Entry {
         Entry {
-            subject: kept.subject.clone(),
-            cached_at: kept.cached_at,
-            resp_status: kept.status.to_string(),
-            resp_expires: kept.expires,
-            resp: STANDARD.encode(backup::compress(&kept.response)),
+            subject: cached.subject.clone(),
+            cached_at: cached.cached_at,
+            resp_status: cached.status.to_string(),
+            resp_expires: cached.expires,
+            resp: STANDARD.encode(backup::compress(&cached.response)),
         }
     }
 }
 
 impl Entry {
-    fn read(self) -> Option<Kept> {
-        let packed = STANDARD.decode(&self.resp).ok()?;
-        Some(Kept {
+    fn decode(self) -> Option<CachedResponse> {
+        let compressed = STANDARD.decode(&self.resp).ok()?;
+        Some(CachedResponse {
             subject: self.subject,
             cached_at: self.cached_at,
             status: match self.resp_status.as_str() {
@@ -205,7 +209,7 @@ impl Entry {
                 _ => Status::Unknown,
             },
             expires: self.resp_expires,
-            response: backup::decompress(&packed, ANSWER_BYTES_MAX).ok()?,
+            response: backup::decompress(&compressed, RESPONSE_BYTES_MAX).ok()?,
         })
     }
 }
@@ -214,13 +218,13 @@ impl Entry {
 mod tests {
     use super::*;
 
-    fn kept(status: Status) -> Kept {
-        Kept {
+    fn cached(status: Status) -> CachedResponse {
+        CachedResponse {
             subject: "CN=a".to_owned(),
             cached_at: Timestamp(0),
             status,
             expires: Timestamp::UNSET,
-            response: b"what an authority says".to_vec(),
+            response: b"an OCSP response".to_vec(),
         }
     }
 
@@ -237,45 +241,45 @@ mod tests {
     }
 
     #[test]
-    fn answers_outlive_the_server() {
+    fn responses_survive_a_restart() {
         let directory = tempfile::tempdir().unwrap();
-        let rules = OcspCache {
+        let config = OcspCache {
             store: Some(directory.path().join("kept")),
             ..OcspCache::default()
         };
-        let mut cache = Cache::open(&rules);
-        assert!(cache.get(&[1; 32]).is_none() && cache.news().is_none());
-        cache.put([1; 32], kept(Status::Good));
-        cache.put([2; 32], kept(Status::Revoked));
+        let mut cache = Cache::open(&config);
+        assert!(cache.get(&[1; 32]).is_none() && cache.take_unsaved().is_none());
+        cache.put([1; 32], cached(Status::Good));
+        cache.put([2; 32], cached(Status::Revoked));
         assert!(cache.get(&[1; 32]).is_some());
         assert_eq!(counts(&cache), [1, 1, 2, 1, 1, 0]);
-        let (file, content) = cache.news().unwrap();
+        let (file, content) = cache.take_unsaved().unwrap();
         save(&file, &content).unwrap();
-        assert!(cache.news().is_none());
+        assert!(cache.take_unsaved().is_none());
 
-        let mut cache = Cache::open(&rules);
+        let mut cache = Cache::open(&config);
         assert_eq!(counts(&cache), [0, 0, 2, 1, 1, 0]);
         assert_eq!(
             cache.get(&[2; 32]).unwrap().response,
-            kept(Status::Good).response
+            cached(Status::Good).response
         );
         save(&file, b"no cache").unwrap();
-        assert_eq!(counts(&Cache::open(&rules)), [0; 6]);
+        assert_eq!(counts(&Cache::open(&config)), [0; 6]);
     }
 
     #[test]
-    fn a_revocation_is_kept_in_mind_if_that_is_asked_for() {
+    fn preserve_revoked_keeps_revocations() {
         for preserve_revoked in [true, false] {
             let mut cache = Cache::open(&OcspCache {
                 store: Some("nowhere".into()),
                 preserve_revoked,
                 ..OcspCache::default()
             });
-            cache.put([1; 32], kept(Status::Revoked));
-            cache.put([2; 32], kept(Status::Good));
+            cache.put([1; 32], cached(Status::Revoked));
+            cache.put([2; 32], cached(Status::Good));
             for certificate in [[1; 32], [2; 32]] {
                 cache.get(&certificate);
-                cache.forget(&certificate);
+                cache.invalidate(&certificate);
             }
             let left = i64::from(preserve_revoked);
             assert_eq!(counts(&cache), [0, 2, left, left, 0, 0]);
@@ -283,12 +287,16 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_kept_without_a_place() {
+    fn the_cache_is_disabled_without_a_directory() {
         let mut cache = Cache::open(&OcspCache {
             store: None,
             ..OcspCache::default()
         });
-        cache.put([1; 32], kept(Status::Good));
-        assert!(cache.get(&[1; 32]).is_none() && cache.stats().is_none() && cache.news().is_none());
+        cache.put([1; 32], cached(Status::Good));
+        assert!(
+            cache.get(&[1; 32]).is_none()
+                && cache.stats().is_none()
+                && cache.take_unsaved().is_none()
+        );
     }
 }

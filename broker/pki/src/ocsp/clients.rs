@@ -1,7 +1,7 @@
-//! Clients whose certificates are revoked are not let in (`ocsp_peer`).
+//! Rejects clients whose certificates are revoked (`ocsp_peer`).
 //!
-//! Every certificate on the way from the client's to the root is asked about, if it names a responder.
-//! That happens in the handshake, which waits; answers are kept as long as they hold.
+//! Every certificate in the chain from the client's to the root is checked if it names a responder.
+//! The check blocks the handshake. Responses are cached while they are valid.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,39 +16,38 @@ use settings::Options;
 use settings::options::{OcspCache, OcspPeer, Tls};
 use tokio::runtime::Handle;
 
-use super::cache::{self, Cache, Kept};
-use super::message::{self, Answer, Link, Status};
+use super::cache::{self, Cache, CachedResponse};
+use super::message::{self, ChainLink, SingleResponse, Status};
 use super::{fingerprint, get};
 use crate::now_s;
-use crate::tls::{self, Condition, Shown};
+use crate::tls::{self, CertificateCheck, PeerCertificate};
 use crate::web::Web;
 
-/// The longest way to a root that is followed.
-const MAX_CHAIN: usize = 10;
+/// Maximum length of a certificate chain.
+const MAX_CHAIN_LENGTH: usize = 10;
 const NANOSECONDS: i64 = 1_000_000_000;
-/// What a client is told that is not let in, and those who watch the server.
-const REFUSED: &str = "client not OCSP valid";
+/// The rejection reason given to the client and in system events.
+const REJECTED: &str = "client not OCSP valid";
 
-/// What is known of clients' certificates, and who hears of those that are refused. One for all
-/// listeners of a server.
+/// The response cache and the rejection listener, shared by all of a server's TLS listeners.
 pub struct Registry {
     cache: Mutex<Cache>,
-    hears: Mutex<Option<Listener>>,
+    listener: Mutex<Option<RejectionListener>>,
 }
 
-/// Must not take its time: a handshake waits.
-type Listener = Arc<dyn Fn(Refused) + Send + Sync>;
+/// Must return quickly, because it blocks a handshake.
+type RejectionListener = Arc<dyn Fn(Refused) + Send + Sync>;
 
-/// A certificate that is not good, in DER.
+/// A failed OCSP check. Certificates are in DER.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refused {
-    /// One on the way from a client's to the root.
+    /// A certificate in the client's chain failed the check.
     Link {
         link: Vec<u8>,
         client: Vec<u8>,
         reason: String,
     },
-    /// A client's, which is not let in.
+    /// The client was rejected.
     Client {
         client: Vec<u8>,
         reason: &'static str,
@@ -58,36 +57,36 @@ pub enum Refused {
 impl Registry {
     pub fn new(options: &Options) -> Arc<Registry> {
         Arc::new(Registry {
-            cache: Mutex::new(Cache::open(&rules(options))),
-            hears: Mutex::default(),
+            cache: Mutex::new(Cache::open(&cache_config(options))),
+            listener: Mutex::default(),
         })
     }
 
-    /// Begins anew with other options.
+    /// Saves the cache and reopens it with new options.
     pub fn reload(&self, options: &Options) {
         self.save();
-        *self.cache.lock() = Cache::open(&rules(options));
+        *self.cache.lock() = Cache::open(&cache_config(options));
     }
 
-    pub fn on_refusal(&self, hears: Listener) {
-        *self.hears.lock() = Some(hears);
+    pub fn on_refusal(&self, listener: RejectionListener) {
+        *self.listener.lock() = Some(listener);
     }
 
     pub fn stats(&self) -> Option<monitor::OcspCacheStats> {
         self.cache.lock().stats()
     }
 
-    /// Writes to the disk what is new.
+    /// Writes the cache to disk if it has changed.
     pub fn save(&self) {
-        let news = self.cache.lock().news();
-        if let Some((file, content)) = news
+        let unsaved = self.cache.lock().take_unsaved();
+        if let Some((file, content)) = unsaved
             && let Err(error) = cache::save(&file, &content)
         {
             tracing::error!("Unable to save OCSP peer cache: {error}");
         }
     }
 
-    /// Does so again and again.
+    /// Saves the cache at the configured interval.
     pub async fn keep_saved(&self) {
         loop {
             let interval = self.cache.lock().save_interval();
@@ -96,18 +95,18 @@ impl Registry {
         }
     }
 
-    fn tell(&self, refused: Refused) {
-        let hears = self.hears.lock().clone();
-        if let Some(hears) = hears {
-            hears(refused);
+    fn notify(&self, rejection: Refused) {
+        let listener = self.listener.lock().clone();
+        if let Some(listener) = listener {
+            listener(rejection);
         }
     }
 }
 
-/// Nothing is kept where nobody is asked.
-fn rules(options: &Options) -> OcspCache {
+/// The effective cache configuration: disabled unless some TLS block enables OCSP peer checks.
+fn cache_config(options: &Options) -> OcspCache {
     let hubs = options.leafnodes.enabled_remotes().map(|hub| &hub.tls);
-    let asks = [
+    let is_used = [
         &options.tls,
         &options.websocket.tls,
         &options.mqtt.tls,
@@ -119,58 +118,58 @@ fn rules(options: &Options) -> OcspCache {
     .any(asks);
     let configured = &options.ocsp_cache;
     OcspCache {
-        store: configured.store.clone().filter(|_| asks),
+        store: configured.store.clone().filter(|_| is_used),
         ..configured.clone()
     }
 }
 
-/// Whether authorities are asked about the certificates of clients.
+/// Whether OCSP peer checks are enabled.
 pub fn asks(tls: &Tls) -> bool {
-    tls.ocsp_peer.as_ref().is_some_and(|rules| rules.verify)
+    tls.ocsp_peer.as_ref().is_some_and(|config| config.verify)
 }
 
-/// Asks authorities about clients' certificates.
+/// Checks client certificates with their OCSP responders.
 struct Checker {
-    rules: OcspPeer,
+    config: OcspPeer,
     web: Web,
     authorities: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
-    known: Arc<Registry>,
+    registry: Arc<Registry>,
 }
 
-/// No certificate of the client's chain is revoked.
+/// Requires that no certificate in the client's chain is revoked.
 pub fn not_revoked(
-    rules: &OcspPeer,
-    known: &Arc<Registry>,
+    config: &OcspPeer,
+    registry: &Arc<Registry>,
     authorities: Vec<CertificateDer<'static>>,
-) -> Condition {
+) -> CertificateCheck {
     let checker = Arc::new(Checker {
-        web: Web::new(tls::for_web(), rules.ca_timeout),
-        rules: rules.clone(),
+        web: Web::new(tls::for_web(), config.ca_timeout),
+        config: config.clone(),
         authorities,
         algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
-        known: known.clone(),
+        registry: registry.clone(),
     });
-    Box::new(move |shown| {
-        let checked = checker.chain(shown);
+    Box::new(move |peer| {
+        let checked = checker.check_chain(peer);
         checked.map_err(|error| {
-            tracing::warn!("{REFUSED}: {error:#}");
-            checker.known.tell(Refused::Client {
-                client: shown.certificate.to_vec(),
-                reason: REFUSED,
+            tracing::warn!("{REJECTED}: {error:#}");
+            checker.registry.notify(Refused::Client {
+                client: peer.certificate.to_vec(),
+                reason: REJECTED,
             });
-            Error::General(REFUSED.to_owned())
+            Error::General(REJECTED.to_owned())
         })
     })
 }
 
-/// Why a certificate is not good, in the words of nats-server's events.
+/// Why a certificate failed the check. The texts match nats-server's events.
 #[derive(Debug, thiserror::Error)]
 enum Reason {
     #[error("Failed OCSP response fetch")]
-    NoAnswer,
+    Fetch,
     #[error("Failed OCSP response parse")]
-    Unreadable,
+    Parse,
     #[error("Invalid OCSP response delegation: {0}")]
     Delegation(String),
     #[error("OCSP response not in effectivity window")]
@@ -180,26 +179,26 @@ enum Reason {
 }
 
 impl Checker {
-    fn chain(&self, shown: &Shown<'_>) -> anyhow::Result<()> {
+    fn check_chain(&self, peer: &PeerCertificate<'_>) -> anyhow::Result<()> {
         let candidates = || {
-            let all = shown.intermediates.iter().chain(&self.authorities);
+            let all = peer.intermediates.iter().chain(&self.authorities);
             all.map(|certificate| &**certificate)
         };
-        let mut certificate: &[u8] = shown.certificate;
-        for _ in 0..MAX_CHAIN {
+        let mut certificate: &[u8] = peer.certificate;
+        for _ in 0..MAX_CHAIN_LENGTH {
             if message::is_root(certificate) {
                 return Ok(());
             }
             let issuer = message::issuer(certificate, candidates(), &self.algorithms);
             let issuer = issuer.context("certificate issuer is unknown")?;
-            let link = Link {
+            let link = ChainLink {
                 certificate,
                 issuer,
             };
-            self.link(&link).inspect_err(|reason| {
-                self.known.tell(Refused::Link {
+            self.check_link(&link).inspect_err(|reason| {
+                self.registry.notify(Refused::Link {
                     link: certificate.to_vec(),
-                    client: shown.certificate.to_vec(),
+                    client: peer.certificate.to_vec(),
                     reason: reason.to_string(),
                 });
             })?;
@@ -208,101 +207,108 @@ impl Checker {
         bail!("certificate chain is too long")
     }
 
-    fn link(&self, link: &Link<'_>) -> Result<(), Reason> {
+    fn check_link(&self, link: &ChainLink<'_>) -> Result<(), Reason> {
         let responders = message::responders(link.certificate);
         if responders.is_empty() {
             return Ok(());
         }
         let subject = tls::owner_and_issuer(link.certificate).0;
-        let (current, was_revoked) = self.known_answer(link);
-        let answer = match current {
-            Some(answer) => Ok(answer),
-            None => self.ask(link, &responders, &subject),
+        let (current, was_revoked) = self.cached_response(link);
+        let parsed = match current {
+            Some(parsed) => Ok(parsed),
+            None => self.fetch(link, &responders, &subject),
         };
-        let reason = match answer {
-            Ok(answer) if self.is_good(answer.status) => return Ok(()),
-            Ok(answer) => Reason::Status(answer.status),
+        let reason = match parsed {
+            Ok(parsed) if self.is_good(parsed.status) => return Ok(()),
+            Ok(parsed) => Reason::Status(parsed.status),
             Err(reason) => reason,
         };
-        let is_out_of_reach = matches!(reason, Reason::NoAnswer);
-        let is_let_in = self.rules.warn_only
-            || is_out_of_reach && self.rules.allow_when_ca_unreachable && !was_revoked;
-        if is_let_in {
+        let is_unreachable = matches!(reason, Reason::Fetch);
+        let is_allowed = self.config.warn_only
+            || is_unreachable && self.config.allow_when_ca_unreachable && !was_revoked;
+        if is_allowed {
             tracing::warn!("OCSP verify fail for [{subject}], allowed by configuration: {reason}");
             return Ok(());
         }
         Err(reason)
     }
 
-    /// What is known of a certificate if it still holds, and whether it was revoked in any case.
-    fn known_answer(&self, link: &Link<'_>) -> (Option<Answer>, bool) {
+    /// The cached response if it is still valid, and whether it says revoked, even if expired.
+    fn cached_response(&self, link: &ChainLink<'_>) -> (Option<SingleResponse>, bool) {
         let fingerprint = fingerprint(link.certificate);
-        let Some(kept) = self.known.cache.lock().get(&fingerprint) else {
+        let Some(cached) = self.registry.cache.lock().get(&fingerprint) else {
             return (None, false);
         };
-        let answer = link.read(&kept.response, &self.algorithms).ok();
-        let current = answer.filter(|answer| self.is_current(answer));
+        let parsed = link
+            .verify_response(&cached.response, &self.algorithms)
+            .ok();
+        let current = parsed.filter(|parsed| self.is_current(parsed));
         if current.is_none() {
-            self.known.cache.lock().forget(&fingerprint);
+            self.registry.cache.lock().invalidate(&fingerprint);
         }
-        let was_revoked = answer.is_some_and(|answer| answer.status == Status::Revoked);
+        let was_revoked = parsed.is_some_and(|parsed| parsed.status == Status::Revoked);
         (current, was_revoked)
     }
 
     fn is_good(&self, status: Status) -> bool {
-        status == Status::Good || status == Status::Unknown && self.rules.unknown_is_good
+        status == Status::Good || status == Status::Unknown && self.config.unknown_is_good
     }
 
-    fn is_current(&self, answer: &Answer) -> bool {
+    fn is_current(&self, parsed: &SingleResponse) -> bool {
         let seconds = |time: Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-        let until = seconds(self.rules.cache_ttl_when_next_update_unset);
-        let ends_s = answer.this_update_s.saturating_add(until);
-        let answer = Answer {
-            next_update_s: answer.next_update_s.or(Some(ends_s)),
-            ..*answer
+        let ttl_s = seconds(self.config.cache_ttl_when_next_update_unset);
+        let ends_s = parsed.this_update_s.saturating_add(ttl_s);
+        let parsed = SingleResponse {
+            next_update_s: parsed.next_update_s.or(Some(ends_s)),
+            ..*parsed
         };
-        answer.holds_at(now_s(), seconds(self.rules.allowed_clock_skew))
+        parsed.is_valid_at(now_s(), seconds(self.config.allowed_clock_skew))
     }
 
-    /// Asks the responders one after the other. The handshake waits, other connections do not.
-    fn ask(&self, link: &Link<'_>, responders: &[String], subject: &str) -> Result<Answer, Reason> {
-        let asking = async {
-            let question = link.question()?;
+    /// Tries the responders in order. Blocks this handshake, but not other connections.
+    fn fetch(
+        &self,
+        link: &ChainLink<'_>,
+        responders: &[String],
+        subject: &str,
+    ) -> Result<SingleResponse, Reason> {
+        let fetching = async {
+            let request = link.encode_request()?;
             let mut failure = anyhow::anyhow!("no responder");
             for url in responders {
-                match get(&self.web, url.trim_end_matches('/'), &question).await {
+                match get(&self.web, url.trim_end_matches('/'), &request).await {
                     Ok(response) => return Ok(response),
                     Err(error) => failure = error,
                 }
             }
             Err(failure)
         };
-        let response = tokio::task::block_in_place(|| Handle::current().block_on(asking));
+        let response = tokio::task::block_in_place(|| Handle::current().block_on(fetching));
         let response = response.map_err(|error| {
             tracing::warn!(
                 "Attempt to obtain OCSP response from CA responder for [{subject}] failed: {error:#}"
             );
-            Reason::NoAnswer
+            Reason::Fetch
         })?;
-        let answer = link.read(&response, &self.algorithms);
-        let answer = answer.map_err(|error| match error {
+        let parsed = link.verify_response(&response, &self.algorithms);
+        let parsed = parsed.map_err(|error| match error {
             message::Error::Delegation => Reason::Delegation(subject.to_owned()),
-            _ => Reason::Unreadable,
+            _ => Reason::Parse,
         })?;
-        if !self.is_current(&answer) {
+        if !self.is_current(&parsed) {
             return Err(Reason::NotCurrent);
         }
-        let kept = Kept {
+        let cached = CachedResponse {
             subject: subject.to_owned(),
             cached_at: Timestamp(now_s().saturating_mul(NANOSECONDS)),
-            status: answer.status,
-            expires: answer.next_update_s.map_or(Timestamp::UNSET, |end| {
+            status: parsed.status,
+            expires: parsed.next_update_s.map_or(Timestamp::UNSET, |end| {
                 Timestamp(end.saturating_mul(NANOSECONDS))
             }),
             response,
         };
-        let mut cache = self.known.cache.lock();
-        cache.put(fingerprint(link.certificate), kept);
-        Ok(answer)
+        let mut cache = self.registry.cache.lock();
+        cache.put(fingerprint(link.certificate), cached);
+        Ok(parsed)
     }
 }

@@ -1,4 +1,4 @@
-//! What is asked of a certificate authority, and what it answers (RFC 6960).
+//! OCSP requests and responses (RFC 6960).
 
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use sha1::{Digest, Sha1};
@@ -11,20 +11,20 @@ use x509_parser::time::ASN1Time;
 const SEQUENCE: u8 = 0x30;
 const OCTETS: u8 = 0x04;
 const INTEGER: u8 = 0x02;
-/// The algorithm by which certificates are named: SHA-1, which every responder knows.
+/// The `CertID` hash algorithm: SHA-1, which every responder supports.
 const SHA_1: [u8; 11] = [
     0x30, 0x09, 0x06, 0x05, 0x2b, 0x0e, 0x03, 0x02, 0x1a, 0x05, 0x00,
 ];
-/// A responder's whole answer, of the only kind there is: `id-pkix-ocsp-basic`.
+/// `id-pkix-ocsp-basic`, the only response type.
 const BASIC: [u8; 9] = [0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x30, 0x01, 0x01];
 /// `id-ad-ocsp`.
 const OCSP_ACCESS: &str = "1.3.6.1.5.5.7.48.1";
 /// `id-pe-tlsfeature` (RFC 7633).
 const TLS_FEATURES: &str = "1.3.6.1.5.5.7.1.24";
-/// The TLS extension that asks for a staple.
+/// The TLS extension that requests a staple.
 const STATUS_REQUEST: u64 = 5;
 
-/// What an authority says of a certificate.
+/// The revocation status of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
     Good,
@@ -42,41 +42,42 @@ impl std::fmt::Display for Status {
     }
 }
 
-/// An answer whose signature is good. Times are Unix seconds.
+/// The status of one certificate, from a response with a verified signature. Times are Unix
+/// seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Answer {
+pub struct SingleResponse {
     pub status: Status,
     pub this_update_s: i64,
     pub next_update_s: Option<i64>,
 }
 
-/// Why an answer is of no use.
+/// Why a response is unusable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("cannot parse the certificate")]
     Certificate,
     #[error("cannot parse the OCSP response")]
-    Form,
+    Malformed,
     #[error("OCSP responder returned an error (status {0})")]
-    Refused(u8),
+    Unsuccessful(u8),
     #[error("OCSP response does not match the certificate")]
-    OtherCertificate,
+    CertificateMismatch,
     #[error("OCSP response is not signed by the certificate's issuer")]
     Signature,
     #[error("OCSP response signer is not authorized by the certificate's issuer")]
     Delegation,
 }
 
-/// A certificate, and that of the authority that issued it, both in DER.
+/// A certificate and its issuer's certificate, both in DER.
 #[derive(Debug, Clone, Copy)]
-pub struct Link<'a> {
+pub struct ChainLink<'a> {
     pub certificate: &'a [u8],
     pub issuer: &'a [u8],
 }
 
-impl Link<'_> {
-    /// The question whether the certificate is still good.
-    pub fn question(&self) -> Result<Vec<u8>, Error> {
+impl ChainLink<'_> {
+    /// Encodes an OCSP request for the certificate.
+    pub fn encode_request(&self) -> Result<Vec<u8>, Error> {
         let certificate = parse(self.certificate)?;
         let issuer = parse(self.issuer)?;
         let key = &issuer.public_key().subject_public_key.data;
@@ -86,7 +87,7 @@ impl Link<'_> {
             der(OCTETS, &Sha1::digest(key)),
             der(INTEGER, certificate.raw_serial()),
         ];
-        // A request, in a list of them, in what could be signed, in the whole.
+        // `CertID` within `Request`, `requestList`, `TBSRequest` and `OCSPRequest`.
         let mut request = id.concat();
         for _ in 0..5 {
             request = der(SEQUENCE, &request);
@@ -94,23 +95,23 @@ impl Link<'_> {
         Ok(request)
     }
 
-    /// Reads an answer and checks that the authority stands behind it.
-    pub fn read(
+    /// Parses a response and verifies that the issuer or its delegate signed it.
+    pub fn verify_response(
         &self,
         response: &[u8],
         algorithms: &WebPkiSupportedAlgorithms,
-    ) -> Result<Answer, Error> {
+    ) -> Result<SingleResponse, Error> {
         let basic = basic_response(response)?;
-        let signed = Signed::read(basic)?;
-        let mut more = Reader(signed.rest);
-        let signer = match more.optional(0)? {
-            Some(certificates) => Reader(Reader(certificates.data).sequence()?.data).whole()?,
+        let signed = Signed::parse(basic)?;
+        let mut rest = Reader(signed.rest);
+        let signer = match rest.optional(0)? {
+            Some(certificates) => Reader(Reader(certificates.data).sequence()?.data).next_raw()?,
             None => None,
         };
         match signer {
             Some(signer) if signer != self.issuer => {
-                let by_issuer = Signed::read(signer)?.is_by(self.issuer, algorithms)?;
-                if !by_issuer || !may_sign_answers(&parse(signer)?) {
+                let by_issuer = Signed::parse(signer)?.is_signed_by(self.issuer, algorithms)?;
+                if !by_issuer || !may_sign_responses(&parse(signer)?) {
                     return Err(Error::Delegation);
                 }
                 signed.check(signer, algorithms)?;
@@ -120,45 +121,45 @@ impl Link<'_> {
         self.find(signed.message)
     }
 
-    /// What the signed part says of the certificate.
-    fn find(&self, response_data: &[u8]) -> Result<Answer, Error> {
+    /// Finds the certificate's status in the signed `ResponseData`.
+    fn find(&self, response_data: &[u8]) -> Result<SingleResponse, Error> {
         let certificate = parse(self.certificate)?;
         let mut data = Reader(Reader(response_data).sequence()?.data);
         data.optional(0)?;
-        // Who answers, and when.
+        // Skips `responderID` and `producedAt`.
         data.next()?;
         data.next()?;
-        let mut answers = Reader(data.sequence()?.data);
-        while !answers.0.is_empty() {
-            let mut answer = Reader(answers.sequence()?.data);
-            let mut id = Reader(answer.sequence()?.data);
+        let mut responses = Reader(data.sequence()?.data);
+        while !responses.0.is_empty() {
+            let mut single = Reader(responses.sequence()?.data);
+            let mut id = Reader(single.sequence()?.data);
             for _ in 0..3 {
                 id.next()?;
             }
             if id.next()?.data != certificate.raw_serial() {
                 continue;
             }
-            let status = match answer.next()?.tag() {
+            let status = match single.next()?.tag() {
                 Tag(0) => Status::Good,
                 Tag(1) => Status::Revoked,
                 _ => Status::Unknown,
             };
-            let this_update_s = answer.time()?;
-            let next_update_s = match answer.optional(0)? {
+            let this_update_s = single.time()?;
+            let next_update_s = match single.optional(0)? {
                 Some(time) => Some(Reader(time.data).time()?),
                 None => None,
             };
-            return Ok(Answer {
+            return Ok(SingleResponse {
                 status,
                 this_update_s,
                 next_update_s,
             });
         }
-        Err(Error::OtherCertificate)
+        Err(Error::CertificateMismatch)
     }
 }
 
-/// Who can be asked about a certificate.
+/// The OCSP responder URLs in a certificate.
 pub fn responders(certificate: &[u8]) -> Vec<String> {
     let Ok(certificate) = parse(certificate) else {
         return Vec::new();
@@ -180,7 +181,7 @@ pub fn responders(certificate: &[u8]) -> Vec<String> {
     responders
 }
 
-/// Whether a certificate demands that whoever shows it staples an answer.
+/// Whether a certificate has the Must-Staple extension.
 pub fn must_staple(certificate: &[u8]) -> bool {
     let Ok(certificate) = parse(certificate) else {
         return false;
@@ -202,22 +203,22 @@ pub fn must_staple(certificate: &[u8]) -> bool {
     })
 }
 
-/// The authority among `candidates` that issued a certificate.
+/// The CA among `candidates` that issued a certificate.
 pub fn issuer<'a>(
     certificate: &[u8],
     candidates: impl IntoIterator<Item = &'a [u8]>,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Option<&'a [u8]> {
-    let signed = Signed::read(certificate).ok()?;
+    let signed = Signed::parse(certificate).ok()?;
     let parsed = parse(certificate).ok()?;
     candidates.into_iter().find(|candidate| {
         parse(candidate)
             .is_ok_and(|candidate| candidate.subject() == parsed.issuer() && candidate.is_ca())
-            && signed.is_by(candidate, algorithms) == Ok(true)
+            && signed.is_signed_by(candidate, algorithms) == Ok(true)
     })
 }
 
-/// Whether a certificate is its own authority.
+/// Whether a certificate is self-issued.
 pub fn is_root(certificate: &[u8]) -> bool {
     parse(certificate).is_ok_and(|parsed| parsed.subject() == parsed.issuer())
 }
@@ -227,28 +228,28 @@ fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, Error> {
     Ok(parsed)
 }
 
-fn may_sign_answers(certificate: &X509Certificate<'_>) -> bool {
+fn may_sign_responses(certificate: &X509Certificate<'_>) -> bool {
     let usage = certificate.extended_key_usage().ok().flatten();
     usage.is_some_and(|usage| usage.value.ocsp_signing)
 }
 
-/// What a successful answer holds.
+/// Extracts the `BasicOCSPResponse` from a successful response.
 fn basic_response(response: &[u8]) -> Result<&[u8], Error> {
     let mut response = Reader(Reader(response).sequence()?.data);
     match response.next()?.data {
         [0] => {}
-        [status] => return Err(Error::Refused(*status)),
-        _ => return Err(Error::Form),
+        [status] => return Err(Error::Unsuccessful(*status)),
+        _ => return Err(Error::Malformed),
     }
-    let bytes = response.optional(0)?.ok_or(Error::Form)?;
+    let bytes = response.optional(0)?.ok_or(Error::Malformed)?;
     let mut bytes = Reader(Reader(bytes.data).sequence()?.data);
     match bytes.next()?.data == BASIC {
         true => Ok(bytes.next()?.data),
-        false => Err(Error::Form),
+        false => Err(Error::Malformed),
     }
 }
 
-/// The form that certificates and answers have in common: something, and a signature of it.
+/// The structure that certificates and responses share: signed data, algorithm and signature.
 struct Signed<'a> {
     message: &'a [u8],
     algorithm: &'a [u8],
@@ -257,9 +258,9 @@ struct Signed<'a> {
 }
 
 impl<'a> Signed<'a> {
-    fn read(der: &'a [u8]) -> Result<Signed<'a>, Error> {
+    fn parse(der: &'a [u8]) -> Result<Signed<'a>, Error> {
         let mut parts = Reader(Reader(der).sequence()?.data);
-        let message = parts.whole()?.ok_or(Error::Form)?;
+        let message = parts.next_raw()?.ok_or(Error::Malformed)?;
         let algorithm = parts.sequence()?.data;
         let signature = bits(parts.next()?.data)?;
         Ok(Signed {
@@ -270,8 +271,8 @@ impl<'a> Signed<'a> {
         })
     }
 
-    /// Whether the owner of a certificate signed it.
-    fn is_by(
+    /// Whether the signature verifies with a certificate's public key.
+    fn is_signed_by(
         &self,
         certificate: &[u8],
         algorithms: &WebPkiSupportedAlgorithms,
@@ -279,44 +280,44 @@ impl<'a> Signed<'a> {
         let certificate = parse(certificate)?;
         let mut key = Reader(Reader(certificate.public_key().raw).sequence()?.data);
         let (key_algorithm, key) = (key.sequence()?.data, bits(key.next()?.data)?);
-        let mut fitting = algorithms.all.iter().filter(|algorithm| {
+        let mut matching = algorithms.all.iter().filter(|algorithm| {
             algorithm.signature_alg_id().as_ref() == self.algorithm
                 && algorithm.public_key_alg_id().as_ref() == key_algorithm
         });
-        Ok(fitting.any(|algorithm| {
+        Ok(matching.any(|algorithm| {
             let verified = algorithm.verify_signature(key, self.message, self.signature);
             verified.is_ok()
         }))
     }
 
     fn check(&self, signer: &[u8], algorithms: &WebPkiSupportedAlgorithms) -> Result<(), Error> {
-        match self.is_by(signer, algorithms)? {
+        match self.is_signed_by(signer, algorithms)? {
             true => Ok(()),
             false => Err(Error::Signature),
         }
     }
 }
 
-/// The bytes of a bit string that has no odd bits.
+/// The bytes of a bit string without unused bits.
 fn bits(data: &[u8]) -> Result<&[u8], Error> {
     match data {
         [0, bytes @ ..] => Ok(bytes),
-        _ => Err(Error::Form),
+        _ => Err(Error::Malformed),
     }
 }
 
-/// Values in DER, one after the other.
+/// Reads consecutive DER values.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     fn next(&mut self) -> Result<Any<'a>, Error> {
-        let (rest, value) = Any::from_der(self.0).map_err(|_| Error::Form)?;
+        let (rest, value) = Any::from_der(self.0).map_err(|_| Error::Malformed)?;
         self.0 = rest;
         Ok(value)
     }
 
     /// The next value with its tag and length; `None` at the end.
-    fn whole(&mut self) -> Result<Option<&'a [u8]>, Error> {
+    fn next_raw(&mut self) -> Result<Option<&'a [u8]>, Error> {
         if self.0.is_empty() {
             return Ok(None);
         }
@@ -329,33 +330,33 @@ impl<'a> Reader<'a> {
         let value = self.next()?;
         match value.tag() == Tag::Sequence && value.class() == Class::Universal {
             true => Ok(value),
-            false => Err(Error::Form),
+            false => Err(Error::Malformed),
         }
     }
 
-    /// The next value if it has this tag in its context.
+    /// The next value if it has this context-specific tag.
     fn optional(&mut self, tag: u32) -> Result<Option<Any<'a>>, Error> {
         if self.0.is_empty() {
             return Ok(None);
         }
         let before = self.0;
         let value = self.next()?;
-        let is_it = value.class() == Class::ContextSpecific && value.tag() == Tag(tag);
-        if !is_it {
+        let is_match = value.class() == Class::ContextSpecific && value.tag() == Tag(tag);
+        if !is_match {
             self.0 = before;
         }
-        Ok(is_it.then_some(value))
+        Ok(is_match.then_some(value))
     }
 
     /// Unix seconds.
     fn time(&mut self) -> Result<i64, Error> {
-        let (rest, time) = ASN1Time::from_der(self.0).map_err(|_| Error::Form)?;
+        let (rest, time) = ASN1Time::from_der(self.0).map_err(|_| Error::Malformed)?;
         self.0 = rest;
         Ok(time.timestamp())
     }
 }
 
-/// A value with its tag and length.
+/// Encodes a value with its tag and length.
 pub(super) fn der(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = content.len().to_be_bytes();
     let mut value = vec![tag];

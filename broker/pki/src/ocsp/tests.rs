@@ -3,33 +3,34 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use settings::options::{CertificatePair, Ocsp, OcspPeer, Port};
 use tempfile::TempDir;
 
-use super::authority::{Authority, LATER, Made, NOW};
+use super::test_ca::{IssuedCertificate, LATER, NOW, TestCa};
 use super::*;
 use crate::testing::{answer, serve};
 
 const STATUSES: [Status; 3] = [Status::Good, Status::Revoked, Status::Unknown];
 
-/// An authority whose responder says of its only certificate what `says` is the index of.
-struct World {
+/// A CA with one issued certificate, and a responder that returns `STATUSES[status_index]`. An
+/// index out of range gives HTTP 500.
+struct Fixture {
     dir: TempDir,
-    authority: Arc<Authority>,
-    made: Made,
-    says: Arc<AtomicU8>,
+    ca: Arc<TestCa>,
+    issued: IssuedCertificate,
+    status_index: Arc<AtomicU8>,
 }
 
-impl World {
-    async fn new(must_staple: bool) -> World {
-        let authority = Arc::new(Authority::new("authority"));
-        let (says, made) = (
+impl Fixture {
+    async fn new(must_staple: bool) -> Fixture {
+        let ca = Arc::new(TestCa::new("authority"));
+        let (status_index, der) = (
             Arc::new(AtomicU8::new(0)),
             Arc::new(RwLock::new(Vec::new())),
         );
-        let (saying, about, responder) = (says.clone(), made.clone(), authority.clone());
+        let (served_index, served_der, responder) = (status_index.clone(), der.clone(), ca.clone());
         let address = serve(move |_| {
-            let status = STATUSES.get(usize::from(saying.load(Ordering::Relaxed)));
+            let status = STATUSES.get(usize::from(served_index.load(Ordering::Relaxed)));
             match status {
                 Some(status) => {
-                    let response = responder.answer(&about.read(), *status, Some(LATER.0));
+                    let response = responder.response(&served_der.read(), *status, Some(LATER.0));
                     answer("200 OK", &response)
                 }
                 None => answer("500 Internal Server Error", b""),
@@ -37,18 +38,18 @@ impl World {
         })
         .await;
         let url = format!("http://{address}/");
-        let issued = authority.issue("a.example", Some(&url), must_staple);
-        made.write().clone_from(&issued.der);
-        World {
+        let issued = ca.issue("a.example", Some(&url), must_staple);
+        der.write().clone_from(&issued.der);
+        Fixture {
             dir: tempfile::tempdir().unwrap(),
-            authority,
-            made: issued,
-            says,
+            ca,
+            issued,
+            status_index,
         }
     }
 
-    fn say(&self, status: usize) {
-        self.says.store(status as u8, Ordering::Relaxed);
+    fn set_status(&self, status: usize) {
+        self.status_index.store(status as u8, Ordering::Relaxed);
     }
 
     fn tls(&self) -> Tls {
@@ -58,10 +59,10 @@ impl World {
             path
         };
         Tls {
-            ca_file: Some(file("ca.pem", &self.authority.pem())),
+            ca_file: Some(file("ca.pem", &self.ca.pem())),
             certificates: vec![CertificatePair {
-                cert_file: file("a.pem", &self.made.pem),
-                key_file: file("a.key", &self.made.key_pem),
+                cert_file: file("a.pem", &self.issued.pem),
+                key_file: file("a.key", &self.issued.key_pem),
             }],
             ..Tls::default()
         }
@@ -82,67 +83,83 @@ impl World {
         options
     }
 
-    fn link(&self) -> Link<'_> {
-        Link {
-            certificate: &self.made.der,
-            issuer: self.authority.der(),
+    fn link(&self) -> ChainLink<'_> {
+        ChainLink {
+            certificate: &self.issued.der,
+            issuer: self.ca.der(),
         }
     }
 }
 
 #[tokio::test]
-async fn certificates_that_demand_a_staple_get_one_which_outlives_the_server() {
-    let world = World::new(true).await;
+async fn must_staple_certificates_get_a_staple_that_survives_a_restart() {
+    let fixture = Fixture::new(true).await;
     for mode in [OcspMode::Auto, OcspMode::Must, OcspMode::Always] {
-        assert_eq!(wanted(&world.options(mode)).unwrap().len(), 1);
+        assert_eq!(staple_targets(&fixture.options(mode)).unwrap().len(), 1);
     }
-    assert!(wanted(&world.options(OcspMode::Never)).unwrap().is_empty());
+    assert!(
+        staple_targets(&fixture.options(OcspMode::Never))
+            .unwrap()
+            .is_empty()
+    );
 
-    let staples = Staples::get(&world.options(OcspMode::Auto)).await.unwrap();
+    let staples = Staples::get(&fixture.options(OcspMode::Auto))
+        .await
+        .unwrap();
     let _stapling = staples.show(&Arc::default());
-    let response = staple(&world.made.der).unwrap().response().unwrap();
+    let response = staple(&fixture.issued.der).unwrap().response().unwrap();
     let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
-    let answer = world.link().read(&response, &algorithms).unwrap();
-    assert_eq!(answer.status, Status::Good);
+    let parsed = fixture
+        .link()
+        .verify_response(&response, &algorithms)
+        .unwrap();
+    assert_eq!(parsed.status, Status::Good);
 
-    // Nobody is asked as long as the last answer holds.
-    world.say(9);
-    Staples::get(&world.options(OcspMode::Must)).await.unwrap();
+    // The responder is not contacted while the stored response is valid.
+    fixture.set_status(9);
+    Staples::get(&fixture.options(OcspMode::Must))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
 async fn a_server_does_not_start_without_the_staples_it_needs() {
-    let world = World::new(false).await;
-    let plain = Staples::get(&world.options(OcspMode::Auto)).await.unwrap();
+    let fixture = Fixture::new(false).await;
+    let plain = Staples::get(&fixture.options(OcspMode::Auto))
+        .await
+        .unwrap();
     assert!(plain.0.is_empty());
-    world.say(9);
-    let error = Staples::get(&world.options(OcspMode::Always)).await.err();
+    fixture.set_status(9);
+    let error = Staples::get(&fixture.options(OcspMode::Always)).await.err();
     assert!(format!("{:#}", error.unwrap()).contains("exhausted ocsp servers"));
-    world.say(1);
-    let error = Staples::get(&world.options(OcspMode::Always)).await.err();
+    fixture.set_status(1);
+    let error = Staples::get(&fixture.options(OcspMode::Always)).await.err();
     assert!(error.unwrap().to_string().ends_with(": revoked"));
 }
 
 #[test]
-fn answers_are_renewed_before_they_end() {
-    let answer = |next_update_s| Answer {
+fn responses_are_refreshed_before_they_expire() {
+    let parsed = |next_update_s| SingleResponse {
         status: Status::Good,
         this_update_s: 100,
         next_update_s,
     };
-    assert_eq!(answer(Some(300)).pause(100), Duration::from_secs(100));
-    assert_eq!(answer(Some(300)).pause(300), MIN_PAUSE);
-    assert_eq!(answer(Some(300)).pause(301), RETRY);
-    assert_eq!(answer(None).pause(100), UNTIL_NEXT);
-    assert!(answer(Some(300)).holds_at(300, 0) && !answer(Some(300)).holds_at(301, 0));
-    assert!(answer(Some(300)).holds_at(330, 30) && !answer(None).holds_at(99, 0));
-    assert!(answer(None).holds_at(NOW.1, 0));
+    assert_eq!(
+        parsed(Some(300)).refresh_delay(100),
+        Duration::from_secs(100)
+    );
+    assert_eq!(parsed(Some(300)).refresh_delay(300), MIN_REFRESH_INTERVAL);
+    assert_eq!(parsed(Some(300)).refresh_delay(301), RETRY_INTERVAL);
+    assert_eq!(parsed(None).refresh_delay(100), DEFAULT_REFRESH_INTERVAL);
+    assert!(parsed(Some(300)).is_valid_at(300, 0) && !parsed(Some(300)).is_valid_at(301, 0));
+    assert!(parsed(Some(300)).is_valid_at(330, 30) && !parsed(None).is_valid_at(99, 0));
+    assert!(parsed(None).is_valid_at(NOW.1, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_with_a_revoked_certificate_are_refused() {
-    let world = World::new(false).await;
-    let registry = |store: Option<PathBuf>| {
+    let fixture = Fixture::new(false).await;
+    let new_registry = |store: Option<PathBuf>| {
         let mut options = Options {
             tls: Some(Tls {
                 ocsp_peer: Some(OcspPeer {
@@ -156,19 +173,19 @@ async fn clients_with_a_revoked_certificate_are_refused() {
         options.ocsp_cache.store = store;
         clients::Registry::new(&options)
     };
-    let accepts = |rules: &OcspPeer, known: &Arc<clients::Registry>| {
-        let authority = world.authority.der().to_vec().into();
-        let condition = clients::not_revoked(rules, known, vec![authority]);
-        let accepted = condition(&tls::Shown {
-            certificate: &world.made.der.as_slice().into(),
+    let accepts = |config: &OcspPeer, registry: &Arc<clients::Registry>| {
+        let ca = fixture.ca.der().to_vec().into();
+        let check = clients::not_revoked(config, registry, vec![ca]);
+        let accepted = check(&tls::PeerCertificate {
+            certificate: &fixture.issued.der.as_slice().into(),
             intermediates: &[],
             staple: &[],
             server: None,
         });
         accepted.is_ok()
     };
-    let forgetful = registry(None);
-    let rules = OcspPeer::default();
+    let uncached = new_registry(None);
+    let config = OcspPeer::default();
     let lenient = OcspPeer {
         unknown_is_good: true,
         allow_when_ca_unreachable: true,
@@ -178,26 +195,26 @@ async fn clients_with_a_revoked_certificate_are_refused() {
         warn_only: true,
         ..OcspPeer::default()
     };
-    // Good, revoked, unknown, and no answer at all.
+    // Good, revoked, unknown, and responder failure.
     for (status, expected) in [(0, [true; 3]), (1, [false, false, true])] {
-        world.say(status);
-        let found = [&rules, &lenient, &warning].map(|rules| accepts(rules, &forgetful));
+        fixture.set_status(status);
+        let found = [&config, &lenient, &warning].map(|config| accepts(config, &uncached));
         assert_eq!(found, expected, "{status}");
     }
     for status in [2, 9] {
-        world.say(status);
-        let found = [&rules, &lenient, &warning].map(|rules| accepts(rules, &forgetful));
+        fixture.set_status(status);
+        let found = [&config, &lenient, &warning].map(|config| accepts(config, &uncached));
         assert_eq!(found, [false, true, true], "{status}");
     }
-    // What is kept is not asked again, by the next server neither.
-    let store = Some(world.dir.path().join("cache"));
-    let known = registry(store.clone());
-    let told = Arc::new(parking_lot::Mutex::new(Vec::new()));
-    let listener = told.clone();
-    known.on_refusal(Arc::new(move |refused| listener.lock().push(refused)));
-    world.say(1);
-    assert!(!accepts(&rules, &known));
-    let client = world.made.der.clone();
+    // A cached response is not fetched again, even after a restart.
+    let store = Some(fixture.dir.path().join("cache"));
+    let registry = new_registry(store.clone());
+    let rejections = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let listener = rejections.clone();
+    registry.on_refusal(Arc::new(move |rejection| listener.lock().push(rejection)));
+    fixture.set_status(1);
+    assert!(!accepts(&config, &registry));
+    let client = fixture.issued.der.clone();
     let expected = [
         clients::Refused::Link {
             link: client.clone(),
@@ -209,12 +226,12 @@ async fn clients_with_a_revoked_certificate_are_refused() {
             reason: "client not OCSP valid",
         },
     ];
-    assert_eq!(*told.lock(), expected);
-    world.say(0);
-    assert!(!accepts(&rules, &known));
-    known.save();
-    let next = registry(store);
-    assert!(!accepts(&rules, &next));
+    assert_eq!(*rejections.lock(), expected);
+    fixture.set_status(0);
+    assert!(!accepts(&config, &registry));
+    registry.save();
+    let next = new_registry(store);
+    assert!(!accepts(&config, &next));
     let stats = next.stats().unwrap();
     assert_eq!((stats.cache_hits, stats.cached_revoked_responses), (1, 1));
 }

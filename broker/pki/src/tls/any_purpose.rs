@@ -1,5 +1,5 @@
-//! Certificates for any purpose (`anyExtendedKeyUsage`). The library knows only those that name the purpose they are
-//! shown for; nats-server takes both. Everything else about them is checked by the library again.
+//! Certificates with `anyExtendedKeyUsage`. webpki requires the specific key usage, while
+//! nats-server accepts either. All other checks are run again through webpki.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use webpki::{
     RequiredEkuNotFoundContext,
 };
 
-use super::stricter::{Judge, Shown, is_for};
+use super::verifiers::{PeerCertificate, VerifyHook, matches_name};
 
 /// 2.5.29.37.0
 const ANY: KeyPurposeId<'static> = KeyPurposeId::new(&[0x55, 0x1d, 0x25, 0x00]);
@@ -22,40 +22,40 @@ const SERVER: KeyPurposeId<'static> =
 const CLIENT: KeyPurposeId<'static> =
     KeyPurposeId::new(&[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x02]);
 
-/// Accepts also who shows such a certificate.
-pub fn accepted(roots: Arc<RootCertStore>, provider: Arc<CryptoProvider>) -> Judge {
-    Box::new(move |verdict, shown| match verdict {
+/// A hook that also accepts such certificates.
+pub fn accept(roots: Arc<RootCertStore>, provider: Arc<CryptoProvider>) -> VerifyHook {
+    Box::new(move |result, peer| match result {
         Err(Error::InvalidCertificate(
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
-        )) if is_good(shown, &roots, &provider) => Ok(()),
-        verdict => verdict,
+        )) if is_valid(peer, &roots, &provider) => Ok(()),
+        result => result,
     })
 }
 
-fn is_good(shown: &Shown<'_>, roots: &RootCertStore, provider: &CryptoProvider) -> bool {
-    let purpose = match shown.server {
+fn is_valid(peer: &PeerCertificate<'_>, roots: &RootCertStore, provider: &CryptoProvider) -> bool {
+    let purpose = match peer.server {
         Some(_) => Purpose(SERVER, KeyUsage::server_auth()),
         None => Purpose(CLIENT, KeyUsage::client_auth()),
     };
-    let Ok(certificate) = EndEntityCert::try_from(shown.certificate) else {
+    let Ok(certificate) = EndEntityCert::try_from(peer.certificate) else {
         return false;
     };
     let path = certificate.verify_for_usage(
         provider.signature_verification_algorithms.all,
         &roots.roots,
-        shown.intermediates,
+        peer.intermediates,
         UnixTime::now(),
         purpose,
         None,
         None,
     );
     path.is_ok()
-        && shown
+        && peer
             .server
-            .is_none_or(|server| is_for(shown.certificate, server))
+            .is_none_or(|server| matches_name(peer.certificate, server))
 }
 
-/// What a certificate and those of its authorities have to allow, unless they allow anything.
+/// The extended key usage that a certificate and its issuers must allow, unless they allow any.
 struct Purpose(KeyPurposeId<'static>, KeyUsage);
 
 impl ExtendedKeyUsageValidator for Purpose {

@@ -1,4 +1,4 @@
-//! Certificates of this server, and which of them a client is shown.
+//! Loads this server's certificates and selects one by SNI.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::ocsp;
 /// A certificate with its chain, and its key.
 pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-/// The certificate of one that dials.
+/// The client certificate for outbound connections.
 pub fn identity(tls: &Tls) -> anyhow::Result<Option<Identity>> {
     match (&tls.cert_file, &tls.key_file) {
         (Some(cert_file), Some(key_file)) => Ok(Some(read(cert_file, key_file)?)),
@@ -34,7 +34,7 @@ fn read(cert_file: &Path, key_file: &Path) -> anyhow::Result<Identity> {
     Ok((certificates(cert_file)?, key))
 }
 
-/// The files with the certificates that others are shown.
+/// The files of the certificates that this server presents.
 pub fn certificate_files(tls: &Tls) -> impl Iterator<Item = &Path> {
     let pairs = tls.certificates.iter().map(|pair| &pair.cert_file);
     let files = tls.cert_file.iter().chain(pairs);
@@ -58,13 +58,13 @@ pub fn certificates(file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>>
     Ok(found)
 }
 
-/// The certificates a server has, if any. A client sees the first that is for the name it asks for, or else
-/// the first.
+/// This server's certificates, if any. Selects the first that matches the SNI name, or else the
+/// first.
 #[derive(Debug)]
-pub struct Choice(Vec<Arc<CertifiedKey>>);
+pub struct CertificateResolver(Vec<Arc<CertifiedKey>>);
 
 /// The certificate with its staple, if it has one.
-fn stapled(certified: &Arc<CertifiedKey>) -> Arc<CertifiedKey> {
+fn with_staple(certified: &Arc<CertifiedKey>) -> Arc<CertifiedKey> {
     let certificate = certified.end_entity_cert().ok();
     let staple = certificate.and_then(|der| ocsp::staple(der)?.response());
     match staple {
@@ -77,7 +77,7 @@ fn stapled(certified: &Arc<CertifiedKey>) -> Arc<CertifiedKey> {
     }
 }
 
-impl Choice {
+impl CertificateResolver {
     pub fn read(tls: &Tls, provider: &CryptoProvider) -> anyhow::Result<Self> {
         let mut pairs = Vec::new();
         if let (Some(cert_file), Some(key_file)) = (&tls.cert_file, &tls.key_file) {
@@ -97,32 +97,36 @@ impl Choice {
             })?;
             found.push(Arc::new(certified));
         }
-        Ok(Choice(found))
+        Ok(CertificateResolver(found))
     }
 
     fn for_name(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
         let name = name.and_then(|name| ServerName::try_from(name).ok());
-        let named = name.and_then(|name| self.0.iter().find(|certified| is_for(certified, &name)));
+        let named = name.and_then(|name| {
+            self.0
+                .iter()
+                .find(|certified| matches_name(certified, &name))
+        });
         named.or(self.0.first()).cloned()
     }
 }
 
-fn is_for(certified: &CertifiedKey, name: &ServerName<'_>) -> bool {
+fn matches_name(certified: &CertifiedKey, name: &ServerName<'_>) -> bool {
     let certificate = certified.end_entity_cert().ok();
     let parsed = certificate.and_then(|der| ParsedCertificate::try_from(der).ok());
     parsed.is_some_and(|parsed| verify_server_name(&parsed, name).is_ok())
 }
 
-impl ResolvesServerCert for Choice {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.for_name(hello.server_name()).as_ref().map(stapled)
+        self.for_name(hello.server_name()).as_ref().map(with_staple)
     }
 }
 
 #[cfg(test)]
-impl Choice {
-    /// The leaf a client that asks for this name sees.
-    pub fn shown(&self, name: Option<&str>) -> Vec<u8> {
+impl CertificateResolver {
+    /// The leaf certificate selected for this SNI name.
+    pub fn leaf_for(&self, name: Option<&str>) -> Vec<u8> {
         let certified = self.for_name(name).expect("there is a certificate");
         certified.end_entity_cert().expect("it has a leaf").to_vec()
     }

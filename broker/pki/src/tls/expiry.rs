@@ -1,4 +1,4 @@
-//! How long the certificates that clients see are good for.
+//! Expiry of this server's certificates.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,14 +8,14 @@ use x509_parser::prelude::FromDer;
 
 use super::certificates::{certificate_files, certificates};
 
-/// When the first of the certificates that clients may be shown expires. `None` without any.
+/// The earliest expiry among the configured certificates, or `None` if there are none.
 pub fn not_after(tls: &Tls) -> Option<SystemTime> {
-    let ends = certificate_files(tls).filter_map(|file| {
+    let expiries = certificate_files(tls).filter_map(|file| {
         // A file that cannot be read is reported where the listener is set up.
         let chain = certificates(file).ok()?;
         let (_, certificate) = X509Certificate::from_der(chain.first()?).ok()?;
         let seconds = certificate.validity().not_after.timestamp();
         Some(SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).ok()?))
     });
-    ends.min()
+    expiries.min()
 }

@@ -1,4 +1,4 @@
-//! The names in a client's certificate by which its user is found.
+//! Extracts the names that map a client certificate to a user.
 
 use identity::DistinguishedName;
 use x509_parser::certificate::X509Certificate;
@@ -6,7 +6,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
-/// Types of attributes that have a short name, by their id.
+/// Short names of attribute types, by OID.
 const SHORT_NAMES: [(&str, &str); 11] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.5", "SERIALNUMBER"),
@@ -21,7 +21,7 @@ const SHORT_NAMES: [(&str, &str); 11] = [
     ("0.9.2342.19200300.100.1.1", "UID"),
 ];
 
-/// What becomes of an attribute that a name has more than once.
+/// How a repeated attribute is formatted.
 enum Repeats {
     Joined,
     Last,
@@ -40,21 +40,21 @@ const ORDER: [(&str, Repeats); 9] = [
     ("C", Repeats::Joined),
 ];
 
-/// What a certificate calls its owner beside the distinguished name.
+/// The subject alternative names of a certificate.
 #[derive(Default)]
-struct Alternatives {
-    mails: Vec<String>,
+struct SubjectAltNames {
+    emails: Vec<String>,
     hosts: Vec<String>,
     uris: Vec<String>,
 }
 
-impl Alternatives {
-    fn of(certificate: &X509Certificate<'_>) -> Alternatives {
-        let mut names = Alternatives::default();
+impl SubjectAltNames {
+    fn of(certificate: &X509Certificate<'_>) -> SubjectAltNames {
+        let mut names = SubjectAltNames::default();
         if let Ok(Some(alternatives)) = certificate.subject_alternative_name() {
             for name in &alternatives.value.general_names {
                 match name {
-                    GeneralName::RFC822Name(mail) => names.mails.push((*mail).to_owned()),
+                    GeneralName::RFC822Name(email) => names.emails.push((*email).to_owned()),
                     GeneralName::DNSName(host) => names.hosts.push((*host).to_owned()),
                     GeneralName::URI(uri) => names.uris.push((*uri).to_owned()),
                     _ => {}
@@ -65,15 +65,19 @@ impl Alternatives {
     }
 }
 
-/// Mail addresses, DNS names and URIs, then the distinguished name as text, with its domain components
-/// and without. Empty for what is no certificate.
+/// Email addresses, DNS names and URIs, then the distinguished name with and without its domain
+/// components. Empty if the certificate does not parse.
 pub fn names(certificate: &[u8]) -> Vec<String> {
     let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
         return Vec::new();
     };
-    let Alternatives { mails, hosts, uris } = Alternatives::of(&parsed);
-    let mut names = [mails, hosts, uris].concat();
-    let subject = text(parsed.subject());
+    let SubjectAltNames {
+        emails,
+        hosts,
+        uris,
+    } = SubjectAltNames::of(&parsed);
+    let mut names = [emails, hosts, uris].concat();
+    let subject = format_name(parsed.subject());
     let components = domain_components(parsed.subject());
     if !components.is_empty() {
         names.push(format!("{subject},{components}"));
@@ -92,28 +96,29 @@ fn domain_components(name: &X509Name<'_>) -> String {
     components.collect::<Vec<_>>().join(",")
 }
 
-/// Whether a certificate has a DNS name that covers this host. A `*` in its place stands for the first
-/// label only (RFC 6125, section 6.4.3).
+/// Whether one of a certificate's DNS names matches this host. A wildcard matches the first label
+/// only (RFC 6125, section 6.4.3).
 pub fn is_for_host(certificate: &[u8], host: &str) -> bool {
     let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
         return false;
     };
-    let names = Alternatives::of(&parsed).hosts;
+    let names = SubjectAltNames::of(&parsed).hosts;
     names.iter().any(|name| covers(name, host))
 }
 
 fn covers(name: &str, host: &str) -> bool {
-    let behind_first = |name: &str| {
+    let parent_domain = |name: &str| {
         name.split_once('.')
             .map(|(_, rest)| rest.to_ascii_lowercase())
     };
     match name.split('.').next() {
-        Some("*") => behind_first(name) == behind_first(host),
+        Some("*") => parent_domain(name) == parent_domain(host),
         _ => name.eq_ignore_ascii_case(host),
     }
 }
 
-/// Whose certificate it is. `None` if that cannot be told in words.
+/// The certificate's subject, or `None` if it has an unknown or non-string attribute or does not
+/// parse.
 pub fn subject(certificate: &[u8]) -> Option<DistinguishedName> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let mut parts = Vec::new();
@@ -134,18 +139,18 @@ fn short_name(attribute: &AttributeTypeAndValue<'_>) -> Option<&'static str> {
     known.map(|(_, name)| *name)
 }
 
-/// Whose certificate it is and who issued it, as nats-server writes names. Empty for what is no
-/// certificate.
+/// The subject and issuer in nats-server's format. Both are empty if the certificate does not
+/// parse.
 pub fn owner_and_issuer(certificate: &[u8]) -> (String, String) {
     match X509Certificate::from_der(certificate) {
-        Ok((_, parsed)) => (text(parsed.subject()), text(parsed.issuer())),
+        Ok((_, parsed)) => (format_name(parsed.subject()), format_name(parsed.issuer())),
         Err(_) => <(String, String)>::default(),
     }
 }
 
-/// `CN=…,O=…` and so on, in nats-server's order whatever the certificate's is, and without what has no
-/// place in it.
-fn text(name: &X509Name<'_>) -> String {
+/// Formats a name as `CN=…,O=…` in nats-server's attribute order, regardless of the certificate's.
+/// Attributes that are not in [`ORDER`] are omitted.
+fn format_name(name: &X509Name<'_>) -> String {
     let parts = ORDER.iter().filter_map(|(kind, repeats)| {
         let values: Vec<String> = name
             .iter_attributes()

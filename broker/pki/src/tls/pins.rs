@@ -1,4 +1,4 @@
-//! Certificates whose keys the configuration names.
+//! Public key pinning (`pinned_certs`).
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
-use super::stricter::Condition;
+use super::verifiers::CertificateCheck;
 
 /// SHA-256 of the public keys that are accepted, in lower case hex.
 type Pins = BTreeSet<String>;
@@ -28,15 +28,15 @@ fn check(pins: &Pins, certificate: &[u8]) -> Result<(), Error> {
     }
 }
 
-/// The key of the certificate is pinned.
-pub fn pinned(tls: &Tls) -> Condition {
+/// Requires that the certificate's public key is pinned.
+pub fn pinned(tls: &Tls) -> CertificateCheck {
     let pins = tls.pinned_certs.clone();
-    Box::new(move |shown| check(&pins, shown.certificate))
+    Box::new(move |peer| check(&pins, peer.certificate))
 }
 
-/// Whether one who showed these certificates would be accepted, as far as pins go.
+/// Whether a peer with this certificate chain passes the pin check.
 pub fn is_pinned(tls: &Tls, certificates: &[Vec<u8>]) -> bool {
     let pins = &tls.pinned_certs;
-    let own = certificates.first();
-    pins.is_empty() || own.is_some_and(|own| check(pins, own).is_ok())
+    let leaf = certificates.first();
+    pins.is_empty() || leaf.is_some_and(|leaf| check(pins, leaf).is_ok())
 }

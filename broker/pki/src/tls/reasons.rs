@@ -1,10 +1,10 @@
-//! Why a certificate is refused, for the log and for the alert that the peer gets.
+//! Clearer certificate errors, for the log and for the TLS alert sent to the peer.
 
 use std::sync::Arc;
 
 use rustls::{CertificateError, Error, OtherError};
 
-use super::stricter::Judge;
+use super::verifiers::VerifyHook;
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 enum Reason {
@@ -19,10 +19,10 @@ enum Reason {
     Version,
 }
 
-/// Changes no verdict, but says why.
-pub fn explained() -> Judge {
-    Box::new(|verdict, _| {
-        verdict.map_err(|error| match reason(&error) {
+/// A hook that rewrites errors without changing which certificates are accepted.
+pub fn explain() -> VerifyHook {
+    Box::new(|result, _| {
+        result.map_err(|error| match reason(&error) {
             None if is_signed_by_unknown_key(&error) => CertificateError::UnknownIssuer.into(),
             None => error,
             Some(reason) => CertificateError::Other(OtherError(Arc::new(reason))).into(),

@@ -13,15 +13,15 @@ use super::*;
 /// A self-signed certificate in files, and its DER.
 fn certificate(dir: &TempDir, name: &str, params: CertificateParams) -> (CertificatePair, Vec<u8>) {
     let key = KeyPair::generate().unwrap();
-    let made = params.self_signed(&key).unwrap();
+    let signed = params.self_signed(&key).unwrap();
     let file = |end: &str| -> PathBuf { dir.path().join(format!("{name}.{end}")) };
-    std::fs::write(file("pem"), made.pem()).unwrap();
+    std::fs::write(file("pem"), signed.pem()).unwrap();
     std::fs::write(file("key"), key.serialize_pem()).unwrap();
     let pair = CertificatePair {
         cert_file: file("pem"),
         key_file: file("key"),
     };
-    (pair, made.der().to_vec())
+    (pair, signed.der().to_vec())
 }
 
 fn host(name: &str) -> CertificateParams {
@@ -29,7 +29,7 @@ fn host(name: &str) -> CertificateParams {
 }
 
 #[test]
-fn a_client_sees_the_certificate_of_the_name_it_asks_for() {
+fn the_certificate_is_selected_by_sni() {
     let dir = tempfile::tempdir().unwrap();
     let (one, first) = certificate(&dir, "one", host("one.example"));
     let (two, second) = certificate(&dir, "two", host("*.two.example"));
@@ -37,16 +37,16 @@ fn a_client_sees_the_certificate_of_the_name_it_asks_for() {
         certificates: vec![one, two],
         ..Tls::default()
     };
-    let choice = Choice::read(&tls, &aws_lc_rs::default_provider()).unwrap();
-    assert_eq!(choice.shown(Some("one.example")), first);
-    assert_eq!(choice.shown(Some("a.two.example")), second);
-    assert_eq!(choice.shown(Some("three.example")), first);
-    assert_eq!(choice.shown(None), first);
+    let resolver = CertificateResolver::read(&tls, &aws_lc_rs::default_provider()).unwrap();
+    assert_eq!(resolver.leaf_for(Some("one.example")), first);
+    assert_eq!(resolver.leaf_for(Some("a.two.example")), second);
+    assert_eq!(resolver.leaf_for(Some("three.example")), first);
+    assert_eq!(resolver.leaf_for(None), first);
     server(&tls).unwrap();
 }
 
 #[test]
-fn the_certificate_that_expires_first_counts() {
+fn not_after_is_the_earliest_expiry() {
     let dir = tempfile::tempdir().unwrap();
     let until = |name: &str, year| {
         let mut params = host(name);
@@ -65,7 +65,7 @@ fn the_certificate_that_expires_first_counts() {
 }
 
 #[test]
-fn a_key_of_another_certificate_is_an_error() {
+fn a_mismatched_key_is_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let (one, _) = certificate(&dir, "one", host("one.example"));
     let (two, _) = certificate(&dir, "two", host("two.example"));
@@ -79,21 +79,21 @@ fn a_key_of_another_certificate_is_an_error() {
 }
 
 #[test]
-fn ciphers_and_curves_are_those_that_were_chosen() {
+fn configured_ciphers_and_curves_are_used() {
     let tls = Tls {
         cipher_suites: vec!["TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384".to_owned()],
         curve_preferences: vec!["CurveP384".to_owned(), "X25519".to_owned()],
         ..Tls::default()
     };
     let provider = provider(&tls).unwrap();
-    let older: Vec<_> = provider
+    let tls12: Vec<_> = provider
         .cipher_suites
         .iter()
         .filter(|suite| suite.tls13().is_none())
         .map(|suite| suite.suite().as_str())
         .collect();
-    assert_eq!(older, [Some("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384")]);
-    // The cheapest that is good enough.
+    assert_eq!(tls12, [Some("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384")]);
+    // The cheapest suite that is strong enough.
     let first = super::provider(&Tls::default()).unwrap().cipher_suites[0];
     assert_eq!(first.suite().as_str(), Some("TLS13_AES_128_GCM_SHA256"));
     let groups: Vec<_> = provider
@@ -118,7 +118,7 @@ fn ciphers_and_curves_are_those_that_were_chosen() {
 }
 
 #[test]
-fn names_of_a_certificate_come_in_the_order_in_which_users_are_looked_for() {
+fn certificate_names_are_in_user_lookup_order() {
     let dir = tempfile::tempdir().unwrap();
     let mut params = host("derek.example");
     let more = [
@@ -134,21 +134,21 @@ fn names_of_a_certificate_come_in_the_order_in_which_users_are_looked_for() {
         params.distinguished_name.push(kind, value);
     }
     let (_, der) = certificate(&dir, "derek", params);
-    let wanted = [
+    let expected = [
         "derek@example.com",
         "derek.example",
         "spiffe://example.com/derek",
         "CN=derek,O=Synadia\\, Inc.",
     ];
-    assert_eq!(names(&der), wanted);
+    assert_eq!(names(&der), expected);
     let subject = subject(&der).unwrap();
-    let wanted = identity::DistinguishedName::parse("O=Synadia\\, Inc., CN=derek").unwrap();
-    assert!(subject.has_parts_of(&wanted));
+    let expected = identity::DistinguishedName::parse("O=Synadia\\, Inc., CN=derek").unwrap();
+    assert!(subject.has_parts_of(&expected));
     assert!(names(b"no certificate").is_empty());
 }
 
 #[test]
-fn a_certificate_is_for_the_hosts_that_its_dns_names_cover() {
+fn dns_names_and_wildcards_match_hosts() {
     let dir = tempfile::tempdir().unwrap();
     let mut params = host("a.example");
     let wildcard = SanType::DnsName("*.b.example".try_into().unwrap());
@@ -179,7 +179,7 @@ fn pinned_keys_need_verification() {
 }
 
 #[tokio::test]
-async fn servers_show_each_other_certificates_whatever_the_file_says() {
+async fn servers_use_mutual_tls_regardless_of_the_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let (pair, _) = certificate(&dir, "one", host("one.example"));
     let with = Tls {
@@ -191,12 +191,12 @@ async fn servers_show_each_other_certificates_whatever_the_file_says() {
         certificates: Vec::new(),
         ..with.clone()
     };
-    assert!(is_let_in(&with, &with, "one.example").await);
-    assert!(!is_let_in(&with, &without, "one.example").await);
+    assert!(handshake_succeeds(&with, &with, "one.example").await);
+    assert!(!handshake_succeeds(&with, &without, "one.example").await);
 }
 
 #[tokio::test]
-async fn a_trusted_certificate_may_be_its_own_authority() {
+async fn a_trusted_self_signed_ca_is_accepted_as_a_leaf() {
     let dir = tempfile::tempdir().unwrap();
     let server = |name: &str| {
         let mut params = host("one.example");
@@ -209,17 +209,17 @@ async fn a_trusted_certificate_may_be_its_own_authority() {
         }
     };
     let one = server("one");
-    assert!(is_let_in(&one, &one, "one.example").await);
-    assert!(!is_let_in(&one, &one, "two.example").await);
-    let stranger = Tls {
+    assert!(handshake_succeeds(&one, &one, "one.example").await);
+    assert!(!handshake_succeeds(&one, &one, "two.example").await);
+    let untrusted = Tls {
         ca_file: one.ca_file.clone(),
         ..server("stranger")
     };
-    assert!(!is_let_in(&one, &stranger, "one.example").await);
-    assert!(!is_let_in(&stranger, &one, "one.example").await);
+    assert!(!handshake_succeeds(&one, &untrusted, "one.example").await);
+    assert!(!handshake_succeeds(&untrusted, &one, "one.example").await);
 }
 
-/// Certificates that an authority issued for a purpose, to the host `one.example`.
+/// A configuration with a CA-issued certificate for `one.example` and this key usage.
 fn issued(dir: &TempDir, purpose: ExtendedKeyUsagePurpose, is_ca: IsCa) -> Tls {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -264,37 +264,37 @@ fn a_ca_with_a_trusted_name_and_another_key_is_unknown() {
         .unwrap();
     for algorithm in [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ED25519] {
         let key = KeyPair::generate_for(algorithm).unwrap();
-        let namesake = Issuer::new(CertificateParams::default(), key);
-        let shown = host("one.example")
-            .signed_by(&KeyPair::generate().unwrap(), &namesake)
+        let same_name_ca = Issuer::new(CertificateParams::default(), key);
+        let presented = host("one.example")
+            .signed_by(&KeyPair::generate().unwrap(), &same_name_ca)
             .unwrap();
-        let verdict = verifier.verify_client_cert(shown.der(), &[], UnixTime::now());
-        assert_eq!(verdict.unwrap_err(), CertificateError::UnknownIssuer.into());
+        let result = verifier.verify_client_cert(presented.der(), &[], UnixTime::now());
+        assert_eq!(result.unwrap_err(), CertificateError::UnknownIssuer.into());
     }
 }
 
 #[tokio::test]
-async fn a_certificate_may_be_for_any_purpose() {
+async fn any_extended_key_usage_is_accepted() {
     let dir = tempfile::tempdir().unwrap();
     let any = issued(&dir, ExtendedKeyUsagePurpose::Any, IsCa::ExplicitNoCa);
-    assert!(is_let_in(&any, &any, "one.example").await);
-    assert!(!is_let_in(&any, &any, "two.example").await);
-    let elsewhere = tempfile::tempdir().unwrap();
-    let stranger = Tls {
+    assert!(handshake_succeeds(&any, &any, "one.example").await);
+    assert!(!handshake_succeeds(&any, &any, "two.example").await);
+    let other_dir = tempfile::tempdir().unwrap();
+    let untrusted = Tls {
         ca_file: any.ca_file.clone(),
-        ..issued(&elsewhere, ExtendedKeyUsagePurpose::Any, IsCa::ExplicitNoCa)
+        ..issued(&other_dir, ExtendedKeyUsagePurpose::Any, IsCa::ExplicitNoCa)
     };
-    assert!(!is_let_in(&any, &stranger, "one.example").await);
+    assert!(!handshake_succeeds(&any, &untrusted, "one.example").await);
     let signing = issued(
         &dir,
         ExtendedKeyUsagePurpose::CodeSigning,
         IsCa::ExplicitNoCa,
     );
-    assert!(!is_let_in(&signing, &signing, "one.example").await);
+    assert!(!handshake_succeeds(&signing, &signing, "one.example").await);
 }
 
 #[test]
-fn who_shows_the_certificate_of_an_authority_is_told_what_to_do() {
+fn a_ca_certificate_used_as_a_leaf_gets_an_actionable_error() {
     let dir = tempfile::tempdir().unwrap();
     let ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let tls = issued(&dir, ExtendedKeyUsagePurpose::ClientAuth, ca);
@@ -304,8 +304,8 @@ fn who_shows_the_certificate_of_an_authority_is_told_what_to_do() {
     };
     let provider = Arc::new(aws_lc_rs::default_provider());
     let verifier = client_verifier(&tls, &provider).unwrap().unwrap();
-    let shown = certificates(&tls.certificates[0].cert_file).unwrap();
-    let refused = verifier.verify_client_cert(&shown[0], &[], UnixTime::now());
+    let presented = certificates(&tls.certificates[0].cert_file).unwrap();
+    let refused = verifier.verify_client_cert(&presented[0], &[], UnixTime::now());
     let Err(rustls::Error::InvalidCertificate(CertificateError::Other(reason))) = refused else {
         panic!("{refused:?}");
     };
@@ -313,7 +313,7 @@ fn who_shows_the_certificate_of_an_authority_is_told_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_dialled_by_its_address_may_be_one_that_is_trusted_by_name() {
+async fn a_server_dialled_by_address_may_present_a_trusted_name() {
     let dir = tempfile::tempdir().unwrap();
     let (pair, _) = certificate(&dir, "one", host("one.example"));
     let tls = Tls {
@@ -324,7 +324,7 @@ async fn a_server_that_is_dialled_by_its_address_may_be_one_that_is_trusted_by_n
     let dialling = |host: &str| between_servers(&tls, &["10.0.0.1".into(), host.into()]).unwrap();
     assert!(is_accepted(&tls, dialling("one.example"), "10.0.0.2").await);
     assert!(!is_accepted(&tls, dialling("two.example"), "10.0.0.2").await);
-    // Another name is another server.
+    // The fallback names do not apply to a server dialled by name.
     assert!(!is_accepted(&tls, dialling("one.example"), "two.example").await);
 }
 
@@ -335,16 +335,19 @@ fn a_server_starts_without_a_certificate() {
 }
 
 /// Whether two servers accept each other.
-async fn is_let_in(accepts: &Tls, dials: &Tls, name: &'static str) -> bool {
+async fn handshake_succeeds(accepts: &Tls, dials: &Tls, name: &'static str) -> bool {
     is_accepted(accepts, client(dials).unwrap(), name).await
 }
 
 async fn is_accepted(accepts: &Tls, dials: Arc<ClientConfig>, name: &'static str) -> bool {
-    let (here, there) = tokio::io::duplex(64 * 1024);
+    let (server_io, client_io) = tokio::io::duplex(64 * 1024);
     let acceptor = tokio_rustls::TlsAcceptor::from(for_servers(accepts).unwrap());
     let connector = tokio_rustls::TlsConnector::from(dials);
     let name = ServerName::try_from(name).unwrap();
-    let (accepted, _) = tokio::join!(acceptor.accept(here), connector.connect(name, there));
+    let (accepted, _) = tokio::join!(
+        acceptor.accept(server_io),
+        connector.connect(name, client_io)
+    );
     accepted.is_ok()
 }
 
@@ -365,11 +368,14 @@ async fn an_optional_certificate_is_verified_if_it_is_presented() {
         (Some(own.clone()), true),
         (Some(other), false),
     ] {
-        let (here, there) = tokio::io::duplex(64 * 1024);
+        let (server_io, client_io) = tokio::io::duplex(64 * 1024);
         let connector =
             tokio_rustls::TlsConnector::from(client(&with(Vec::from_iter(presented))).unwrap());
         let name = ServerName::try_from("one.example").unwrap();
-        let (accepted, _) = tokio::join!(acceptor.accept(here), connector.connect(name, there));
+        let (accepted, _) = tokio::join!(
+            acceptor.accept(server_io),
+            connector.connect(name, client_io)
+        );
         assert_eq!(accepted.is_ok(), expected);
     }
 }

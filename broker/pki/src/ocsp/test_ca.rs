@@ -1,4 +1,4 @@
-//! A certificate authority for tests, and what its responder says.
+//! A certificate authority and OCSP responder for tests.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType,
@@ -9,7 +9,7 @@ use x509_parser::prelude::FromDer;
 
 use super::message::{Status, der};
 
-/// Two times as answers write them, and in Unix seconds.
+/// Two timestamps, each as `GeneralizedTime` and in Unix seconds.
 pub const NOW: (&str, i64) = ("20260101000000Z", 1_767_225_600);
 pub const LATER: (&str, i64) = ("20360101000000Z", 2_082_758_400);
 
@@ -18,43 +18,44 @@ const ALGORITHM: [u8; 12] = [
     0x30, 0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, 0x02,
 ];
 
-pub struct Authority {
+pub struct TestCa {
     issuer: CertifiedIssuer<'static, KeyPair>,
-    /// Its answers carry its certificate.
+    /// A delegated responder includes its certificate in its responses.
     is_delegate: bool,
 }
 
 /// A certificate with its key.
-pub struct Made {
+pub struct IssuedCertificate {
     pub der: Vec<u8>,
     pub pem: String,
     pub key_pem: String,
 }
 
-impl Authority {
-    pub fn new(name: &str) -> Authority {
+impl TestCa {
+    pub fn new(name: &str) -> TestCa {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap());
-        Authority {
+        TestCa {
             issuer: issuer.unwrap(),
             is_delegate: false,
         }
     }
 
-    /// Somebody with a certificate of the authority, who may answer in its place or not.
-    pub fn delegate(&self, may_answer: bool) -> Authority {
+    /// A delegated responder whose certificate this CA issued, with or without the OCSP signing
+    /// usage.
+    pub fn delegate(&self, may_sign: bool) -> TestCa {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params
             .distinguished_name
             .push(DnType::CommonName, "delegate");
-        params.extended_key_usages = match may_answer {
+        params.extended_key_usages = match may_sign {
             true => vec![ExtendedKeyUsagePurpose::OcspSigning],
             false => vec![ExtendedKeyUsagePurpose::ServerAuth],
         };
         let key = KeyPair::generate().unwrap();
-        Authority {
+        TestCa {
             issuer: CertifiedIssuer::signed_by(params, key, &self.issuer).unwrap(),
             is_delegate: true,
         }
@@ -68,7 +69,12 @@ impl Authority {
         self.issuer.pem()
     }
 
-    pub fn issue(&self, host: &str, responder: Option<&str>, must_staple: bool) -> Made {
+    pub fn issue(
+        &self,
+        host: &str,
+        responder: Option<&str>,
+        must_staple: bool,
+    ) -> IssuedCertificate {
         let mut params = CertificateParams::new(vec![host.to_owned()]).unwrap();
         if let Some(url) = responder {
             let method = der(0x06, &[0x2b, 6, 1, 5, 5, 7, 48, 1]);
@@ -86,15 +92,20 @@ impl Authority {
         }
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        Made {
+        IssuedCertificate {
             der: certificate.der().to_vec(),
             pem: certificate.pem(),
             key_pem: key.serialize_pem(),
         }
     }
 
-    /// What the responder says of a certificate since [`NOW`].
-    pub fn answer(&self, certificate: &[u8], status: Status, next_update: Option<&str>) -> Vec<u8> {
+    /// A signed OCSP response for a certificate, with [`NOW`] as `thisUpdate`.
+    pub fn response(
+        &self,
+        certificate: &[u8],
+        status: Status,
+        next_update: Option<&str>,
+    ) -> Vec<u8> {
         let time = |time: &str| der(0x18, time.as_bytes());
         let (_, parsed) = X509Certificate::from_der(certificate).unwrap();
         let hash = der(0x04, &[0; 20]);
@@ -109,12 +120,12 @@ impl Authority {
             Status::Revoked => der(0xa1, &time(NOW.0)),
             Status::Unknown => der(0x82, &[]),
         };
-        let mut answer = [der(0x30, &id.concat()), status, time(NOW.0)].concat();
+        let mut single = [der(0x30, &id.concat()), status, time(NOW.0)].concat();
         if let Some(next_update) = next_update {
-            answer.extend(der(0xa0, &time(next_update)));
+            single.extend(der(0xa0, &time(next_update)));
         }
-        let answers = der(0x30, &der(0x30, &answer));
-        let data = der(0x30, &[der(0xa2, &hash), time(NOW.0), answers].concat());
+        let responses = der(0x30, &der(0x30, &single));
+        let data = der(0x30, &[der(0xa2, &hash), time(NOW.0), responses].concat());
         let mut signature = vec![0];
         signature.extend(self.issuer.key().sign(&data).unwrap());
         let mut basic = [data, ALGORITHM.to_vec(), der(0x03, &signature)].concat();

@@ -1,5 +1,5 @@
-//! Verifiers that have the last word on what another one thinks of a certificate: most ask for more than a good
-//! one.
+//! Certificate verifiers that wrap another verifier and can override its result. Most add a further
+//! check.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,136 +11,137 @@ use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-/// What somebody shows.
+/// The certificate chain that a peer presents in a handshake.
 #[derive(Clone, Copy)]
-pub struct Shown<'a> {
+pub struct PeerCertificate<'a> {
     pub certificate: &'a CertificateDer<'a>,
     pub intermediates: &'a [CertificateDer<'a>],
-    /// Empty without one.
+    /// The stapled OCSP response, or empty if there is none.
     pub staple: &'a [u8],
-    /// The name of a server that was dialled.
+    /// The name that was dialled, if the peer is a server.
     pub server: Option<&'a ServerName<'a>>,
 }
 
-/// What else has to hold.
-pub type Condition = Box<dyn Fn(&Shown<'_>) -> Result<(), Error> + Send + Sync>;
+/// An additional check of a certificate that passed verification.
+pub type CertificateCheck = Box<dyn Fn(&PeerCertificate<'_>) -> Result<(), Error> + Send + Sync>;
 
-/// What becomes of a verdict.
-pub type Judge = Box<dyn Fn(Result<(), Error>, &Shown<'_>) -> Result<(), Error> + Send + Sync>;
+/// Maps the inner verifier's result to the final result.
+pub type VerifyHook =
+    Box<dyn Fn(Result<(), Error>, &PeerCertificate<'_>) -> Result<(), Error> + Send + Sync>;
 
-/// Each judge hears the verdict of the one before.
-pub fn in_turn<const N: usize>(judges: [Judge; N]) -> Judge {
-    Box::new(move |verdict, shown| {
-        let judges = judges.iter();
-        judges.fold(verdict, |verdict, judge| judge(verdict, shown))
+/// Combines hooks so that each receives the result of the previous one.
+pub fn chain<const N: usize>(hooks: [VerifyHook; N]) -> VerifyHook {
+    Box::new(move |result, peer| {
+        let hooks = hooks.iter();
+        hooks.fold(result, |result, hook| hook(result, peer))
     })
 }
 
-struct JudgedClients {
+struct HookedClientVerifier {
     verifier: Arc<dyn ClientCertVerifier>,
-    judge: Judge,
+    hook: VerifyHook,
 }
 
-struct JudgedServers {
+struct HookedServerVerifier {
     verifier: Arc<dyn ServerCertVerifier>,
-    judge: Judge,
-    /// What a server that is dialled by its address may be called in its certificate.
-    names: Vec<ServerName<'static>>,
+    hook: VerifyHook,
+    /// Names accepted in the certificate of a server that is dialled by IP address.
+    fallback_names: Vec<ServerName<'static>>,
 }
 
-impl JudgedServers {
-    /// The name for which the certificate has to be.
-    fn name<'a>(
+impl HookedServerVerifier {
+    /// The name to verify the certificate against.
+    fn expected_name<'a>(
         &'a self,
         certificate: &CertificateDer<'_>,
         dialled: &'a ServerName<'a>,
     ) -> &'a ServerName<'a> {
         let is_address = matches!(dialled, ServerName::IpAddress(_));
-        if !is_address || is_for(certificate, dialled) {
+        if !is_address || matches_name(certificate, dialled) {
             return dialled;
         }
-        let mut names = self.names.iter();
-        names
-            .find(|name| is_for(certificate, name))
+        let mut candidates = self.fallback_names.iter();
+        candidates
+            .find(|name| matches_name(certificate, name))
             .unwrap_or(dialled)
     }
 }
 
-/// Whether a certificate names this server.
-pub fn is_for(certificate: &CertificateDer<'_>, server: &ServerName<'_>) -> bool {
+/// Whether a certificate is valid for this server name.
+pub fn matches_name(certificate: &CertificateDer<'_>, server: &ServerName<'_>) -> bool {
     ParsedCertificate::try_from(certificate)
         .is_ok_and(|parsed| verify_server_name(&parsed, server).is_ok())
 }
 
-/// Accepts clients whose certificate is good and fulfils a condition.
-pub fn clients(
+/// Accepts clients whose certificate passes both `verifier` and `check`.
+pub fn client_with_check(
     verifier: Arc<dyn ClientCertVerifier>,
-    condition: Condition,
+    check: CertificateCheck,
 ) -> Arc<dyn ClientCertVerifier> {
-    judged_clients(verifier, also(condition))
+    client_with_hook(verifier, check_hook(check))
 }
 
-/// Accepts servers whose certificate is good and fulfils a condition.
-pub fn servers(
+/// Accepts servers whose certificate passes both `verifier` and `check`.
+pub fn server_with_check(
     verifier: Arc<dyn ServerCertVerifier>,
-    condition: Condition,
+    check: CertificateCheck,
 ) -> Arc<dyn ServerCertVerifier> {
-    judged_servers(verifier, also(condition))
+    server_with_hook(verifier, check_hook(check))
 }
 
-fn also(condition: Condition) -> Judge {
-    Box::new(move |verdict, shown| verdict.and_then(|()| condition(shown)))
+fn check_hook(check: CertificateCheck) -> VerifyHook {
+    Box::new(move |result, peer| result.and_then(|()| check(peer)))
 }
 
-/// Accepts the clients that the judge accepts.
-pub fn judged_clients(
+/// Wraps a client verifier so that `hook` decides the result.
+pub fn client_with_hook(
     verifier: Arc<dyn ClientCertVerifier>,
-    judge: Judge,
+    hook: VerifyHook,
 ) -> Arc<dyn ClientCertVerifier> {
-    Arc::new(JudgedClients { verifier, judge })
+    Arc::new(HookedClientVerifier { verifier, hook })
 }
 
-/// Accepts the servers that the judge accepts.
-pub fn judged_servers(
+/// Wraps a server verifier so that `hook` decides the result.
+pub fn server_with_hook(
     verifier: Arc<dyn ServerCertVerifier>,
-    judge: Judge,
+    hook: VerifyHook,
 ) -> Arc<dyn ServerCertVerifier> {
-    Arc::new(JudgedServers {
+    Arc::new(HookedServerVerifier {
         verifier,
-        judge,
-        names: Vec::new(),
+        hook,
+        fallback_names: Vec::new(),
     })
 }
 
-/// Accepts servers that are dialled by their address also if their certificate is for one of these names.
-pub fn named_servers(
+/// Also accepts a server dialled by IP address if its certificate is valid for one of these names.
+pub fn server_with_fallback_names(
     verifier: Arc<dyn ServerCertVerifier>,
-    names: Vec<ServerName<'static>>,
+    fallback_names: Vec<ServerName<'static>>,
 ) -> Arc<dyn ServerCertVerifier> {
-    Arc::new(JudgedServers {
+    Arc::new(HookedServerVerifier {
         verifier,
-        judge: Box::new(|verdict, _| verdict),
-        names,
+        hook: Box::new(|result, _| result),
+        fallback_names,
     })
 }
 
-impl fmt::Debug for JudgedClients {
+impl fmt::Debug for HookedClientVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("JudgedClients")
+        f.debug_tuple("HookedClientVerifier")
             .field(&self.verifier)
             .finish()
     }
 }
 
-impl fmt::Debug for JudgedServers {
+impl fmt::Debug for HookedServerVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("JudgedServers")
+        f.debug_tuple("HookedServerVerifier")
             .field(&self.verifier)
             .finish()
     }
 }
 
-impl ClientCertVerifier for JudgedClients {
+impl ClientCertVerifier for HookedClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.verifier.client_auth_mandatory()
     }
@@ -155,16 +156,16 @@ impl ClientCertVerifier for JudgedClients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verdict = self
+        let result = self
             .verifier
             .verify_client_cert(end_entity, intermediates, now);
-        let shown = Shown {
+        let peer = PeerCertificate {
             certificate: end_entity,
             intermediates,
             staple: &[],
             server: None,
         };
-        (self.judge)(verdict.map(|_| ()), &shown)?;
+        (self.hook)(result.map(|_| ()), &peer)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -193,7 +194,7 @@ impl ClientCertVerifier for JudgedClients {
     }
 }
 
-impl ServerCertVerifier for JudgedServers {
+impl ServerCertVerifier for HookedServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -202,21 +203,21 @@ impl ServerCertVerifier for JudgedServers {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let server_name = self.name(end_entity, server_name);
-        let verdict = self.verifier.verify_server_cert(
+        let server_name = self.expected_name(end_entity, server_name);
+        let result = self.verifier.verify_server_cert(
             end_entity,
             intermediates,
             server_name,
             ocsp_response,
             now,
         );
-        let shown = Shown {
+        let peer = PeerCertificate {
             certificate: end_entity,
             intermediates,
             staple: ocsp_response,
             server: Some(server_name),
         };
-        (self.judge)(verdict.map(|_| ()), &shown)?;
+        (self.hook)(result.map(|_| ()), &peer)?;
         Ok(ServerCertVerified::assertion())
     }
 
