@@ -1,11 +1,11 @@
 //! TLS configurations loaded from files, OCSP revocation checks, and the HTTP client used by OCSP
 //! and account resolvers.
 
+pub mod http_client;
 pub mod ocsp;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod tls;
-pub mod web;
 
 /// Current Unix time in seconds, for validating certificates and JWTs.
 pub fn now_s() -> i64 {

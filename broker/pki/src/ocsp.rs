@@ -31,9 +31,9 @@ use storage::fs::{DiskFs, FileSystem, write_file_atomic};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
+use crate::http_client::{Body, HttpClient};
 use crate::now_s;
 use crate::tls;
-use crate::web::{Body, Web};
 use message::{ChainLink, SingleResponse, Status};
 
 /// Responder timeout for staple fetches, which no handshake waits for.
@@ -171,7 +171,7 @@ impl Staples {
 
     /// Starts serving and refreshing the staples. `revoked` is notified when the server must shut
     /// down.
-    pub fn show(self, revoked: &Arc<Notify>) -> Stapling {
+    pub fn install(self, revoked: &Arc<Notify>) -> Stapling {
         let by_certificate = self.0.iter().map(|(target, staple, _)| {
             let fingerprint = fingerprint(&target.certificate);
             (fingerprint, staple.clone())
@@ -220,7 +220,7 @@ async fn refresh_staple(target: &StapleTarget, staple: &Staple, responders: &Res
 
 /// Fetches OCSP responses for this server's certificates and stores them on disk.
 struct Responders {
-    web: Web,
+    client: HttpClient,
     /// Overrides the responder URLs in the certificates.
     urls: Vec<String>,
     directory: Option<PathBuf>,
@@ -231,7 +231,7 @@ impl Responders {
     fn new(options: &Options) -> Responders {
         let store_dir = options.jetstream.store_dir.as_ref();
         Responders {
-            web: Web::new(tls::for_web(), RESPONDER_TIMEOUT),
+            client: HttpClient::new(tls::with_system_roots(), RESPONDER_TIMEOUT),
             urls: options.ocsp.urls.clone(),
             directory: store_dir.map(|store_dir| store_dir.join(STAPLE_DIR)),
             algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
@@ -279,9 +279,9 @@ impl Responders {
         let mut failure = anyhow::anyhow!("no available ocsp servers");
         for url in urls {
             let url = url.trim_end_matches('/');
-            let fetched = match post(&self.web, url, &request).await {
+            let fetched = match post(&self.client, url, &request).await {
                 Ok(fetched) => Ok(fetched),
-                Err(_) => get(&self.web, url, &request).await,
+                Err(_) => get(&self.client, url, &request).await,
             };
             match fetched.and_then(|response| self.validate(target, response)) {
                 Ok(stapled) => {
@@ -298,16 +298,16 @@ impl Responders {
     }
 }
 
-async fn post(web: &Web, url: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
+async fn post(client: &HttpClient, url: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
     let body = Body {
         bytes: request,
         content_type: "application/ocsp-request",
         accept: "application/ocsp-response",
     };
-    Ok(web.post(url, &body).await?.to_vec())
+    Ok(client.post(url, &body).await?.to_vec())
 }
 
-async fn get(web: &Web, url: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
+async fn get(client: &HttpClient, url: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
     let mut escaped = String::new();
     for char in STANDARD.encode(request).chars() {
         match char {
@@ -317,7 +317,7 @@ async fn get(web: &Web, url: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
             other => escaped.push(other),
         }
     }
-    Ok(web.get(&format!("{url}/{escaped}")).await?.to_vec())
+    Ok(client.get(&format!("{url}/{escaped}")).await?.to_vec())
 }
 
 impl StapleTarget {

@@ -38,7 +38,7 @@ fn is_complete(request: &[u8]) -> bool {
     request.len() >= head.expect("a test server works") + 4 + length
 }
 
-pub fn answer(head: &str, body: &[u8]) -> Vec<u8> {
+pub fn http_response(head: &str, body: &[u8]) -> Vec<u8> {
     let length = body.len();
     let head = format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: {length}\r\n");
     [head.as_bytes(), b"\r\n", body].concat()

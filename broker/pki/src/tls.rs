@@ -30,7 +30,7 @@ use crate::ocsp::{self, clients::Registry};
 use certificates::{CertificateResolver, identity};
 pub use certificates::{certificate_files, certificates, has_certificate};
 pub use expiry::not_after;
-pub use names::{is_for_host, names, owner_and_issuer, subject};
+pub use names::{is_for_host, names, subject, subject_and_issuer};
 pub use pins::is_pinned;
 use verifiers::VerifyHook;
 pub use verifiers::{CertificateCheck, PeerCertificate};
@@ -253,7 +253,7 @@ fn provider(tls: &Tls) -> anyhow::Result<Arc<CryptoProvider>> {
 }
 
 /// Warnings for configured cipher suites and key exchange groups that are not supported.
-pub fn without_effect(options: &Options) -> Vec<String> {
+pub fn unsupported_algorithm_warnings(options: &Options) -> Vec<String> {
     let blocks = [
         ("tls", &options.tls),
         ("cluster tls", &options.cluster.tls),
@@ -347,7 +347,7 @@ fn roots(tls: &Tls) -> anyhow::Result<RootCertStore> {
 }
 
 /// Client configuration for HTTPS requests, using the system's trusted CAs.
-pub fn for_web() -> ClientConfig {
+pub fn with_system_roots() -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     let provider = Arc::new(aws_lc_rs::default_provider());

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use hub::{Delivery, Hub, Publish};
 use monitor::Sources;
 use parking_lot::Mutex;
+use pki::http_client::HttpClient;
 use pki::tls;
-use pki::web::Web;
 use settings::options::{DirectoryKind, Resolver};
 use tokio::sync::mpsc;
 
@@ -36,7 +36,7 @@ pub struct WebSource {
 }
 
 struct Site {
-    web: Web,
+    client: HttpClient,
     /// Ends with a slash.
     url: String,
 }
@@ -152,16 +152,16 @@ impl Site {
     fn new(url: &str, settings: &settings::Options) -> anyhow::Result<Site> {
         let tls = match &settings.resolver_tls {
             Some(tls) => Arc::unwrap_or_clone(tls::client(tls).context("resolver_tls")?),
-            None => tls::for_web(),
+            None => tls::with_system_roots(),
         };
         Ok(Site {
-            web: Web::new(tls, TIMEOUT),
+            client: HttpClient::new(tls, TIMEOUT),
             url: format!("{}/", url.trim_end_matches('/')),
         })
     }
 
     async fn get(&self, account: &str) -> anyhow::Result<Bytes> {
-        self.web.get(&format!("{}{account}", self.url)).await
+        self.client.get(&format!("{}{account}", self.url)).await
     }
 }
 

@@ -5,7 +5,7 @@ use identity::authenticator::{Authenticator, Rules};
 use identity::jwt::{Import, OperatorClaims, OperatorLimits};
 use identity::nkey::{KeyPair, Kind};
 use monitor::{ServerFacts, Sources};
-use pki::testing::{answer, serve};
+use pki::testing::{http_response, serve};
 use settings::Options;
 use settings::options::DirectoryKind;
 use tempfile::TempDir;
@@ -165,9 +165,9 @@ async fn an_account_server_is_asked_when_an_account_is_needed() {
         let path = request.split(' ').nth(1).unwrap_or_default();
         let name = path.strip_prefix("/accounts/").unwrap_or("?");
         match tokens.iter().find(|(account, _)| account == name) {
-            Some((_, token)) => answer("200 OK", token.as_bytes()),
-            None if name.is_empty() => answer("200 OK", b"hello"),
-            None => answer("404 Not Found", b""),
+            Some((_, token)) => http_response("200 OK", token.as_bytes()),
+            None if name.is_empty() => http_response("200 OK", b"hello"),
+            None => http_response("404 Not Found", b""),
         }
     })
     .await;

@@ -103,7 +103,7 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
         auth_required: hub.shared.is_auth_required() || has_users(options),
         tls_required: tls.is_some() && !options.allow_non_tls,
         tls_verify: tls.is_some_and(|tls| tls.verify || tls.verify_and_map),
-        tls_ocsp_peer_verify: !options.allow_non_tls && tls.is_some_and(ocsp::clients::asks),
+        tls_ocsp_peer_verify: !options.allow_non_tls && tls.is_some_and(ocsp::clients::is_enabled),
         tls_timeout: tls.map_or(Duration::from_secs(2), |tls| tls.timeout),
         certificate_ends: CertificateEnds {
             client: tls.and_then(tls::not_after),
@@ -133,7 +133,7 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
         cluster_write_timeout: write_timeout_name(options.cluster.write_timeout),
         leaf_write_timeout: write_timeout_name(options.leafnodes.timeouts.write_timeout),
         gateway_write_timeout: write_timeout_name(options.gateway.timeouts.write_timeout),
-        leaf_ocsp_peer_verify: leaf_tls.is_some_and(ocsp::clients::asks),
+        leaf_ocsp_peer_verify: leaf_tls.is_some_and(ocsp::clients::is_enabled),
         ..ServerFacts::default()
     }
 }

@@ -130,7 +130,7 @@ pub fn varz(options: &Options) -> Map<String, Value> {
         ("max_ack_pending", json!(configured.max_ack_pending)),
         (
             "tls_ocsp_peer_verify",
-            json!(tls.is_some_and(ocsp::clients::asks)),
+            json!(tls.is_some_and(ocsp::clients::is_enabled)),
         ),
     ])
 }

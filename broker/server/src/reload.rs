@@ -170,7 +170,7 @@ impl Reloader {
             self.readmit_accounts(&after);
         }
         match staples {
-            Ok(staples) => *trust.stapling.lock() = staples.show(&trust.revoked),
+            Ok(staples) => *trust.stapling.lock() = staples.install(&trust.revoked),
             Err(error) => tracing::warn!("Can't restart OCSP features: {error:#}"),
         }
         trust.ocsp_registry.reload(&after);

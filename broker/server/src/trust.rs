@@ -44,10 +44,10 @@ impl Trust {
         let rules: CurrentRules = Arc::new(ArcSwap::from_pointee(rules));
         let resolver = Resolver::open(options, rules.clone()).await?;
         let revoked = Arc::new(Notify::new());
-        let stapling = Staples::get(options).await?.show(&revoked);
+        let stapling = Staples::get(options).await?.install(&revoked);
         let ocsp_registry = Registry::new(options);
         let saving = ocsp_registry.clone();
-        tokio::spawn(async move { saving.keep_saved().await });
+        tokio::spawn(async move { saving.save_periodically().await });
         let callouts = Callouts::new(server_key);
         callouts.set_tags(&options.server_tags);
         Ok(Trust {

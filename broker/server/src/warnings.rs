@@ -16,7 +16,7 @@ pub fn of(options: &Options) -> impl Iterator<Item = String> {
     let of_file = options.warnings.iter().map(ToString::to_string);
     of_file
         .chain(unserved::without_effect(options))
-        .chain(tls::without_effect(options))
+        .chain(tls::unsupported_algorithm_warnings(options))
         .chain(risks(options).map(str::to_owned))
 }
 

@@ -133,7 +133,7 @@ pub fn varz(options: &Options) -> Map<String, Value> {
         ),
         (
             "tls_ocsp_peer_verify",
-            json!(tls.is_some_and(ocsp::clients::asks)),
+            json!(tls.is_some_and(ocsp::clients::is_enabled)),
         ),
     ];
     varz::omit_empty(shown)

@@ -7,7 +7,7 @@ use jetstream::timestamp::Timestamp;
 use monitor::Sources;
 use monitor::accountz::{AccountStat, DataStats};
 use monitor::statsz::{self, ServerInfo, ServerStats};
-use pki::ocsp::clients::Refused;
+use pki::ocsp::clients::Rejection;
 use pki::tls;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -231,7 +231,7 @@ struct Certificate {
 
 impl Certificate {
     fn new(der: &[u8]) -> Certificate {
-        let (subject, issuer) = tls::owner_and_issuer(der);
+        let (subject, issuer) = tls::subject_and_issuer(der);
         Certificate {
             subject,
             issuer,
@@ -241,13 +241,13 @@ impl Certificate {
     }
 }
 
-pub fn refused_certificate(server: &ServerInfo, refused: &Refused) -> Vec<u8> {
+pub fn refused_certificate(server: &ServerInfo, refused: &Rejection) -> Vec<u8> {
     let (event, kind, link, client, reason) = match refused {
-        Refused::Client { client, reason } => {
+        Rejection::Client { client, reason } => {
             let event = "io.nats.server.advisory.v1.ocsp_peer_reject";
             (event, Some("Client"), None, client, *reason)
         }
-        Refused::Link {
+        Rejection::Link {
             link,
             client,
             reason,

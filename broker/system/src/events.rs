@@ -8,7 +8,7 @@ use hub::{ClientEvent, ClientInfo, ConnectionSnapshot, FinishedTrace, Publish};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use monitor::accountz::{self, AccountStat};
 use monitor::statsz;
-use pki::ocsp::clients::{Refused, Registry};
+use pki::ocsp::clients::{Registry, Rejection};
 use tokio::sync::mpsc;
 use wire::CloseReason;
 
@@ -121,7 +121,7 @@ fn last_of_accounts(changes: &[ClientEvent]) -> BTreeMap<String, usize> {
 /// Tells which certificates are refused because their authorities say so.
 pub fn tell_of_certificates(shared: &Arc<Shared>, known: &Registry) {
     let (sender, mut refusals) = mpsc::channel(MAX_CHANGES);
-    known.on_refusal(Arc::new(move |refused| {
+    known.on_rejection(Arc::new(move |refused| {
         // Handshakes do not wait for those who watch them.
         if sender.try_send(refused).is_err() {
             tracing::debug!("OCSP peer reject event dropped: queue is full");
@@ -134,8 +134,8 @@ pub fn tell_of_certificates(shared: &Arc<Shared>, known: &Registry) {
                 return;
             };
             let event = match refused {
-                Refused::Client { .. } => "OCSP.PEER.CONN.REJECT",
-                Refused::Link { .. } => "OCSP.PEER.LINK.INVALID",
+                Rejection::Client { .. } => "OCSP.PEER.CONN.REJECT",
+                Rejection::Link { .. } => "OCSP.PEER.LINK.INVALID",
             };
             let server = statsz::server_info(&shared.sources);
             let message = envelope::refused_certificate(&server, &refused);

@@ -19,9 +19,9 @@ use tokio::runtime::Handle;
 use super::cache::{self, Cache, CachedResponse};
 use super::message::{self, ChainLink, SingleResponse, Status};
 use super::{fingerprint, get};
+use crate::http_client::HttpClient;
 use crate::now_s;
 use crate::tls::{self, CertificateCheck, PeerCertificate};
-use crate::web::Web;
 
 /// Maximum length of a certificate chain.
 const MAX_CHAIN_LENGTH: usize = 10;
@@ -36,11 +36,11 @@ pub struct Registry {
 }
 
 /// Must return quickly, because it blocks a handshake.
-type RejectionListener = Arc<dyn Fn(Refused) + Send + Sync>;
+type RejectionListener = Arc<dyn Fn(Rejection) + Send + Sync>;
 
 /// A failed OCSP check. Certificates are in DER.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Refused {
+pub enum Rejection {
     /// A certificate in the client's chain failed the check.
     Link {
         link: Vec<u8>,
@@ -68,7 +68,7 @@ impl Registry {
         *self.cache.lock() = Cache::open(&cache_config(options));
     }
 
-    pub fn on_refusal(&self, listener: RejectionListener) {
+    pub fn on_rejection(&self, listener: RejectionListener) {
         *self.listener.lock() = Some(listener);
     }
 
@@ -87,7 +87,7 @@ impl Registry {
     }
 
     /// Saves the cache at the configured interval.
-    pub async fn keep_saved(&self) {
+    pub async fn save_periodically(&self) {
         loop {
             let interval = self.cache.lock().save_interval();
             tokio::time::sleep(interval).await;
@@ -95,7 +95,7 @@ impl Registry {
         }
     }
 
-    fn notify(&self, rejection: Refused) {
+    fn notify(&self, rejection: Rejection) {
         let listener = self.listener.lock().clone();
         if let Some(listener) = listener {
             listener(rejection);
@@ -115,7 +115,7 @@ fn cache_config(options: &Options) -> OcspCache {
     .into_iter()
     .chain(hubs)
     .flatten()
-    .any(asks);
+    .any(is_enabled);
     let configured = &options.ocsp_cache;
     OcspCache {
         store: configured.store.clone().filter(|_| is_used),
@@ -124,14 +124,14 @@ fn cache_config(options: &Options) -> OcspCache {
 }
 
 /// Whether OCSP peer checks are enabled.
-pub fn asks(tls: &Tls) -> bool {
+pub fn is_enabled(tls: &Tls) -> bool {
     tls.ocsp_peer.as_ref().is_some_and(|config| config.verify)
 }
 
 /// Checks client certificates with their OCSP responders.
 struct Checker {
     config: OcspPeer,
-    web: Web,
+    http: HttpClient,
     authorities: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
     registry: Arc<Registry>,
@@ -144,7 +144,7 @@ pub fn not_revoked(
     authorities: Vec<CertificateDer<'static>>,
 ) -> CertificateCheck {
     let checker = Arc::new(Checker {
-        web: Web::new(tls::for_web(), config.ca_timeout),
+        http: HttpClient::new(tls::with_system_roots(), config.ca_timeout),
         config: config.clone(),
         authorities,
         algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
@@ -154,7 +154,7 @@ pub fn not_revoked(
         let checked = checker.check_chain(peer);
         checked.map_err(|error| {
             tracing::warn!("{REJECTED}: {error:#}");
-            checker.registry.notify(Refused::Client {
+            checker.registry.notify(Rejection::Client {
                 client: peer.certificate.to_vec(),
                 reason: REJECTED,
             });
@@ -196,7 +196,7 @@ impl Checker {
                 issuer,
             };
             self.check_link(&link).inspect_err(|reason| {
-                self.registry.notify(Refused::Link {
+                self.registry.notify(Rejection::Link {
                     link: certificate.to_vec(),
                     client: peer.certificate.to_vec(),
                     reason: reason.to_string(),
@@ -212,7 +212,7 @@ impl Checker {
         if responders.is_empty() {
             return Ok(());
         }
-        let subject = tls::owner_and_issuer(link.certificate).0;
+        let subject = tls::subject_and_issuer(link.certificate).0;
         let (current, was_revoked) = self.cached_response(link);
         let parsed = match current {
             Some(parsed) => Ok(parsed),
@@ -276,7 +276,7 @@ impl Checker {
             let request = link.encode_request()?;
             let mut failure = anyhow::anyhow!("no responder");
             for url in responders {
-                match get(&self.web, url.trim_end_matches('/'), &request).await {
+                match get(&self.http, url.trim_end_matches('/'), &request).await {
                     Ok(response) => return Ok(response),
                     Err(error) => failure = error,
                 }

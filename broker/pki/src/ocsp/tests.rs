@@ -5,7 +5,7 @@ use tempfile::TempDir;
 
 use super::test_ca::{IssuedCertificate, LATER, NOW, TestCa};
 use super::*;
-use crate::testing::{answer, serve};
+use crate::testing::{http_response, serve};
 
 const STATUSES: [Status; 3] = [Status::Good, Status::Revoked, Status::Unknown];
 
@@ -31,9 +31,9 @@ impl Fixture {
             match status {
                 Some(status) => {
                     let response = responder.response(&served_der.read(), *status, Some(LATER.0));
-                    answer("200 OK", &response)
+                    http_response("200 OK", &response)
                 }
-                None => answer("500 Internal Server Error", b""),
+                None => http_response("500 Internal Server Error", b""),
             }
         })
         .await;
@@ -106,7 +106,7 @@ async fn must_staple_certificates_get_a_staple_that_survives_a_restart() {
     let staples = Staples::get(&fixture.options(OcspMode::Auto))
         .await
         .unwrap();
-    let _stapling = staples.show(&Arc::default());
+    let _stapling = staples.install(&Arc::default());
     let response = staple(&fixture.issued.der).unwrap().response().unwrap();
     let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
     let parsed = fixture
@@ -211,17 +211,17 @@ async fn clients_with_a_revoked_certificate_are_refused() {
     let registry = new_registry(store.clone());
     let rejections = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let listener = rejections.clone();
-    registry.on_refusal(Arc::new(move |rejection| listener.lock().push(rejection)));
+    registry.on_rejection(Arc::new(move |rejection| listener.lock().push(rejection)));
     fixture.set_status(1);
     assert!(!accepts(&config, &registry));
     let client = fixture.issued.der.clone();
     let expected = [
-        clients::Refused::Link {
+        clients::Rejection::Link {
             link: client.clone(),
             client: client.clone(),
             reason: "Invalid OCSP response status: revoked".to_owned(),
         },
-        clients::Refused::Client {
+        clients::Rejection::Client {
             client,
             reason: "client not OCSP valid",
         },

@@ -141,7 +141,7 @@ fn short_name(attribute: &AttributeTypeAndValue<'_>) -> Option<&'static str> {
 
 /// The subject and issuer in nats-server's format. Both are empty if the certificate does not
 /// parse.
-pub fn owner_and_issuer(certificate: &[u8]) -> (String, String) {
+pub fn subject_and_issuer(certificate: &[u8]) -> (String, String) {
     match X509Certificate::from_der(certificate) {
         Ok((_, parsed)) => (format_name(parsed.subject()), format_name(parsed.issuer())),
         Err(_) => <(String, String)>::default(),

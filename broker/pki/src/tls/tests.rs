@@ -106,7 +106,7 @@ fn configured_ciphers_and_curves_are_used() {
         tls: Some(tls),
         ..Options::default()
     };
-    assert!(without_effect(&options).is_empty());
+    assert!(unsupported_algorithm_warnings(&options).is_empty());
     let none = Tls {
         cipher_suites: vec!["TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA".to_owned()],
         curve_preferences: vec!["SecP384r1MLKEM1024".to_owned()],
@@ -114,7 +114,7 @@ fn configured_ciphers_and_curves_are_used() {
     };
     assert!(super::provider(&none).is_err());
     options.tls = Some(none);
-    assert_eq!(without_effect(&options).len(), 2);
+    assert_eq!(unsupported_algorithm_warnings(&options).len(), 2);
 }
 
 #[test]

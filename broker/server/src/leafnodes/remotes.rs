@@ -25,7 +25,7 @@ const DEFAULT_PORT: u16 = 7422;
 pub fn of(leafnodes: &Leafnodes, ocsp_registry: &Arc<Registry>) -> anyhow::Result<Vec<LeafRemote>> {
     // Loading the system's CA certificates is slow, so remotes without a `tls` block share them.
     let system = LazyCell::new(|| ClientTls {
-        config: Arc::new(tls::for_web()),
+        config: Arc::new(tls::with_system_roots()),
         timeout: Tls::default().timeout,
     });
     let client_tls = |configured: Option<&Tls>| match configured {

@@ -23,7 +23,7 @@ const MAX_REDIRECTS: usize = 5;
 const MAX_IDLE: usize = 4;
 
 /// An HTTP client with a timeout for each request.
-pub struct Web {
+pub struct HttpClient {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     timeout: Duration,
 }
@@ -43,8 +43,8 @@ pub struct Body<'a> {
     pub accept: &'a str,
 }
 
-impl Web {
-    pub fn new(tls: ClientConfig, timeout: Duration) -> Web {
+impl HttpClient {
+    pub fn new(tls: ClientConfig, timeout: Duration) -> HttpClient {
         let connector = HttpsConnectorBuilder::new()
             .with_tls_config(tls)
             .https_or_http()
@@ -53,7 +53,7 @@ impl Web {
         let client = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(MAX_IDLE)
             .build(connector);
-        Web { client, timeout }
+        HttpClient { client, timeout }
     }
 
     /// Sends a GET request and returns the response body.
@@ -180,10 +180,10 @@ mod tests {
 
     use super::*;
 
-    use crate::testing::{answer, serve};
+    use crate::testing::{http_response, serve};
 
-    fn web(timeout: Duration) -> Web {
-        Web::new(crate::tls::for_web(), timeout)
+    fn new_client(timeout: Duration) -> HttpClient {
+        HttpClient::new(crate::tls::with_system_roots(), timeout)
     }
 
     #[tokio::test]
@@ -193,26 +193,26 @@ mod tests {
         let server = serve(move |request| {
             let request = String::from_utf8_lossy(request).into_owned();
             let response = match request.split(' ').nth(1) {
-                Some("/a") => answer("302 Found\r\nlocation: /b", b""),
-                Some("/b") => answer("200 OK", b"here"),
-                Some("/") => answer("200 OK", b"answered"),
-                _ => answer("404 Not Found", b"nothing"),
+                Some("/a") => http_response("302 Found\r\nlocation: /b", b""),
+                Some("/b") => http_response("200 OK", b"here"),
+                Some("/") => http_response("200 OK", b"answered"),
+                _ => http_response("404 Not Found", b"nothing"),
             };
             recorded.lock().push(request);
             response
         })
         .await;
-        let web = web(Duration::from_secs(10));
-        let found = web.get(&format!("http://me:p%40ss@{server}/a")).await;
+        let client = new_client(Duration::from_secs(10));
+        let found = client.get(&format!("http://me:p%40ss@{server}/a")).await;
         assert_eq!(found.unwrap(), "here");
         let body = Body {
             bytes: b"question",
             content_type: "a/b",
             accept: "c/d",
         };
-        let posted = web.post(&format!("http://{server}/"), &body).await;
+        let posted = client.post(&format!("http://{server}/"), &body).await;
         assert_eq!(posted.unwrap(), "answered");
-        let missing = web.get(&format!("http://me:secret@{server}/c")).await;
+        let missing = client.get(&format!("http://me:secret@{server}/c")).await;
         let error = format!("{:#}", missing.unwrap_err());
         assert!(
             error.contains("404") && error.contains("me:xxxxx@"),
@@ -229,12 +229,15 @@ mod tests {
     #[tokio::test]
     async fn responses_are_bounded_in_time_and_size() {
         let long = vec![b'x'; MAX_RESPONSE_BYTES + 1];
-        let server = serve(move |_| answer("200 OK", &long)).await;
+        let server = serve(move |_| http_response("200 OK", &long)).await;
         let url = format!("http://{server}/");
-        assert!(web(Duration::from_secs(10)).get(&url).await.is_err());
+        assert!(new_client(Duration::from_secs(10)).get(&url).await.is_err());
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", silent.local_addr().unwrap());
-        let error = web(Duration::from_millis(50)).get(&url).await.unwrap_err();
+        let error = new_client(Duration::from_millis(50))
+            .get(&url)
+            .await
+            .unwrap_err();
         assert!(format!("{error:#}").contains("timed out"));
     }
 }
