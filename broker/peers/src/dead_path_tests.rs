@@ -30,7 +30,7 @@ struct Setup {
     is_acceptor_legacy: bool,
     /// Towards the acceptor; 0 is unlimited.
     bytes_per_second: usize,
-    /// How long the acceptor takes for a request.
+    /// Time the acceptor takes to handle a request.
     disk: Duration,
 }
 
@@ -81,7 +81,7 @@ impl Dialer for Network {
     }
 }
 
-/// Once dead, it still takes every byte. It never passes on a close.
+/// Once dead, discards bytes but keeps reading them. Never propagates a close.
 async fn forward(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
@@ -105,15 +105,15 @@ async fn serve_new(stream: DuplexStream, disk: Duration) {
     serve(hello(Level::NEWEST), Box::new(stream), service, RTT).await;
 }
 
-/// Answers each request and sends nothing else, as releases before 0.2 do.
+/// Responds to each request and sends nothing else, as releases before 0.2 do.
 async fn serve_legacy(mut stream: DuplexStream) {
     let mut input = BytesMut::new();
     while let Ok(1..) = stream.read_buf(&mut input).await {
         while let Some((kind, id, _)) = frame::split(&mut input).unwrap() {
             assert_eq!(kind, Kind::Request);
-            let mut answer = BytesMut::new();
-            frame::put_head(&mut answer, Kind::Answer, id, &[], 0);
-            stream.write_all(&answer).await.unwrap();
+            let mut response = BytesMut::new();
+            frame::put_head(&mut response, Kind::Answer, id, &[], 0);
+            stream.write_all(&response).await.unwrap();
         }
     }
 }
@@ -181,7 +181,7 @@ async fn slow_and_idle_connections_stay_open() {
     for (setup, requests, bytes) in [
         (narrow(10_000, false), 2, MIB),
         (narrow(150_000, true), 2, 4 * MIB),
-        // More than are handled at once, so the acceptor stops reading.
+        // Exceeds the concurrency limit, so the acceptor stops reading.
         (slow_disk, 5000, 1),
     ] {
         let (peers, network) = connect(setup);
@@ -202,7 +202,7 @@ async fn an_idle_connection_from_an_older_release_is_kept_open_and_in_use() {
         let mut input = BytesMut::new();
         let read = timeout(DETECTION, dialer.read_buf(&mut input)).await;
         read.expect("a keepalive").unwrap();
-        // Such a release ignores an answer that it does not wait for, and closes on other frames.
+        // An older release ignores an unsolicited response, and closes on other frames.
         let (kind, id, _) = frame::split(&mut input).unwrap().unwrap();
         assert_eq!((kind, id), (Kind::Answer, 0));
     }

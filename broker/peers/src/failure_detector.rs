@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// Time between an answer and the next probe.
+/// Time between a response and the next probe.
 const PROBE_INTERVAL: Duration = Duration::from_millis(300);
 /// A server that answers no probe for this long is suspected.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1200);
@@ -25,7 +25,7 @@ pub type Probe = Arc<dyn Fn(Duration) -> BoxFuture<'static, bool> + Send + Sync>
 /// Called with false when a server becomes suspected, and with true when it answers again.
 pub type OnChange = Box<dyn Fn(bool) + Send + Sync>;
 
-/// Probes every server that there is a route to.
+/// Probes every server that has a route to this one.
 #[derive(Default)]
 pub struct FailureDetector {
     by_server: Mutex<BTreeMap<NodeId, Watched>>,
@@ -55,7 +55,7 @@ impl FailureDetector {
     /// Starts probing a server that has just connected.
     pub fn watch(&self, node: NodeId, probe: Probe, on_change: OnChange) {
         let is_suspected = Arc::new(AtomicBool::new(false));
-        let task = tokio::spawn(keep_probing(
+        let task = tokio::spawn(probe_loop(
             probe,
             on_change,
             is_suspected.clone(),
@@ -82,13 +82,13 @@ impl FailureDetector {
     }
 }
 
-async fn keep_probing(
+async fn probe_loop(
     probe: Probe,
     on_change: OnChange,
     is_suspected: Arc<AtomicBool>,
     max_rtt: Duration,
 ) {
-    let mut heard = Instant::now();
+    let mut last_response = Instant::now();
     let mut rtt = Duration::ZERO;
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;
@@ -97,10 +97,10 @@ async fn keep_probing(
             .max(max_rtt * ROUND_TRIPS);
         let sent = Instant::now();
         if probe(limit).await {
-            heard = Instant::now();
-            rtt = (heard - sent).max(rtt / 2);
+            last_response = Instant::now();
+            rtt = (last_response - sent).max(rtt / 2);
         }
-        let suspected = heard.elapsed() >= limit;
+        let suspected = last_response.elapsed() >= limit;
         if is_suspected.swap(suspected, Ordering::AcqRel) != suspected {
             on_change(!suspected);
         }
@@ -114,42 +114,42 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_suspicion_and_its_end_are_reported_once() {
-        let speaks = Arc::new(AtomicBool::new(true));
-        let answers = speaks.clone();
+    async fn suspicion_and_recovery_are_each_reported_once() {
+        let is_responsive = Arc::new(AtomicBool::new(true));
+        let probed = is_responsive.clone();
         let probe: Probe = Arc::new(move |limit| {
-            let speaks = answers.load(Ordering::Relaxed);
+            let is_responsive = probed.load(Ordering::Relaxed);
             Box::pin(async move {
-                if !speaks {
+                if !is_responsive {
                     tokio::time::sleep(limit).await;
                 }
-                speaks
+                is_responsive
             })
         });
-        let (told, mut changes) = mpsc::unbounded_channel();
+        let (sender, mut changes) = mpsc::unbounded_channel();
         let detector = FailureDetector::default();
         let node = NodeId(2);
         let on_change: OnChange =
-            Box::new(move |is_up| told.send(is_up).expect("the test listens"));
+            Box::new(move |is_up| sender.send(is_up).expect("the receiver is open"));
         detector.watch(node, probe, on_change);
 
         tokio::time::sleep(10 * TIMEOUT_MIN).await;
         assert!(!detector.is_suspected(node));
         assert!(changes.try_recv().is_err(), "nothing has changed");
 
-        speaks.store(false, Ordering::Relaxed);
+        is_responsive.store(false, Ordering::Relaxed);
         let since = Instant::now();
         assert_eq!(changes.recv().await, Some(false));
         assert!(since.elapsed() <= TIMEOUT_MIN + 2 * PROBE_INTERVAL);
         assert!(detector.is_suspected(node));
         tokio::time::sleep(10 * TIMEOUT_MIN).await;
-        assert!(changes.try_recv().is_err(), "told once");
+        assert!(changes.try_recv().is_err(), "reported once");
 
-        speaks.store(true, Ordering::Relaxed);
+        is_responsive.store(true, Ordering::Relaxed);
         assert_eq!(changes.recv().await, Some(true));
         assert!(!detector.is_suspected(node));
 
         detector.unwatch(node);
-        assert_eq!(changes.recv().await, None, "nobody listens any more");
+        assert_eq!(changes.recv().await, None, "the callback is dropped");
     }
 }

@@ -1,5 +1,5 @@
-//! Requests between the servers of a cluster, beside the routes. Each kind of [`Traffic`] has a connection of its own, so
-//! that heartbeats and votes never wait behind data.
+//! RPC between the servers of a cluster, separate from the routes. Each kind of [`Traffic`] has its
+//! own connection, so that heartbeats and votes never wait behind data.
 
 #[cfg(test)]
 mod dead_path_tests;
@@ -21,13 +21,13 @@ use engine::peer::{Hello, UnsupportedRpc};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use link::{Ended, Failure, Link};
+use link::{CloseReason, Link, RequestError};
 
-/// How long log entries and snapshots may wait and travel at least. A connection loses nothing, and is dropped when
-/// its path is dead.
+/// Minimum timeout for log entries and snapshots, including time in the queue. It can be long
+/// because a connection is reliable and is closed when its path is dead.
 const BULK_TIMEOUT_MIN: Duration = Duration::from_secs(60);
-/// Bytes of answers that may wait for one connection.
-const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Maximum bytes of responses queued on one connection.
+const RESPONSE_QUEUE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 type Response = BoxFuture<'static, Result<Bytes, TransportError>>;
 
@@ -43,22 +43,23 @@ pub trait Dialer: Send + Sync {
 /// The outcome of a peer's request.
 pub type Reply = BoxFuture<'static, Result<Bytes, UnsupportedRpc>>;
 
-/// Answers the requests of peers.
+/// Handles requests from peers.
 pub trait Service: Send + Sync {
-    /// Whether the peer may be served. Asked for each request, since the feature level may have been raised.
+    /// Whether the peer may be served. Checked for each request, since the feature level may have
+    /// been raised.
     fn admits(&self, peer: &Hello) -> bool;
 
-    /// Called in the order in which the requests of a connection came in. Must be quick: what takes long is
-    /// left to the future.
+    /// Called in the order in which a connection's requests arrived. Must return quickly: slow work
+    /// belongs in the returned future.
     fn handle(&self, from: NodeId, request: Bytes) -> Reply;
 }
 
-/// Who asks: the first byte of every request.
+/// The subsystem that a request belongs to, encoded as its first byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Channel {
     Consensus = 0,
     JetStream = 1,
-    /// The failure detector and keepalives. The answer is empty.
+    /// The failure detector and keepalives. The response is empty.
     Ping = 2,
 }
 
@@ -83,7 +84,7 @@ struct Shared {
     next_id: AtomicU64,
 }
 
-/// What a connection carries.
+/// The traffic class of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Traffic {
     Control,
@@ -93,7 +94,8 @@ enum Traffic {
 }
 
 impl Peers {
-    /// Requests fail at once while more than `queue_bytes_max` wait for their connection.
+    /// Requests fail immediately while more than `queue_bytes_max` bytes are queued on their
+    /// connection.
     pub fn new(dialer: Arc<dyn Dialer>, queue_bytes_max: usize, max_rtt: Duration) -> Self {
         Peers {
             shared: Arc::new(Shared {
@@ -106,12 +108,12 @@ impl Peers {
         }
     }
 
-    /// Sends one of JetStream's own requests.
+    /// Sends a JetStream peer RPC.
     pub fn rpc(&self, to: NodeId, request: Bytes, timeout: Duration) -> Response {
         self.send(to, (Traffic::Rpc, 0), Channel::JetStream, request, timeout)
     }
 
-    /// Asks for a sign of life. Also dials the connections that a failover needs at once.
+    /// Sends a liveness probe. Also dials the connections that a failover needs immediately.
     pub fn ping(&self, to: NodeId, timeout: Duration) -> Response {
         for traffic in [Traffic::Rpc, Traffic::Entries] {
             self.link(to, traffic);
@@ -139,12 +141,12 @@ impl Peers {
             .request(flow, id, channel as u8, request);
         Box::pin(async move {
             match tokio::time::timeout(timeout, call).await {
-                Ok(Ok(answer)) => Ok(answer),
-                Ok(Err(Failure::Rejected(reason))) => {
+                Ok(Ok(response)) => Ok(response),
+                Ok(Err(RequestError::Rejected(reason))) => {
                     tracing::warn!(peer = %to, ?reason, "peer rejected a request");
                     Err(TransportError::Rejected { to, reason })
                 }
-                Ok(Err(Failure::Closed(reason))) => Err(TransportError::Lost { to, reason }),
+                Ok(Err(RequestError::Closed(reason))) => Err(TransportError::Lost { to, reason }),
                 Err(_) => Err(TransportError::Timeout {
                     to,
                     timeout_ms: timeout.as_millis() as u64,
@@ -159,8 +161,8 @@ impl Peers {
         self.reconnect(peer);
     }
 
-    /// Drops all but the control connection, when the failure detector changes its verdict, so that requests
-    /// do not wait for the keepalive timeout.
+    /// Drops all but the control connection. Called when the failure detector changes the peer's
+    /// state, so that requests do not wait for the keepalive timeout.
     pub fn reconnect(&self, peer: NodeId) {
         self.close(peer, &[Traffic::Rpc, Traffic::Entries, Traffic::Snapshots]);
     }
@@ -196,8 +198,8 @@ impl Peers {
         links.insert((to, traffic), link.clone());
         let connection = link.clone().dial(self.shared.dialer.dial(to));
         tokio::spawn(async move {
-            if let ended @ Ended::Silent(_) = connection.await {
-                tracing::warn!(peer = %to, ?traffic, "outbound peer connection closed: {ended}");
+            if let reason @ CloseReason::IdleTimeout(_) = connection.await {
+                tracing::warn!(peer = %to, ?traffic, "outbound peer connection closed: {reason}");
             }
         });
         link
@@ -211,22 +213,25 @@ pub async fn serve(
     service: Arc<dyn Service>,
     max_rtt: Duration,
 ) {
-    let takes_errors = from.levels.max >= Level::V2;
+    let supports_error_frames = from.levels.max >= Level::V2;
     let handle = |request| {
-        let answer = service
+        let response = service
             .admits(&from)
             .then(|| service.handle(from.node, request))?;
         Some(async move {
-            match answer.await {
-                Ok(answer) => (Kind::Answer, answer),
-                Err(error) if takes_errors => (Kind::Error, error.to_string().into()),
+            match response.await {
+                Ok(response) => (Kind::Answer, response),
+                Err(error) if supports_error_frames => (Kind::Error, error.to_string().into()),
                 Err(_) => (Kind::Answer, Bytes::new()),
             }
         })
     };
-    let link = Arc::new(Link::new(ANSWER_BYTES_MAX, keepalive::timeout(max_rtt)));
-    if let ended @ Ended::Silent(_) = link.accept(stream, handle).await {
-        tracing::warn!(peer = %from.node, "inbound peer connection closed: {ended}");
+    let link = Arc::new(Link::new(
+        RESPONSE_QUEUE_BYTES_MAX,
+        keepalive::timeout(max_rtt),
+    ));
+    if let reason @ CloseReason::IdleTimeout(_) = link.accept(stream, handle).await {
+        tracing::warn!(peer = %from.node, "inbound peer connection closed: {reason}");
     }
 }
 
@@ -285,8 +290,8 @@ mod tests {
     }
 
     /// Dials an in-memory connection to an [`Echo`], as a server of this level.
-    struct ToEcho(Level);
-    impl Dialer for ToEcho {
+    struct EchoDialer(Level);
+    impl Dialer for EchoDialer {
         fn dial(&self, to: NodeId) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
             let caller = hello(self.0);
             Box::pin(async move {
@@ -310,16 +315,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_find_their_requests() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX, RTT);
+    async fn responses_are_matched_to_their_requests() {
+        let peers = Peers::new(Arc::new(EchoDialer(Level::NEWEST)), usize::MAX, RTT);
         let (one, two) = tokio::join!(call(&peers, 2, b"\x07"), call(&peers, 2, b"\x08"));
         assert_eq!(one.unwrap(), "1 [1, 7]");
         assert_eq!(two.unwrap(), "1 [1, 8]");
     }
 
-    /// Notes the order in which it is given requests.
-    struct Listener(Arc<Mutex<Vec<u16>>>);
-    impl Service for Listener {
+    /// Records the order of the requests that it handles.
+    struct Recorder(Arc<Mutex<Vec<u16>>>);
+    impl Service for Recorder {
         fn admits(&self, _: &Hello) -> bool {
             true
         }
@@ -331,23 +336,23 @@ mod tests {
         }
     }
 
-    struct ToListener(Arc<Listener>);
-    impl Dialer for ToListener {
+    struct RecorderDialer(Arc<Recorder>);
+    impl Dialer for RecorderDialer {
         fn dial(&self, _: NodeId) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
-            let listener = self.0.clone();
+            let recorder = self.0.clone();
             Box::pin(async move {
                 let (near, far) = tokio::io::duplex(100_000);
-                tokio::spawn(serve(hello(Level::NEWEST), Box::new(far), listener, RTT));
+                tokio::spawn(serve(hello(Level::NEWEST), Box::new(far), recorder, RTT));
                 Ok(Box::new(near) as Box<dyn PeerStream>)
             })
         }
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-    async fn requests_are_handled_in_their_order() {
-        let heard = Arc::<Mutex<Vec<u16>>>::default();
-        let listener = Arc::new(Listener(heard.clone()));
-        let peers = Peers::new(Arc::new(ToListener(listener)), usize::MAX, RTT);
+    async fn requests_are_handled_in_order() {
+        let recorded = Arc::<Mutex<Vec<u16>>>::default();
+        let recorder = Arc::new(Recorder(recorded.clone()));
+        let peers = Peers::new(Arc::new(RecorderDialer(recorder)), usize::MAX, RTT);
         let timeout = Duration::from_secs(20);
         let numbers: Vec<u16> = (0..2000).collect();
         let mut calls = Vec::new();
@@ -355,15 +360,15 @@ mod tests {
             let request = Bytes::copy_from_slice(&number.to_be_bytes());
             calls.push(peers.rpc(NodeId(2), request, timeout));
         }
-        for answer in futures::future::join_all(calls).await {
-            answer.unwrap();
+        for response in futures::future::join_all(calls).await {
+            response.unwrap();
         }
-        assert_eq!(*heard.lock(), numbers);
+        assert_eq!(*recorded.lock(), numbers);
     }
 
     #[tokio::test]
     async fn a_peer_that_cannot_be_reached_fails_the_call_and_is_dialled_again() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX, RTT);
+        let peers = Peers::new(Arc::new(EchoDialer(Level::NEWEST)), usize::MAX, RTT);
         for _ in 0..2 {
             let failed = call(&peers, 9, b"x").await;
             assert!(
@@ -376,8 +381,8 @@ mod tests {
     const UNKNOWN_RPC: &[u8] = br#"{"ask":"teleport"}"#;
 
     #[tokio::test]
-    async fn an_unknown_rpc_gets_an_error_and_spares_other_requests() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::NEWEST)), usize::MAX, RTT);
+    async fn an_unknown_rpc_fails_without_affecting_other_requests() {
+        let peers = Peers::new(Arc::new(EchoDialer(Level::NEWEST)), usize::MAX, RTT);
         let (unknown, known) = tokio::join!(call(&peers, 2, UNKNOWN_RPC), call(&peers, 2, b"x"));
         let Err(TransportError::Rejected { reason, .. }) = unknown else {
             panic!("{unknown:?}")
@@ -388,22 +393,22 @@ mod tests {
 
     #[tokio::test]
     async fn a_level_1_peer_gets_no_error_frame() {
-        let peers = Peers::new(Arc::new(ToEcho(Level::BASE)), usize::MAX, RTT);
+        let peers = Peers::new(Arc::new(EchoDialer(Level::BASE)), usize::MAX, RTT);
         assert_eq!(call(&peers, 2, UNKNOWN_RPC).await.unwrap(), "");
     }
 
     #[tokio::test]
     async fn an_incompatible_peer_is_not_served() {
-        let peers = Peers::new(Arc::new(ToEcho(Level(99))), usize::MAX, RTT);
+        let peers = Peers::new(Arc::new(EchoDialer(Level(99))), usize::MAX, RTT);
         let refused = call(&peers, 2, b"x").await;
         assert!(matches!(refused, Err(TransportError::Lost { .. })));
     }
 
     #[tokio::test]
     async fn heartbeats_and_other_groups_overtake_a_backlog() {
-        let heard = Arc::<Mutex<Vec<u16>>>::default();
+        let recorded = Arc::<Mutex<Vec<u16>>>::default();
         let peers = Peers::new(
-            Arc::new(ToListener(Arc::new(Listener(heard.clone())))),
+            Arc::new(RecorderDialer(Arc::new(Recorder(recorded.clone())))),
             usize::MAX,
             RTT,
         );
@@ -426,16 +431,16 @@ mod tests {
             call(Lane::Heartbeat, 101, 1),
         ]);
         futures::future::try_join_all(calls).await.unwrap();
-        let mut heard = heard.lock();
+        let mut recorded = recorded.lock();
         assert!(
-            heard[..3].contains(&100) && heard[..3].contains(&101),
-            "{heard:?}"
+            recorded[..3].contains(&100) && recorded[..3].contains(&101),
+            "{recorded:?}"
         );
-        heard.retain(|number| *number < 100);
+        recorded.retain(|number| *number < 100);
         assert_eq!(
-            *heard,
+            *recorded,
             Vec::from_iter(0..=20),
-            "in order, and without what was cancelled"
+            "in order, and without the cancelled request"
         );
     }
 }

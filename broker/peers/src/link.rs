@@ -1,9 +1,11 @@
 //! One connection to a peer.
 //!
-//! Small frames leave together in one write, so that the heartbeats of many groups cost one system call. Large ones are
-//! queued by flow and sent round-robin, so that one group's backlog does not hold up the others.
+//! Small frames are coalesced into one write, so that the heartbeats of many groups cost one system
+//! call. Large ones are queued by flow and sent round-robin, so that one group's backlog does not
+//! delay the others.
 //!
-//! [`Link::dial`] and [`Link::accept`] are the only ways to drive a connection, and both run the [`keepalive`].
+//! [`Link::dial`] and [`Link::accept`] are the only ways to drive a connection, and both run the
+//! [`keepalive`].
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
@@ -19,16 +21,16 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::JoinSet;
 
 use super::Channel;
-use super::keepalive::{self, Observed, Side, Silence};
+use super::keepalive::{self, Activity, IdleTimer, Side};
 
-/// Space reserved for one read, and the least that is read into, in bytes.
+/// Bytes reserved for one read, and the minimum spare capacity to read into.
 const READ_BYTES: usize = 64 * 1024;
-const READ_ROOM_BYTES_MIN: usize = 16 * 1024;
+const READ_SPARE_BYTES_MIN: usize = 16 * 1024;
 /// A longer body is not copied into the shared buffer.
 const SMALL_BYTES_MAX: usize = 32 * 1024;
-/// Requests of one connection that are handled at the same time.
-const HANDLED_AT_ONCE_MAX: usize = 4096;
-/// Keepalives share no flow with anything that could hold them up.
+/// Maximum number of requests handled concurrently per connection.
+const CONCURRENT_REQUESTS_MAX: usize = 4096;
+/// Keepalives have their own flow, so that no backlog delays them.
 const KEEPALIVE_FLOW: u64 = u64::MAX;
 /// A dial, with its handshakes, may take this many keepalive timeouts.
 const DIAL_TIMEOUTS: u32 = 2;
@@ -38,35 +40,35 @@ pub(super) struct Link {
     bytes_max: usize,
     wake: Notify,
     closed: Notify,
-    waiting: Mutex<HashMap<u64, Waiting>>,
+    pending: Mutex<HashMap<u64, PendingRequest>>,
     /// How long the peer may be silent.
     timeout: Duration,
     /// Bytes arrived since the last check.
     has_received: AtomicBool,
-    /// Too many requests are being handled, so nothing is read and silence means nothing.
+    /// Reading is paused at the concurrency limit, so silence does not indicate a dead path.
     is_throttled: AtomicBool,
     peer_sends_keepalives: AtomicBool,
 }
 
-/// A request without an answer.
-struct Waiting {
+/// A request that awaits its response.
+struct PendingRequest {
     bytes: usize,
-    answer: oneshot::Sender<Result<Bytes, Failure>>,
+    response: oneshot::Sender<Result<Bytes, RequestError>>,
 }
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Ended {
+pub(super) enum CloseReason {
     #[error("connection closed")]
     Closed,
     #[error("nothing received for {} s", .0.as_secs())]
-    Silent(Duration),
+    IdleTimeout(Duration),
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// Why a request has no answer.
-pub(super) enum Failure {
+/// Why a request failed.
+pub(super) enum RequestError {
     Closed(String),
     Rejected(String),
 }
@@ -119,11 +121,11 @@ impl Outbox {
 }
 
 /// Cancels a request when dropped.
-struct Awaited(Arc<Link>, u64);
+struct CancelGuard(Arc<Link>, u64);
 
-impl Drop for Awaited {
+impl Drop for CancelGuard {
     fn drop(&mut self) {
-        self.0.waiting.lock().remove(&self.1);
+        self.0.pending.lock().remove(&self.1);
     }
 }
 
@@ -134,7 +136,7 @@ impl Link {
             bytes_max,
             wake: Notify::new(),
             closed: Notify::new(),
-            waiting: Mutex::default(),
+            pending: Mutex::default(),
             timeout,
             has_received: AtomicBool::new(false),
             is_throttled: AtomicBool::new(false),
@@ -146,20 +148,20 @@ impl Link {
         self.outbox.lock().is_closed
     }
 
-    /// Queues a request at once. Those of one flow keep their order.
+    /// Queues a request immediately. Requests of one flow keep their order.
     pub(super) fn request(
         self: Arc<Self>,
         flow: u64,
         id: u64,
         channel: u8,
         body: Bytes,
-    ) -> impl Future<Output = Result<Bytes, Failure>> {
-        let (sender, answer) = oneshot::channel();
-        let waiting = Waiting {
+    ) -> impl Future<Output = Result<Bytes, RequestError>> {
+        let (sender, response) = oneshot::channel();
+        let pending = PendingRequest {
             bytes: body.len(),
-            answer: sender,
+            response: sender,
         };
-        self.waiting.lock().insert(id, waiting);
+        self.pending.lock().insert(id, pending);
         let queued = self.push(
             flow,
             Frame {
@@ -169,18 +171,18 @@ impl Link {
                 body,
             },
         );
-        let awaited = Awaited(self, id);
+        let guard = CancelGuard(self, id);
         async move {
-            let _awaited = awaited;
+            let _guard = guard;
             queued?;
-            answer
+            response
                 .await
-                .map_err(|_| Failure::Closed("connection closed".into()))?
+                .map_err(|_| RequestError::Closed("connection closed".into()))?
         }
     }
 
-    /// An answer that cannot be queued is missed by the peer's timeout.
-    fn answer(&self, kind: Kind, id: u64, body: Bytes) {
+    /// Queues a response. If that fails, the peer's request times out.
+    fn respond(&self, kind: Kind, id: u64, body: Bytes) {
         self.push(
             id,
             Frame {
@@ -193,15 +195,15 @@ impl Link {
         .ok();
     }
 
-    fn push(&self, flow: u64, frame: Frame) -> Result<(), Failure> {
+    fn push(&self, flow: u64, frame: Frame) -> Result<(), RequestError> {
         let mut outbox = self.outbox.lock();
         let queued = outbox.small.len() + outbox.flow_bytes;
         if outbox.is_closed {
-            return Err(Failure::Closed("connection is closed".into()));
+            return Err(RequestError::Closed("connection is closed".into()));
         }
         let is_small = frame.body.len() <= SMALL_BYTES_MAX && !outbox.flows.contains_key(&flow);
         if self.bytes_max < if is_small { outbox.small.len() } else { queued } {
-            return Err(Failure::Closed("peer send queue is full".into()));
+            return Err(RequestError::Closed("peer send queue is full".into()));
         }
         if is_small {
             frame.put_head(&mut outbox.small);
@@ -223,10 +225,10 @@ impl Link {
             ..Outbox::default()
         };
         self.closed.notify_one();
-        for (_, waiting) in self.waiting.lock().drain() {
-            waiting
-                .answer
-                .send(Err(Failure::Closed(reason.to_owned())))
+        for (_, pending) in self.pending.lock().drain() {
+            pending
+                .response
+                .send(Err(RequestError::Closed(reason.to_owned())))
                 .ok();
         }
     }
@@ -235,48 +237,48 @@ impl Link {
     pub(super) async fn dial<S: AsyncRead + AsyncWrite>(
         self: Arc<Self>,
         dial: impl Future<Output = io::Result<S>>,
-    ) -> Ended {
+    ) -> CloseReason {
         let exchange = async {
             let dialed = tokio::time::timeout(self.timeout * DIAL_TIMEOUTS, dial).await;
             let (reader, writer) = tokio::io::split(dialed.map_err(io::Error::from)??);
             let frames = async {
                 tokio::select! {
-                    ended = self.read_answers(reader) => ended,
-                    ended = self.clone().write_frames(writer) => ended,
+                    result = self.read_responses(reader) => result,
+                    result = self.clone().write_frames(writer) => result,
                 }
             };
             self.with_keepalive(Side::Dialing, frames).await
         };
         tokio::select! {
-            ended = exchange => self.end(ended),
-            () = self.closed.notified() => Ended::Closed,
+            result = exchange => self.end(result),
+            () = self.closed.notified() => CloseReason::Closed,
         }
     }
 
-    /// Drives the answering side until the connection ends. `handle` is called in the order of the requests, and
-    /// ends the connection by returning `None`.
+    /// Drives the accepting side until the connection ends. `handle` is called in request order,
+    /// and closes the connection by returning `None`.
     pub(super) async fn accept<A: Future<Output = (Kind, Bytes)> + Send + 'static>(
         self: Arc<Self>,
         stream: impl AsyncRead + AsyncWrite + Send + 'static,
         handle: impl FnMut(Bytes) -> Option<A>,
-    ) -> Ended {
+    ) -> CloseReason {
         let (reader, writer) = tokio::io::split(stream);
-        // In a task of its own, so that answers leave while requests keep arriving.
+        // A separate task, so that responses are written while requests keep arriving.
         let mut writing = JoinSet::new();
         writing.spawn(self.clone().write_frames(writer));
         let frames = async {
             tokio::select! {
-                ended = self.read_requests(reader, handle) => ended,
-                Some(ended) = writing.join_next() => ended?,
+                result = self.read_requests(reader, handle) => result,
+                Some(result) = writing.join_next() => result?,
             }
         };
         self.end(self.with_keepalive(Side::Accepting, frames).await)
     }
 
-    fn end(&self, outcome: Result<(), Ended>) -> Ended {
-        let ended = outcome.err().unwrap_or(Ended::Closed);
-        self.close(&ended.to_string());
-        ended
+    fn end(&self, outcome: Result<(), CloseReason>) -> CloseReason {
+        let reason = outcome.err().unwrap_or(CloseReason::Closed);
+        self.close(&reason.to_string());
+        reason
     }
 
     /// Runs `frames` until it ends or the path is dead.
@@ -284,21 +286,21 @@ impl Link {
         &self,
         side: Side,
         frames: impl Future<Output = io::Result<()>>,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), CloseReason> {
         let dead = async {
-            let mut silence = Silence::new(side, self.timeout);
+            let mut timer = IdleTimer::new(side, self.timeout);
             loop {
                 self.send_keepalive(side);
                 tokio::time::sleep(keepalive::INTERVAL).await;
-                if let Some(lasted) = silence.check(self.observe(), || self.largest_request()) {
-                    return Ended::Silent(lasted);
+                if let Some(idle) = timer.check(self.take_activity(), || self.largest_request()) {
+                    return CloseReason::IdleTimeout(idle);
                 }
             }
         };
         tokio::select! {
             biased;
-            ended = dead => Err(ended),
-            ended = frames => Ok(ended?),
+            reason = dead => Err(reason),
+            result = frames => Ok(result?),
         }
     }
 
@@ -313,12 +315,12 @@ impl Link {
             channel,
             body: Bytes::from_static(body),
         };
-        // A full queue sends enough bytes without it.
+        // If the queue is full, its traffic makes the keepalive unnecessary.
         self.push(KEEPALIVE_FLOW, frame).ok();
     }
 
-    fn observe(&self) -> Observed {
-        Observed {
+    fn take_activity(&self) -> Activity {
+        Activity {
             is_alive: self.has_received.swap(false, Ordering::Relaxed)
                 || self.is_throttled.load(Ordering::Relaxed),
             peer_sends_keepalives: self.peer_sends_keepalives.load(Ordering::Relaxed),
@@ -326,8 +328,8 @@ impl Link {
     }
 
     fn largest_request(&self) -> usize {
-        let waiting = self.waiting.lock();
-        let sizes = waiting.values().map(|waiting| waiting.bytes);
+        let pending = self.pending.lock();
+        let sizes = pending.values().map(|pending| pending.bytes);
         sizes.max().unwrap_or(0)
     }
 
@@ -343,7 +345,7 @@ impl Link {
             }
             writer.write_all(&small).await?;
             if let Some(frame) = large.filter(|frame| {
-                frame.kind != Kind::Request || self.waiting.lock().contains_key(&frame.id)
+                frame.kind != Kind::Request || self.pending.lock().contains_key(&frame.id)
             }) {
                 let mut head = BytesMut::new();
                 frame.put_head(&mut head);
@@ -353,7 +355,7 @@ impl Link {
         }
     }
 
-    /// The next frame that is no keepalive, or nothing if the connection has ended.
+    /// The next frame other than a keepalive, or `None` at the end of the stream.
     async fn read_frame<R: AsyncRead + Unpin>(
         &self,
         reader: &mut R,
@@ -368,7 +370,7 @@ impl Link {
                     self.peer_sends_keepalives.store(true, Ordering::Relaxed);
                 }
             }
-            if input.capacity() - input.len() < READ_ROOM_BYTES_MIN {
+            if input.capacity() - input.len() < READ_SPARE_BYTES_MIN {
                 input.reserve(READ_BYTES);
             }
             if reader.read_buf(input).await? == 0 {
@@ -378,12 +380,14 @@ impl Link {
         }
     }
 
-    async fn read_answers<R: AsyncRead + Unpin>(&self, mut reader: R) -> io::Result<()> {
+    async fn read_responses<R: AsyncRead + Unpin>(&self, mut reader: R) -> io::Result<()> {
         let mut input = BytesMut::new();
         while let Some((kind, id, body)) = self.read_frame(&mut reader, &mut input).await? {
-            let answer = match kind {
+            let response = match kind {
                 Kind::Answer => Ok(body),
-                Kind::Error => Err(Failure::Rejected(String::from_utf8_lossy(&body).into())),
+                Kind::Error => Err(RequestError::Rejected(
+                    String::from_utf8_lossy(&body).into(),
+                )),
                 Kind::Request => {
                     return Err(io::Error::new(
                         io::ErrorKind::InvalidData,
@@ -391,8 +395,8 @@ impl Link {
                     ));
                 }
             };
-            if let Some(waiting) = self.waiting.lock().remove(&id) {
-                waiting.answer.send(answer).ok();
+            if let Some(pending) = self.pending.lock().remove(&id) {
+                pending.response.send(response).ok();
             }
         }
         Ok(())
@@ -403,19 +407,20 @@ impl Link {
         mut reader: impl AsyncRead + Unpin,
         mut handle: impl FnMut(Bytes) -> Option<A>,
     ) -> io::Result<()> {
-        let slots = Arc::new(Semaphore::new(HANDLED_AT_ONCE_MAX));
+        let slots = Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX));
         let mut input = BytesMut::new();
         while let Some((Kind::Request, id, body)) = self.read_frame(&mut reader, &mut input).await?
         {
             self.is_throttled.store(true, Ordering::Relaxed);
             let slot = slots.clone().acquire_owned().await;
             self.is_throttled.store(false, Ordering::Relaxed);
-            // Handed over here, so that requests keep their order; only the answers are waited for elsewhere.
-            let Some(answer) = handle(body) else { break };
+            // Dispatched here to preserve request order; only the response is awaited in another
+            // task.
+            let Some(response) = handle(body) else { break };
             let link = self.clone();
             tokio::spawn(async move {
-                let (kind, body) = answer.await;
-                link.answer(kind, id, body);
+                let (kind, body) = response.await;
+                link.respond(kind, id, body);
                 drop(slot);
             });
         }
