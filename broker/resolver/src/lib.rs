@@ -1,14 +1,13 @@
-//! Account tokens in operator mode: where they come from, where they are kept, how they change while
-//! the server runs.
+//! Account JWTs in operator mode: fetching, storage and updates at run time.
 //!
-//! - This file: the tokens in force. Whoever logs in is judged by them, and the hub and
-//!   JetStream follow them.
-//! - [`place`]: where they come from and are kept.
-//! - [`store`]: tokens as files.
-//! - [`source`]: who is asked for a token that is not here.
-//! - [`service`]: what people and other servers ask for in the system account.
+//! - This module: the active JWTs. Logins are validated against them, and the hub and JetStream
+//!   apply their changes.
+//! - [`backend`]: the source and store of the configured resolver type.
+//! - [`store`]: JWTs as files.
+//! - [`source`]: fetches JWTs that are not known locally.
+//! - [`service`]: the claims requests that users and other servers send in the system account.
 
-mod place;
+mod backend;
 pub mod service;
 mod source;
 mod store;
@@ -33,81 +32,81 @@ use pki::now_s;
 use settings::options;
 use sha2::{Digest, Sha256};
 
-/// The login rules in force, which a reload replaces.
+/// The current login rules, which a reload replaces.
 pub type CurrentRules = Arc<arc_swap::ArcSwap<identity::Authenticator>>;
-pub use place::Place;
+pub use backend::Place;
 use source::Source;
-use store::StoreRules;
+use store::StoreConfig;
 
-/// Called when an account's claims are new: with its key, and the claims or nothing once deleted.
-pub type Changed = Box<dyn Fn(&str, Option<&AccountClaims>) + Send + Sync>;
+/// Called with an account's public key and its new claims, or with `None` when it is deleted.
+pub type ChangeListener = Box<dyn Fn(&str, Option<&AccountClaims>) + Send + Sync>;
 
-/// Identifies a set of tokens.
-type State = [u8; 32];
+/// The SHA-256 hash of a JWT, or the XOR of the hashes of a set of JWTs.
+type JwtHash = [u8; 32];
 
-/// Accounts that are asked for at the same time. Who needs one more is refused, and comes again.
+/// Maximum number of concurrent fetches. A client that needs another is refused and has to retry.
 const MAX_FETCHES: usize = 256;
-/// How often servers compare what they know, unless it is configured.
+/// Default interval at which servers synchronize their JWTs.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
-/// Accounts that are asked for because another one imports from them.
+/// Maximum number of exporting accounts fetched for one importing account.
 const MAX_EXPORTERS: usize = 256;
 
-/// The account tokens this server knows.
+/// The account JWTs known to this server.
 pub struct Resolver {
     rules: CurrentRules,
-    place: ArcSwap<Place>,
-    /// What is served at this place.
-    services: Mutex<Vec<SubscriptionId>>,
-    /// How often this server compares what it knows with the others.
-    interval: Mutex<Duration>,
-    tokens: RwLock<BTreeMap<String, Token>>,
-    /// Locked while a change is under way, so that the last one is the last that is followed.
-    changed: Mutex<Vec<Changed>>,
+    backend: ArcSwap<Place>,
+    /// Subscriptions of the claims service for the current backend.
+    subscriptions: Mutex<Vec<SubscriptionId>>,
+    /// Interval at which this server synchronizes its JWTs with the others.
+    sync_interval: Mutex<Duration>,
+    jwts: RwLock<BTreeMap<String, ActiveJwt>>,
+    /// Locked for the whole of a change, so that listeners see changes in the order they were
+    /// applied.
+    listeners: Mutex<Vec<ChangeListener>>,
     fetches: Mutex<HashMap<String, Fetch>>,
-    /// Clients refused because their account is not among the pinned ones.
+    /// Number of clients refused because their account is not pinned.
     pub unpinned: AtomicU64,
 }
 
 type Fetch = Shared<BoxFuture<'static, bool>>;
 
 #[derive(Clone)]
-struct Token {
+struct ActiveJwt {
     text: Arc<str>,
     claims: Arc<AccountClaims>,
-    digest: State,
+    hash: JwtHash,
     since: SystemTime,
 }
 
-/// Whether a token replaces one that was issued later.
+/// Whether a JWT replaces one that was issued later.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// Somebody wants just this one.
+    /// The caller requires exactly this JWT.
     Any,
     Newer,
 }
 
-impl Token {
-    /// Whether it stays although another one is here.
-    fn outlasts(&self, other: &AccountClaims, order: Order) -> bool {
-        order == Order::Newer && self.claims.issued_at_s > other.issued_at_s
+impl ActiveJwt {
+    /// Whether this JWT is kept instead of being replaced by `other`.
+    fn supersedes(&self, other: &AccountClaims, policy: Order) -> bool {
+        policy == Order::Newer && self.claims.issued_at_s > other.issued_at_s
     }
 }
 
 impl Resolver {
-    /// Loads what is configured and stored, and finds out whether a web server that is to be asked
-    /// is there.
+    /// Loads the preloaded and stored JWTs, and checks that a URL resolver is reachable.
     pub async fn open(
         settings: &settings::Options,
         rules: CurrentRules,
     ) -> anyhow::Result<Arc<Self>> {
-        let place = Place::open(settings, &rules).await?;
+        let backend = Place::open(settings, &rules).await?;
         let resolver = Resolver {
             rules,
-            place: ArcSwap::from_pointee(place),
-            services: Mutex::default(),
-            interval: Mutex::new(interval(settings)),
-            tokens: RwLock::default(),
-            changed: Mutex::default(),
+            backend: ArcSwap::from_pointee(backend),
+            subscriptions: Mutex::default(),
+            sync_interval: Mutex::new(sync_interval(settings)),
+            jwts: RwLock::default(),
+            listeners: Mutex::default(),
             fetches: Mutex::default(),
             unpinned: AtomicU64::new(0),
         };
@@ -116,58 +115,69 @@ impl Resolver {
         Ok(Arc::new(resolver))
     }
 
-    /// Takes in the tokens of a configuration that was read again, and those that changed on disk. `moved` is where
-    /// tokens are from now on, if it is elsewhere.
-    pub fn reload(&self, settings: &settings::Options, moved: Option<Place>) -> anyhow::Result<()> {
-        if let Some(place) = moved {
-            self.place.store(Arc::new(place));
+    /// Loads the JWTs of a reloaded configuration and those that changed on disk. `new_backend`
+    /// replaces the backend if it changed.
+    pub fn reload(
+        &self,
+        settings: &settings::Options,
+        new_backend: Option<Place>,
+    ) -> anyhow::Result<()> {
+        if let Some(backend) = new_backend {
+            self.backend.store(Arc::new(backend));
         }
-        let place = self.place();
-        if matches!(place.source, Source::Nowhere) {
-            let is_gone = |account: &&String| !settings.resolver_preload.contains_key(*account);
-            let gone: Vec<String> = self.tokens.read().keys().filter(is_gone).cloned().collect();
-            for account in gone {
-                self.forget(&account);
+        let backend = self.backend();
+        if matches!(backend.source, Source::Memory) {
+            let is_removed = |account: &&String| !settings.resolver_preload.contains_key(*account);
+            let removed: Vec<String> = self
+                .jwts
+                .read()
+                .keys()
+                .filter(is_removed)
+                .cloned()
+                .collect();
+            for account in removed {
+                self.remove(&account);
             }
         }
-        place.source.reload(settings)?;
-        *self.interval.lock() = interval(settings);
-        if let (Some(store), Some((_, rules))) = (&place.store, StoreRules::of(settings)) {
-            store.lock().set_rules(rules);
+        backend.source.reload(settings)?;
+        *self.sync_interval.lock() = sync_interval(settings);
+        if let (Some(store), Some((_, config))) = (&backend.store, StoreConfig::of(settings)) {
+            store.lock().set_config(config);
         }
         self.read_directory()?;
         self.preload(&settings.resolver_preload)
     }
 
-    /// An account whose token is not good any more does not keep the others from working.
-    fn preload(&self, tokens: &BTreeMap<String, String>) -> anyhow::Result<()> {
-        for (account, token) in tokens {
-            match AccountClaims::decode(token.trim()) {
+    /// Loads `resolver_preload`. A JWT that fails validation is skipped, so that other accounts
+    /// still work.
+    fn preload(&self, jwts: &BTreeMap<String, String>) -> anyhow::Result<()> {
+        for (account, jwt) in jwts {
+            match AccountClaims::decode(jwt.trim()) {
                 Ok(_) | Err(jwt::Error::Incomplete(_)) => {}
                 Err(error) => bail!("preload account error for {account:?}: {error}"),
             }
-            if let Err(error) = self.verify(token.trim()) {
+            if let Err(error) = self.verify(jwt.trim()) {
                 tracing::warn!("Account [{account}] has validation issues: {error:#}");
                 continue;
             }
-            let kept = self.keep(token, Order::Newer);
-            kept.with_context(|| format!("preloaded JWT of account {account}"))?;
+            let saved = self.keep(jwt, Order::Newer);
+            saved.with_context(|| format!("preloaded JWT of account {account}"))?;
         }
         Ok(())
     }
 
     fn read_directory(&self) -> anyhow::Result<()> {
-        let place = self.place();
-        let Some(store) = &place.store else {
+        let backend = self.backend();
+        let Some(store) = &backend.store else {
             return Ok(());
         };
-        let tokens = store.lock().read()?;
-        for (file, token) in tokens {
-            match self.verify(&token) {
+        let jwts = store.lock().read()?;
+        for (file, jwt) in jwts {
+            match self.verify(&jwt) {
                 Ok(claims) => {
                     let (account, expires_at_s) = (&claims.subject, claims.expires_at_s);
-                    store.lock().note(account, expires_at_s, now_s());
-                    self.put(&token, &claims, Order::Any);
+                    store.lock().register(account, expires_at_s, now_s());
+                    self.activate(&jwt, &claims, Order::Any);
                 }
                 Err(error) => {
                     tracing::warn!(file = %file.display(), "ignoring account JWT: {error:#}");
@@ -177,105 +187,105 @@ impl Resolver {
         Ok(())
     }
 
-    /// The token of an account.
+    /// The JWT of an account.
     pub fn token(&self, account: &str) -> Option<AccountToken> {
-        let tokens = self.tokens.read();
-        tokens.get(account).map(|token| AccountToken {
-            text: token.text.to_string(),
-            since: token.since,
+        let jwts = self.jwts.read();
+        jwts.get(account).map(|jwt| AccountToken {
+            text: jwt.text.to_string(),
+            since: jwt.since,
         })
     }
 
-    /// Whether the token of an account is here, or may come from elsewhere.
+    /// Whether an account's JWT is known or could be fetched.
     pub fn may_have(&self, account: &str) -> bool {
-        !matches!(self.place().source, Source::Nowhere) || self.tokens.read().contains_key(account)
+        !matches!(self.backend().source, Source::Memory) || self.jwts.read().contains_key(account)
     }
 
-    fn interval(&self) -> Duration {
-        *self.interval.lock()
+    fn sync_interval(&self) -> Duration {
+        *self.sync_interval.lock()
     }
 
-    fn place(&self) -> Arc<Place> {
-        self.place.load_full()
+    fn backend(&self) -> Arc<Place> {
+        self.backend.load_full()
     }
 
-    /// Has `changed` called for every account known now and whenever one changes.
-    pub fn on_change(&self, changed: Changed) {
-        let mut following = self.changed.lock();
-        self.tell_known(&changed);
-        following.push(changed);
+    /// Calls `listener` for every known account now, and on every later change.
+    pub fn on_change(&self, listener: ChangeListener) {
+        let mut listeners = self.listeners.lock();
+        self.replay(&listener);
+        listeners.push(listener);
     }
 
-    /// Has those who follow the tokens hear all of them again.
+    /// Replays all known accounts to every listener.
     pub fn tell_all(&self) {
-        self.changed
+        self.listeners
             .lock()
             .iter()
-            .for_each(|changed| self.tell_known(changed));
+            .for_each(|listener| self.replay(listener));
     }
 
-    fn tell_known(&self, changed: &Changed) {
-        let known: Vec<Token> = self.tokens.read().values().cloned().collect();
-        for token in known {
-            changed(&token.claims.subject, Some(&token.claims));
+    fn replay(&self, listener: &ChangeListener) {
+        let known: Vec<ActiveJwt> = self.jwts.read().values().cloned().collect();
+        for jwt in known {
+            listener(&jwt.claims.subject, Some(&jwt.claims));
         }
     }
 
-    fn verify(&self, token: &str) -> anyhow::Result<Arc<AccountClaims>> {
-        let claims = self.rules.load().verify_account(token, now_s())?;
+    fn verify(&self, jwt: &str) -> anyhow::Result<Arc<AccountClaims>> {
+        let claims = self.rules.load().verify_account(jwt, now_s())?;
         Ok(Arc::new(claims))
     }
 
-    /// Has the server follow a token that was verified.
-    fn put(&self, text: &str, claims: &Arc<AccountClaims>, order: Order) {
-        let changed = self.changed.lock();
+    /// Activates a verified JWT and notifies the listeners.
+    fn activate(&self, text: &str, claims: &Arc<AccountClaims>, policy: Order) {
+        let listeners = self.listeners.lock();
         {
-            let mut tokens = self.tokens.write();
-            let known = tokens.get(&claims.subject);
-            if known.is_some_and(|known| *known.text == *text || known.outlasts(claims, order)) {
+            let mut jwts = self.jwts.write();
+            let known = jwts.get(&claims.subject);
+            if known.is_some_and(|known| *known.text == *text || known.supersedes(claims, policy)) {
                 return;
             }
-            let token = Token {
+            let jwt = ActiveJwt {
                 text: text.into(),
                 claims: claims.clone(),
-                digest: Sha256::digest(text).into(),
+                hash: Sha256::digest(text).into(),
                 since: SystemTime::now(),
             };
-            tokens.insert(claims.subject.clone(), token);
+            jwts.insert(claims.subject.clone(), jwt);
         }
-        for changed in &*changed {
-            changed(&claims.subject, Some(claims));
+        for listener in &*listeners {
+            listener(&claims.subject, Some(claims));
         }
     }
 
-    /// Has the server follow a token, and keeps it where tokens are kept.
-    pub fn keep(&self, text: &str, order: Order) -> anyhow::Result<Arc<AccountClaims>> {
+    /// Verifies a JWT, writes it to the store if there is one, and activates it.
+    pub fn keep(&self, text: &str, policy: Order) -> anyhow::Result<Arc<AccountClaims>> {
         let text = text.trim();
         let claims = self.verify(text)?;
-        if let Some(store) = &self.place().store {
+        if let Some(store) = &self.backend().store {
             let account = &claims.subject;
             let mut store = store.lock();
-            let known = self.tokens.read().get(account).cloned();
+            let known = self.jwts.read().get(account).cloned();
             if known
                 .as_ref()
-                .is_some_and(|known| known.outlasts(&claims, order))
+                .is_some_and(|known| known.supersedes(&claims, policy))
             {
                 return Ok(claims);
             }
-            let is_kept =
+            let is_stored =
                 store.contains(account) && known.is_some_and(|known| *known.text == *text);
-            if !is_kept {
+            if !is_stored {
                 store.write(account, text, claims.expires_at_s, now_s())?;
             }
         }
-        self.put(text, &claims, order);
+        self.activate(text, &claims, policy);
         Ok(claims)
     }
 
-    /// Deletes the accounts that an operator's request names. Returns how many they were.
+    /// Deletes the accounts named in an operator's request and returns their number.
     fn delete(&self, request: &GenericClaims, system_account: &str) -> anyhow::Result<usize> {
-        let place = self.place();
-        let Some(store) = &place.store else {
+        let backend = self.backend();
+        let Some(store) = &backend.store else {
             bail!("delete must be enabled in server config")
         };
         if request.subject != request.issuer {
@@ -293,24 +303,24 @@ impl Resolver {
         }
         for account in &accounts {
             store.lock().delete(account)?;
-            self.forget(account);
+            self.remove(account);
         }
         Ok(accounts.len())
     }
 
-    fn forget(&self, account: &str) {
-        let changed = self.changed.lock();
-        if self.tokens.write().remove(account).is_some() {
-            for changed in &*changed {
-                changed(account, None);
+    fn remove(&self, account: &str) {
+        let listeners = self.listeners.lock();
+        if self.jwts.write().remove(account).is_some() {
+            for listener in &*listeners {
+                listener(account, None);
             }
         }
     }
 
-    /// Asks for the token of an account that is not known here, or not any more. Returns whether it
-    /// is now.
+    /// Fetches the JWT of an account that is not, or no longer, known. Returns whether that
+    /// succeeded.
     pub async fn fetch(self: &Arc<Self>, account: &str) -> bool {
-        if matches!(self.place().source, Source::Nowhere) || !is_account(account) {
+        if matches!(self.backend().source, Source::Memory) || !is_account(account) {
             return false;
         }
         let fetch = {
@@ -319,14 +329,17 @@ impl Resolver {
                 Some(fetch) => fetch.clone(),
                 None if fetches.len() >= MAX_FETCHES => return false,
                 None => {
-                    let (resolver, wanted) = (self.clone(), account.to_owned());
+                    let (resolver, key) = (self.clone(), account.to_owned());
                     let fetch = tokio::spawn(async move {
-                        let is_known = resolver.learn(&wanted).await;
-                        resolver.fetches.lock().remove(&wanted);
+                        let is_known = resolver.fetch_with_exporters(&key).await;
+                        resolver.fetches.lock().remove(&key);
                         is_known
                     });
-                    // It goes on if the client that needs it leaves.
-                    let fetch = fetch.map(|learnt| learnt.unwrap_or(false)).boxed().shared();
+                    // The fetch continues if the client that needs it disconnects.
+                    let fetch = fetch
+                        .map(|fetched| fetched.unwrap_or(false))
+                        .boxed()
+                        .shared();
                     fetches.insert(account.to_owned(), fetch.clone());
                     fetch
                 }
@@ -335,10 +348,10 @@ impl Resolver {
         fetch.await
     }
 
-    /// Asks for the accounts that a pushed token imports from, where they are not known.
-    fn follow_imports(self: &Arc<Self>, claims: &AccountClaims) {
+    /// Fetches, in the background, the unknown accounts that a pushed JWT imports from.
+    fn fetch_exporters(self: &Arc<Self>, claims: &AccountClaims) {
         let exporters: Vec<String> = self.unknown_exporters(claims).take(MAX_EXPORTERS).collect();
-        if exporters.is_empty() || matches!(self.place().source, Source::Nowhere) {
+        if exporters.is_empty() || matches!(self.backend().source, Source::Memory) {
             return;
         }
         let resolver = self.clone();
@@ -349,18 +362,18 @@ impl Resolver {
         });
     }
 
-    /// Asks for an account that will be there some time.
-    async fn try_again(&self, account: &str) {
-        if let Ok(token) = self.place().source.ask(account).await
-            && let Err(error) = self.keep(&token, Order::Newer)
+    /// Polls for an account that is expected to appear. A failed fetch is not logged.
+    async fn poll(&self, account: &str) {
+        if let Ok(jwt) = self.backend().source.fetch(account).await
+            && let Err(error) = self.keep(&jwt, Order::Newer)
         {
             tracing::warn!(account, "ignoring account JWT: {error:#}");
         }
     }
 
-    /// Learns an account's claims, and those of the accounts it imports from.
-    async fn learn(&self, account: &str) -> bool {
-        let Some(claims) = self.learn_one(account).await else {
+    /// Fetches an account and the accounts that it imports from.
+    async fn fetch_with_exporters(&self, account: &str) -> bool {
+        let Some(claims) = self.fetch_one(account).await else {
             return false;
         };
         let mut exporters: VecDeque<String> = self.unknown_exporters(&claims).collect();
@@ -368,8 +381,8 @@ impl Resolver {
             let Some(exporter) = exporters.pop_front() else {
                 break;
             };
-            if !self.tokens.read().contains_key(&exporter)
-                && let Some(claims) = self.learn_one(&exporter).await
+            if !self.jwts.read().contains_key(&exporter)
+                && let Some(claims) = self.fetch_one(&exporter).await
             {
                 exporters.extend(self.unknown_exporters(&claims));
             }
@@ -377,20 +390,20 @@ impl Resolver {
         true
     }
 
-    async fn learn_one(&self, account: &str) -> Option<Arc<AccountClaims>> {
-        let place = self.place();
-        let learnt = async {
-            let token = place.source.ask(account).await?;
-            let claims = self.verify(token.trim())?;
+    async fn fetch_one(&self, account: &str) -> Option<Arc<AccountClaims>> {
+        let backend = self.backend();
+        let fetched = async {
+            let jwt = backend.source.fetch(account).await?;
+            let claims = self.verify(jwt.trim())?;
             if claims.subject != account {
                 bail!("fetched JWT belongs to account {}", claims.subject);
             }
-            self.keep(&token, Order::Newer)
+            self.keep(&jwt, Order::Newer)
         };
-        match learnt.await {
+        match fetched.await {
             Ok(claims) => {
-                if !place.keeps_all() {
-                    place.source.spread(&self.packs_of([account]));
+                if !backend.is_full() {
+                    backend.source.broadcast(&self.packs_of([account]));
                 }
                 Some(claims)
             }
@@ -406,31 +419,31 @@ impl Resolver {
         claims: &'a AccountClaims,
     ) -> impl Iterator<Item = String> + 'a {
         let exporters = claims.body.imports.iter().map(|import| &import.account);
-        let unknown = exporters.filter(move |account| !self.tokens.read().contains_key(*account));
+        let unknown = exporters.filter(move |account| !self.jwts.read().contains_key(*account));
         unknown.cloned()
     }
 
-    /// What this server knows, in short: equal for those who know the same.
-    fn state(&self) -> State {
-        let tokens = self.tokens.read();
-        tokens.values().fold(State::default(), |mut state, token| {
-            for (sum, byte) in state.iter_mut().zip(token.digest) {
+    /// A hash of all known JWTs, equal on servers that have the same set.
+    fn hash(&self) -> JwtHash {
+        let jwts = self.jwts.read();
+        jwts.values().fold(JwtHash::default(), |mut hash, jwt| {
+            for (sum, byte) in hash.iter_mut().zip(jwt.hash) {
                 *sum ^= byte;
             }
-            state
+            hash
         })
     }
 
-    /// Tokens as `account|token` lines, in messages that are not too long.
+    /// JWTs as `account|jwt` lines, split into messages of bounded size.
     fn packs_of<'a>(&self, accounts: impl IntoIterator<Item = &'a str>) -> Vec<String> {
         const MAX_PACK_BYTES: usize = 512 * 1024;
-        let tokens = self.tokens.read();
+        let jwts = self.jwts.read();
         let mut packs: Vec<String> = Vec::new();
         for account in accounts {
-            let Some(token) = tokens.get(account) else {
+            let Some(jwt) = jwts.get(account) else {
                 continue;
             };
-            let line = format!("{account}|{}\n", token.text);
+            let line = format!("{account}|{}\n", jwt.text);
             match packs.last_mut() {
                 Some(pack) if pack.len() + line.len() <= MAX_PACK_BYTES => pack.push_str(&line),
                 _ => packs.push(line),
@@ -440,22 +453,22 @@ impl Resolver {
     }
 
     fn packs(&self) -> Vec<String> {
-        let accounts: Vec<String> = self.tokens.read().keys().cloned().collect();
+        let accounts: Vec<String> = self.jwts.read().keys().cloned().collect();
         self.packs_of(accounts.iter().map(String::as_str))
     }
 
-    /// Takes in what another server knows.
+    /// Merges a pack of JWTs from another server.
     fn merge(&self, pack: &str) {
         for line in pack.lines() {
-            let Some((_, token)) = line.split_once('|') else {
+            let Some((_, jwt)) = line.split_once('|') else {
                 continue;
             };
-            // A cache keeps what its own clients use.
-            let merged = match self.place().is_cache {
+            // A cache stores only the accounts that its own clients use.
+            let merged = match self.backend().is_cache {
                 true => self
-                    .verify(token)
-                    .map(|claims| self.put(token, &claims, Order::Newer)),
-                false => self.keep(token, Order::Newer).map(drop),
+                    .verify(jwt)
+                    .map(|claims| self.activate(jwt, &claims, Order::Newer)),
+                false => self.keep(jwt, Order::Newer).map(drop),
             };
             if let Err(error) = merged {
                 tracing::debug!("ignoring account JWT from another server: {error:#}");
@@ -466,31 +479,32 @@ impl Resolver {
 
 impl AccountLookup for Resolver {
     fn account(&self, public_key: &str) -> Option<Arc<AccountClaims>> {
-        let place = self.place();
-        let Some(token) = self.tokens.read().get(public_key).cloned() else {
-            let bootstrap = place.bootstrap.as_ref();
+        let backend = self.backend();
+        let Some(jwt) = self.jwts.read().get(public_key).cloned() else {
+            let bootstrap = backend.bootstrap.as_ref();
             return bootstrap
                 .filter(|claims| claims.subject == public_key)
                 .cloned();
         };
-        if let Some(store) = place.store.as_ref().filter(|_| place.is_cache) {
+        if let Some(store) = backend.store.as_ref().filter(|_| backend.is_cache) {
             let mut store = store.lock();
-            // Other servers tell of accounts that nobody uses here.
-            let kept = match store.contains(public_key) {
+            // Other servers also send accounts that are unused here, so a cache stores on first
+            // use.
+            let saved = match store.contains(public_key) {
                 true => {
                     store.touch(public_key, now_s());
                     Ok(())
                 }
                 false => {
-                    let expires_at_s = token.claims.expires_at_s;
-                    store.write(public_key, &token.text, expires_at_s, now_s())
+                    let expires_at_s = jwt.claims.expires_at_s;
+                    store.write(public_key, &jwt.text, expires_at_s, now_s())
                 }
             };
-            if let Err(error) = kept {
+            if let Err(error) = saved {
                 tracing::warn!(account = public_key, "cannot store account JWT: {error:#}");
             }
         }
-        Some(token.claims)
+        Some(jwt.claims)
     }
 
     fn utc_offset_s(&self, zone: &str, at_s: i64) -> Option<i64> {
@@ -507,7 +521,7 @@ fn is_account(key: &str) -> bool {
     identity::nkey::Kind::Account.is_public_key(key)
 }
 
-fn interval(settings: &settings::Options) -> Duration {
+fn sync_interval(settings: &settings::Options) -> Duration {
     match &settings.resolver {
         Some(options::Resolver::Directory { interval, .. }) => interval.unwrap_or(SYNC_INTERVAL),
         _ => SYNC_INTERVAL,

@@ -1,8 +1,8 @@
-//! What is asked of account tokens in the system account: by people, who push, list and delete them, and
-//! by other servers.
+//! The claims service of the system account. Users push, list and delete account JWTs through it,
+//! and servers synchronize them.
 //!
-//! A server that keeps all tokens answers everything; one that keeps some follows those it has; one
-//! without a directory follows what is pushed to it until it stops.
+//! A full resolver serves every request. A cache resolver applies updates only to accounts that it
+//! has. A resolver without a directory keeps pushed updates until the server stops.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,83 +17,85 @@ use serde::Serialize;
 use tokio::sync::{Notify, mpsc};
 
 use super::source::Source;
-use super::{Order, Place, Resolver, State};
+use super::{JwtHash, Order, Place, Resolver};
 
-/// Where servers tell each other of tokens.
-pub const TOKENS: &str = "$SYS._CLAIMS.TOKENS";
-/// Where a server says which tokens it has, so that those who have others answer.
-const STATE: &str = "$SYS._CLAIMS.STATE";
-/// The last token of its reply subject. A server that has just come into reach of others asks with the first, and those who
-/// differ then ask too: their own question may have found no way back yet.
+/// Subject on which servers send each other JWTs.
+pub const JWTS_SUBJECT: &str = "$SYS._CLAIMS.TOKENS";
+/// Subject on which a server announces the hash of its JWTs. Servers with a different hash reply
+/// with their JWTs.
+const SYNC_SUBJECT: &str = "$SYS._CLAIMS.STATE";
+/// The last token of a sync request's reply subject. A server that has just reached its peers uses
+/// `ARRIVED`. Peers with a different hash then send a request too, because replies to their earlier
+/// one may have had no route back yet.
 const ARRIVED: &str = "ARRIVED";
 const ROUTINE: &str = "ROUTINE";
-/// The one of all servers that answers those who want every token.
-const RESPONDERS: &str = "responder";
+/// Queue group that makes only one server respond to a request for all JWTs.
+const PACK_QUEUE_GROUP: &str = "responder";
 
-/// Requests that wait for their turn; more are dropped, and asked again.
-const MAX_WAITING: usize = 1024;
-/// How often files are looked at whose time may be over.
+/// Capacity of the request queue. Further requests are dropped and must be retried.
+const MAX_QUEUED_REQUESTS: usize = 1024;
+/// Interval between scans for expired JWT files.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
-/// How often a system account is asked for whose token is not here.
+/// Interval between fetches of the system account's JWT while it is missing.
 const BOOTSTRAP_INTERVAL: Duration = Duration::from_secs(1);
 
-const DONE: u16 = 200;
-const FAILED: u16 = 500;
+const STATUS_OK: u16 = 200;
+const STATUS_ERROR: u16 = 500;
 
 /// Serves the claims services of the system account.
 pub struct ClaimsService {
     resolver: Arc<Resolver>,
-    /// Where its tokens are. When that is elsewhere, another service takes its place.
-    place: Arc<Place>,
+    /// The backend that this service was started for. A new backend gets a new service.
+    backend: Arc<Place>,
     hub: Weak<Hub>,
     sources: Weak<Sources>,
     system_account: String,
-    /// Asks for a comparison ahead of time.
-    differs: Notify,
+    /// Triggers a sync before the interval has elapsed.
+    sync_now: Notify,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Asked {
-    /// A token is pushed; its account may be in the subject.
+enum RequestKind {
+    /// Pushes a JWT. The subject may name its account.
     Update,
     Delete,
     List,
-    /// Every token is wanted.
+    /// Requests all JWTs.
     Pack,
     Lookup,
-    /// Another server tells what it has.
-    State,
-    /// Another server tells tokens.
-    Tokens,
+    /// Another server announces the hash of its JWTs.
+    Sync,
+    /// Another server sends JWTs.
+    Jwts,
 }
 
 struct Request {
-    asked: Asked,
+    kind: RequestKind,
     /// The account in the subject.
     account: Option<String>,
     reply: Bytes,
     body: Bytes,
 }
 
-/// What a push led to.
+/// The result of an update or deletion: the account and a message.
 type Outcome = Result<(String, String), (String, String)>;
 
-/// How the kinds of resolvers tell what they did.
-struct Words {
+/// Response texts, which differ by resolver type.
+struct ResponseTexts {
     updated: &'static str,
     skipped: &'static str,
     failed: &'static str,
     invalid: &'static str,
 }
 
-const IN_FORCE: Words = Words {
+const DEFAULT_TEXTS: ResponseTexts = ResponseTexts {
     updated: "jwt updated",
     skipped: "jwt update skipped",
     failed: "jwt update resulted in error",
     invalid: "jwt validation failed",
 };
 
-const CACHED: Words = Words {
+const CACHE_TEXTS: ResponseTexts = ResponseTexts {
     updated: "jwt updated cache",
     skipped: "jwt update cache skipped",
     failed: "jwt update cache resulted in error",
@@ -101,116 +103,123 @@ const CACHED: Words = Words {
 };
 
 impl ClaimsService {
-    /// Starts to serve, in place of the service that there was when tokens were elsewhere.
+    /// Starts the service, replacing that of the previous backend.
     pub fn start(
         resolver: Arc<Resolver>,
         hub: &Arc<Hub>,
         sources: &Arc<Sources>,
         system_account: &str,
     ) {
-        let place = resolver.place();
-        place.source.attach(sources, system_account);
-        let mut services = std::mem::take(&mut *resolver.services.lock());
-        for earlier in services.drain(..) {
-            hub.router.unsubscribe(earlier);
+        let backend = resolver.backend();
+        backend.source.attach(sources, system_account);
+        let mut subscriptions = std::mem::take(&mut *resolver.subscriptions.lock());
+        for previous in subscriptions.drain(..) {
+            hub.router.unsubscribe(previous);
         }
         let service = Arc::new(ClaimsService {
             resolver,
-            place,
+            backend,
             hub: Arc::downgrade(hub),
             sources: Arc::downgrade(sources),
             system_account: system_account.to_owned(),
-            differs: Notify::new(),
+            sync_now: Notify::new(),
         });
-        let (waiting, requests) = mpsc::channel(MAX_WAITING);
-        for (subject, asked) in service.subjects() {
-            let waiting = waiting.clone();
-            let queue = (asked == Asked::Pack).then_some(RESPONDERS);
+        let (sender, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
+        for (subject, kind) in service.subjects() {
+            let sender = sender.clone();
+            let queue = (kind == RequestKind::Pack).then_some(PACK_QUEUE_GROUP);
             let handler = move |delivery: &Delivery<'_>| {
-                if waiting.try_send(Request::new(asked, delivery)).is_err() {
+                if sender.try_send(Request::new(kind, delivery)).is_err() {
                     tracing::debug!("claims request dropped: queue is full");
                 }
             };
-            services.push(
-                hub.router
-                    .subscribe(system_account, subject, queue, Arc::new(handler)),
-            );
+            subscriptions.push(hub.router.subscribe(
+                system_account,
+                subject,
+                queue,
+                Arc::new(handler),
+            ));
         }
-        tokio::spawn(answer_all(service.clone(), requests));
-        if !matches!(service.place.source, Source::Nowhere) {
+        tokio::spawn(handle_requests(service.clone(), requests));
+        if !matches!(service.backend.source, Source::Memory) {
             let inbox = format!(
                 "$SYS._INBOX.CLAIMS.{}",
                 hub.shared.options().server.server_id
             );
-            services.push(service.hear_others(hub, &format!("{inbox}.*"), waiting));
-            tokio::spawn(service.clone().compare(inbox));
+            subscriptions.push(service.subscribe_sync_replies(hub, &format!("{inbox}.*"), sender));
+            tokio::spawn(service.clone().sync(inbox));
             tokio::spawn(service.clone().expire());
             tokio::spawn(service.clone().bootstrap());
         }
-        *service.resolver.services.lock() = services;
+        *service.resolver.subscriptions.lock() = subscriptions;
     }
 
-    fn subjects(&self) -> Vec<(&'static str, Asked)> {
+    fn subjects(&self) -> Vec<(&'static str, RequestKind)> {
         let mut subjects = vec![
-            ("$SYS.REQ.ACCOUNT.*.CLAIMS.UPDATE", Asked::Update),
-            ("$SYS.ACCOUNT.*.CLAIMS.UPDATE", Asked::Update),
+            ("$SYS.REQ.ACCOUNT.*.CLAIMS.UPDATE", RequestKind::Update),
+            ("$SYS.ACCOUNT.*.CLAIMS.UPDATE", RequestKind::Update),
         ];
-        if self.place.store.is_some() {
+        if self.backend.store.is_some() {
             subjects.extend([
-                ("$SYS.REQ.CLAIMS.UPDATE", Asked::Update),
-                ("$SYS.REQ.CLAIMS.DELETE", Asked::Delete),
-                ("$SYS.REQ.CLAIMS.LIST", Asked::List),
+                ("$SYS.REQ.CLAIMS.UPDATE", RequestKind::Update),
+                ("$SYS.REQ.CLAIMS.DELETE", RequestKind::Delete),
+                ("$SYS.REQ.CLAIMS.LIST", RequestKind::List),
             ]);
         }
-        if self.place.keeps_all() {
+        if self.backend.is_full() {
             subjects.extend([
-                ("$SYS.REQ.CLAIMS.PACK", Asked::Pack),
-                ("$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP", Asked::Lookup),
+                ("$SYS.REQ.CLAIMS.PACK", RequestKind::Pack),
+                ("$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP", RequestKind::Lookup),
             ]);
         }
-        if !matches!(self.place.source, Source::Nowhere) {
-            subjects.extend([(STATE, Asked::State), (TOKENS, Asked::Tokens)]);
+        if !matches!(self.backend.source, Source::Memory) {
+            subjects.extend([
+                (SYNC_SUBJECT, RequestKind::Sync),
+                (JWTS_SUBJECT, RequestKind::Jwts),
+            ]);
         }
         subjects
     }
 
-    /// Takes in what the other servers answer to [`STATE`].
-    fn hear_others(
+    /// Subscribes to the other servers' replies to [`SYNC_SUBJECT`].
+    fn subscribe_sync_replies(
         &self,
         hub: &Arc<Hub>,
         inbox: &str,
-        waiting: mpsc::Sender<Request>,
+        sender: mpsc::Sender<Request>,
     ) -> SubscriptionId {
-        let hear = move |delivery: &Delivery<'_>| {
-            // What is dropped here is learnt with the next comparison.
-            waiting.try_send(Request::new(Asked::Tokens, delivery)).ok();
+        let handler = move |delivery: &Delivery<'_>| {
+            // The next sync recovers any JWTs dropped here.
+            sender
+                .try_send(Request::new(RequestKind::Jwts, delivery))
+                .ok();
         };
         hub.router
-            .subscribe(&self.system_account, inbox, None, Arc::new(hear))
+            .subscribe(&self.system_account, inbox, None, Arc::new(handler))
     }
 
-    /// Learns from the other servers what this one missed: now and then, and whenever one begins to listen. That is a moment
-    /// after its route came up; what is sent in between reaches nobody.
-    async fn compare(self: Arc<Self>, inbox: String) {
-        let listens = Arc::new(Notify::new());
-        let begins = listens.clone();
-        let begins: InterestWatcher = Arc::new(move || begins.notify_one());
+    /// Fetches missed JWTs from the other servers, periodically and whenever one subscribes. A
+    /// server subscribes shortly after its route comes up, and messages sent in between are lost.
+    async fn sync(self: Arc<Self>, inbox: String) {
+        let interest_changed = Arc::new(Notify::new());
+        let watcher = interest_changed.clone();
+        let watcher: InterestWatcher = Arc::new(move || watcher.notify_one());
         let watch = |hub: Arc<Hub>| {
             hub.router
-                .watch_interest(&self.system_account, STATE, begins)
+                .watch_interest(&self.system_account, SYNC_SUBJECT, watcher)
         };
         let watch = self.hub.upgrade().map(watch);
-        let mut occasion = ARRIVED;
+        let mut trigger = ARRIVED;
         while self.is_current() {
             self.send(
-                STATE,
-                &format!("{inbox}.{occasion}"),
-                &self.resolver.state(),
+                SYNC_SUBJECT,
+                &format!("{inbox}.{trigger}"),
+                &self.resolver.hash(),
             );
-            occasion = tokio::select! {
-                goes_on = self.passes(self.resolver.interval()) => if goes_on { ROUTINE } else { break },
-                () = listens.notified() => ARRIVED,
-                () = self.differs.notified() => ROUTINE,
+            trigger = tokio::select! {
+                is_active = self.sleep_while_active(self.resolver.sync_interval()) => if is_active { ROUTINE } else { break },
+                () = interest_changed.notified() => ARRIVED,
+                () = self.sync_now.notified() => ROUTINE,
             };
         }
         if let (Some(hub), Some(watch)) = (self.hub.upgrade(), watch) {
@@ -219,8 +228,8 @@ impl ClaimsService {
     }
 
     async fn expire(self: Arc<Self>) {
-        while self.passes(EXPIRY_INTERVAL).await {
-            let Some(store) = &self.place.store else {
+        while self.sleep_while_active(EXPIRY_INTERVAL).await {
+            let Some(store) = &self.backend.store else {
                 return;
             };
             if let Err(error) = store.lock().expire(now_s()) {
@@ -229,106 +238,106 @@ impl ClaimsService {
         }
     }
 
-    /// Asks for the token of the system account until it is here.
+    /// Polls for the system account's JWT until it is known.
     async fn bootstrap(self: Arc<Self>) {
-        let Some(claims) = &self.place.bootstrap else {
+        let Some(claims) = &self.backend.bootstrap else {
             return;
         };
-        let is_known = || self.resolver.tokens.read().contains_key(&claims.subject);
+        let is_known = || self.resolver.jwts.read().contains_key(&claims.subject);
         if is_known() {
             return;
         }
         tracing::info!("Using bootstrapping system account");
         while !is_known() {
-            if !self.passes(BOOTSTRAP_INTERVAL).await {
+            if !self.sleep_while_active(BOOTSTRAP_INTERVAL).await {
                 return;
             }
-            self.resolver.try_again(&claims.subject).await;
+            self.resolver.poll(&claims.subject).await;
         }
         tracing::info!("System account fetched and updated");
     }
 
-    /// Whether this is still the service of a running server after this time.
-    async fn passes(&self, time: Duration) -> bool {
+    /// Sleeps, then returns whether the server is still running and this service is still current.
+    async fn sleep_while_active(&self, time: Duration) -> bool {
         tokio::time::sleep(time).await;
         self.hub.strong_count() > 0 && self.is_current()
     }
 
     fn is_current(&self) -> bool {
-        Arc::ptr_eq(&self.place, &self.resolver.place())
+        Arc::ptr_eq(&self.backend, &self.resolver.backend())
     }
 
-    fn answer(&self, request: &Request) {
+    fn handle(&self, request: &Request) {
         let body = String::from_utf8_lossy(&request.body);
         let body = body.trim();
-        match request.asked {
-            Asked::Update => {
+        match request.kind {
+            RequestKind::Update => {
                 let outcome = self.update(request.account.as_deref(), body);
                 self.report(&request.reply, outcome);
             }
-            Asked::Delete => self.report(&request.reply, self.delete(body)),
-            Asked::List => self.list(&request.reply),
-            Asked::Pack => self.pack(&request.reply, &request.body),
-            Asked::Lookup => {
+            RequestKind::Delete => self.report(&request.reply, self.delete(body)),
+            RequestKind::List => self.list(&request.reply),
+            RequestKind::Pack => self.pack(&request.reply, &request.body),
+            RequestKind::Lookup => {
                 let account = request.account.as_deref().unwrap_or_default();
-                let tokens = self.resolver.tokens.read();
-                // Nothing is an answer, too: there is no such account.
-                let token = tokens.get(account).map(|token| token.text.clone());
-                drop(tokens);
-                self.reply(&request.reply, token.unwrap_or_default().as_bytes());
+                let jwts = self.resolver.jwts.read();
+                // An empty response means that there is no such account.
+                let jwt = jwts.get(account).map(|jwt| jwt.text.clone());
+                drop(jwts);
+                self.reply(&request.reply, jwt.unwrap_or_default().as_bytes());
             }
-            Asked::State => {
-                let theirs = State::try_from(&*request.body).ok();
-                if theirs != Some(self.resolver.state()) {
+            RequestKind::Sync => {
+                let their_hash = JwtHash::try_from(&*request.body).ok();
+                if their_hash != Some(self.resolver.hash()) {
                     for pack in self.resolver.packs() {
                         self.reply(&request.reply, pack.as_bytes());
                     }
                     if request.reply.ends_with(ARRIVED.as_bytes()) {
-                        self.differs.notify_one();
+                        self.sync_now.notify_one();
                     }
                 }
             }
-            Asked::Tokens => self.resolver.merge(body),
+            RequestKind::Jwts => self.resolver.merge(body),
         }
     }
 
-    fn update(&self, account: Option<&str>, token: &str) -> Outcome {
-        let words = match self.place.is_cache {
-            true => CACHED,
-            false => IN_FORCE,
+    fn update(&self, account: Option<&str>, jwt: &str) -> Outcome {
+        let texts = match self.backend.is_cache {
+            true => CACHE_TEXTS,
+            false => DEFAULT_TEXTS,
         };
-        let named = account.unwrap_or("n/a");
+        let account_label = account.unwrap_or("n/a");
         let failed = |account: &str, error: &dyn std::fmt::Display| {
-            (account.to_owned(), format!("{} - {error}", words.failed))
+            (account.to_owned(), format!("{} - {error}", texts.failed))
         };
-        let claims = AccountClaims::decode(token).map_err(|error| failed(named, &error))?;
+        let claims = AccountClaims::decode(jwt).map_err(|error| failed(account_label, &error))?;
         let subject = &claims.subject;
         if account.is_some_and(|account| account != subject) {
-            return Err(failed(named, &"subject does not match jwt content"));
+            return Err(failed(account_label, &"subject does not match jwt content"));
         }
-        if !self.place.keeps_all() && !self.resolver.tokens.read().contains_key(subject) {
-            return Ok((subject.clone(), words.skipped.to_owned()));
+        if !self.backend.is_full() && !self.resolver.jwts.read().contains_key(subject) {
+            return Ok((subject.clone(), texts.skipped.to_owned()));
         }
         let faults = claims.faults();
         if !faults.is_empty() {
             let reason = format!(
                 "{} - validation errors: [{}]",
-                words.invalid,
+                texts.invalid,
                 faults.join(" ")
             );
             return Err((subject.clone(), reason));
         }
-        let known = self.resolver.tokens.read().get(subject).cloned();
-        if known.is_some_and(|known| known.outlasts(&claims, Order::Newer)) {
+        let known = self.resolver.jwts.read().get(subject).cloned();
+        if known.is_some_and(|known| known.supersedes(&claims, Order::Newer)) {
             return Err(failed(
                 subject,
                 &"jwt is older than the stored jwt, it must be re-issued",
             ));
         }
-        let kept = self.resolver.keep(token, Order::Newer);
-        kept.map_err(|error| failed(subject, &format_args!("{error:#}")))?;
-        self.resolver.follow_imports(&claims);
-        Ok((claims.subject, words.updated.to_owned()))
+        let saved = self.resolver.keep(jwt, Order::Newer);
+        saved.map_err(|error| failed(subject, &format_args!("{error:#}")))?;
+        self.resolver.fetch_exporters(&claims);
+        Ok((claims.subject, texts.updated.to_owned()))
     }
 
     fn delete(&self, request: &str) -> Outcome {
@@ -349,7 +358,7 @@ impl ClaimsService {
     }
 
     fn list(&self, reply: &[u8]) {
-        let Some(store) = &self.place.store else {
+        let Some(store) = &self.backend.store else {
             return;
         };
         let accounts = store.lock().accounts();
@@ -362,18 +371,18 @@ impl ClaimsService {
         }
     }
 
-    /// Sends every token by itself, and an empty message at the end. Who has them all gets only that.
-    fn pack(&self, reply: &[u8], theirs: &[u8]) {
-        if *theirs != self.resolver.state() {
-            let tokens: Vec<String> = {
-                let tokens = self.resolver.tokens.read();
-                let tokens = tokens.iter();
-                tokens
-                    .map(|(account, token)| format!("{account}|{}", token.text))
+    /// Sends one message per JWT, then an empty message. A requester with the same hash gets only
+    /// the empty message.
+    fn pack(&self, reply: &[u8], their_hash: &[u8]) {
+        if *their_hash != self.resolver.hash() {
+            let jwts: Vec<String> = {
+                let jwts = self.resolver.jwts.read();
+                let jwts = jwts.iter();
+                jwts.map(|(account, jwt)| format!("{account}|{}", jwt.text))
                     .collect()
             };
-            for token in tokens {
-                self.reply(reply, token.as_bytes());
+            for jwt in jwts {
+                self.reply(reply, jwt.as_bytes());
             }
         }
         self.reply(reply, b"");
@@ -387,9 +396,9 @@ impl ClaimsService {
         let Some(server) = self.server() else { return };
         let (data, error) = match &outcome {
             Ok((account, message)) => (
-                Some(Done {
+                Some(Success {
                     account,
-                    code: DONE,
+                    code: STATUS_OK,
                     message,
                 }),
                 None,
@@ -398,7 +407,7 @@ impl ClaimsService {
                 None,
                 Some(Failure {
                     account,
-                    code: FAILED,
+                    code: STATUS_ERROR,
                     description,
                 }),
             ),
@@ -439,21 +448,20 @@ impl ClaimsService {
     }
 }
 
-/// One request after the other, away from the threads that serve connections: tokens are written to
-/// disk.
-async fn answer_all(service: Arc<ClaimsService>, mut requests: mpsc::Receiver<Request>) {
+/// Handles requests one at a time on a blocking thread, because JWTs are written to disk.
+async fn handle_requests(service: Arc<ClaimsService>, mut requests: mpsc::Receiver<Request>) {
     while let Some(request) = requests.recv().await {
         let service = service.clone();
-        let answering = tokio::task::spawn_blocking(move || service.answer(&request));
-        // A panic is in the log. It costs one answer, not all that follow.
-        answering.await.ok();
+        let handling = tokio::task::spawn_blocking(move || service.handle(&request));
+        // A panic is logged and loses only this response.
+        handling.await.ok();
     }
 }
 
 impl Request {
-    fn new(asked: Asked, delivery: &Delivery<'_>) -> Request {
+    fn new(kind: RequestKind, delivery: &Delivery<'_>) -> Request {
         Request {
-            asked,
+            kind,
             account: account_in(&String::from_utf8_lossy(delivery.subject)).map(str::to_owned),
             reply: Bytes::copy_from_slice(delivery.reply),
             body: Bytes::copy_from_slice(delivery.payload()),
@@ -473,13 +481,13 @@ fn account_in(subject: &str) -> Option<&str> {
 struct Report<'a> {
     server: &'a ServerInfo,
     #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Done<'a>>,
+    data: Option<Success<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<Failure<'a>>,
 }
 
 #[derive(Serialize)]
-struct Done<'a> {
+struct Success<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     account: &'a str,
     code: u16,

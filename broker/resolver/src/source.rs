@@ -1,4 +1,4 @@
-//! Who is asked for the token of an account that is not here.
+//! Fetches the JWTs of accounts that are not known locally.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -14,42 +14,42 @@ use pki::tls;
 use settings::options::{DirectoryKind, Resolver};
 use tokio::sync::mpsc;
 
-/// How long an answer may take, unless it is configured: less than a client has to log in.
+/// Default fetch timeout, shorter than a client's authentication timeout.
 const TIMEOUT: Duration = Duration::from_millis(1900);
-/// Answers of other servers that may wait to be read.
-const MAX_ANSWERS: usize = 64;
+/// Capacity of the queue of responses from other servers.
+const MAX_QUEUED_RESPONSES: usize = 64;
 
-/// Where tokens come from.
+/// The source of account JWTs.
 pub enum Source {
-    /// There are no others than those that are here.
-    Nowhere,
-    Web(WebSource),
+    /// Only the JWTs already in memory exist.
+    Memory,
+    Url(UrlSource),
     /// The other servers that share the system account.
     Servers(Servers),
 }
 
-/// A web server that has each account's token under the account's key.
-pub struct WebSource {
-    /// Another one when the configuration changes.
-    site: ArcSwap<Site>,
+/// An HTTP server that serves each account's JWT under the account's public key.
+pub struct UrlSource {
+    /// Replaced on reload.
+    endpoint: ArcSwap<Endpoint>,
     servers: Servers,
 }
 
-struct Site {
+struct Endpoint {
     client: HttpClient,
     /// Ends with a slash.
     url: String,
 }
 
-/// The way to the other servers, once there is one.
+/// Reaches the other servers through the system account, once attached.
 pub struct Servers {
     timeout: Mutex<Duration>,
-    /// This server answers such questions itself, its own included.
-    is_one: bool,
-    link: OnceLock<Link>,
+    /// This server also responds to lookups, including its own.
+    responds_locally: bool,
+    attachment: OnceLock<Attachment>,
 }
 
-struct Link {
+struct Attachment {
     hub: Weak<Hub>,
     sources: Weak<Sources>,
     system_account: String,
@@ -57,27 +57,29 @@ struct Link {
 
 impl Source {
     pub fn new(settings: &settings::Options) -> anyhow::Result<Source> {
-        let servers = |is_one| Servers {
+        let servers = |responds_locally| Servers {
             timeout: Mutex::new(timeout(settings)),
-            is_one,
-            link: OnceLock::new(),
+            responds_locally,
+            attachment: OnceLock::new(),
         };
         Ok(match &settings.resolver {
-            None | Some(Resolver::Memory) => Source::Nowhere,
+            None | Some(Resolver::Memory) => Source::Memory,
             Some(Resolver::Directory { kind, .. }) => {
                 Source::Servers(servers(*kind == DirectoryKind::Full))
             }
-            Some(Resolver::Url(url)) => Source::Web(WebSource {
-                site: ArcSwap::from_pointee(Site::new(url, settings)?),
+            Some(Resolver::Url(url)) => Source::Url(UrlSource {
+                endpoint: ArcSwap::from_pointee(Endpoint::new(url, settings)?),
                 servers: servers(false),
             }),
         })
     }
 
-    /// Goes on with an address, certificates and a timeout that may be others now.
+    /// Applies a reloaded URL, TLS configuration and timeout.
     pub fn reload(&self, settings: &settings::Options) -> anyhow::Result<()> {
-        if let (Source::Web(source), Some(Resolver::Url(url))) = (self, &settings.resolver) {
-            source.site.store(Arc::new(Site::new(url, settings)?));
+        if let (Source::Url(source), Some(Resolver::Url(url))) = (self, &settings.resolver) {
+            source
+                .endpoint
+                .store(Arc::new(Endpoint::new(url, settings)?));
         }
         if let Some(servers) = self.servers() {
             *servers.timeout.lock() = timeout(settings);
@@ -85,18 +87,18 @@ impl Source {
         Ok(())
     }
 
-    /// Whether somebody is there, as far as that can be told before the server runs.
+    /// Checks that the source is reachable, as far as that is possible before the server runs.
     pub async fn check(&self) -> anyhow::Result<()> {
-        if let Source::Web(source) = self {
-            source.site.load_full().get("").await?;
+        if let Source::Url(source) = self {
+            source.endpoint.load_full().get("").await?;
         }
         Ok(())
     }
 
-    /// The other servers can be reached from now on.
+    /// Connects the source to the hub, so that it can reach the other servers.
     pub fn attach(&self, sources: &Arc<Sources>, system_account: &str) {
         if let Some(servers) = self.servers() {
-            servers.link.get_or_init(|| Link {
+            servers.attachment.get_or_init(|| Attachment {
                 hub: Arc::downgrade(&sources.hub),
                 sources: Arc::downgrade(sources),
                 system_account: system_account.to_owned(),
@@ -104,26 +106,26 @@ impl Source {
         }
     }
 
-    /// The token of an account.
-    pub async fn ask(&self, account: &str) -> anyhow::Result<String> {
-        let token = match self {
-            Source::Nowhere => bail!("account is not configured"),
-            Source::Web(source) => source.site.load_full().get(account).await?,
-            Source::Servers(servers) => servers.ask(account).await?,
+    /// Fetches the JWT of an account.
+    pub async fn fetch(&self, account: &str) -> anyhow::Result<String> {
+        let jwt = match self {
+            Source::Memory => bail!("account is not configured"),
+            Source::Url(source) => source.endpoint.load_full().get(account).await?,
+            Source::Servers(servers) => servers.fetch(account).await?,
         };
-        Ok(std::str::from_utf8(&token)?.to_owned())
+        Ok(std::str::from_utf8(&jwt)?.to_owned())
     }
 
-    /// Tells the other servers of tokens that they could not know otherwise. An account that is used
+    /// Sends the other servers JWTs that they could not otherwise know. An account that is used
     /// here may have streams there.
-    pub fn spread(&self, packs: &[String]) {
-        let Some((hub, system_account)) = self.servers().and_then(Servers::link) else {
+    pub fn broadcast(&self, packs: &[String]) {
+        let Some((hub, system_account)) = self.servers().and_then(Servers::attached) else {
             return;
         };
         let account = hub.router.account(system_account);
         for pack in packs {
             let publish = Publish {
-                subject: super::service::TOKENS.as_bytes(),
+                subject: super::service::JWTS_SUBJECT.as_bytes(),
                 payload: pack.as_bytes(),
                 ..Publish::default()
             };
@@ -133,14 +135,14 @@ impl Source {
 
     fn servers(&self) -> Option<&Servers> {
         match self {
-            Source::Nowhere => None,
-            Source::Web(source) => Some(&source.servers),
+            Source::Memory => None,
+            Source::Url(source) => Some(&source.servers),
             Source::Servers(servers) => Some(servers),
         }
     }
 }
 
-/// How long other servers are waited for.
+/// The timeout for lookups on other servers.
 fn timeout(settings: &settings::Options) -> Duration {
     match &settings.resolver {
         Some(Resolver::Directory { timeout, .. }) => timeout.unwrap_or(TIMEOUT),
@@ -148,13 +150,13 @@ fn timeout(settings: &settings::Options) -> Duration {
     }
 }
 
-impl Site {
-    fn new(url: &str, settings: &settings::Options) -> anyhow::Result<Site> {
+impl Endpoint {
+    fn new(url: &str, settings: &settings::Options) -> anyhow::Result<Endpoint> {
         let tls = match &settings.resolver_tls {
             Some(tls) => Arc::unwrap_or_clone(tls::client(tls).context("resolver_tls")?),
             None => tls::with_system_roots(),
         };
-        Ok(Site {
+        Ok(Endpoint {
             client: HttpClient::new(tls, TIMEOUT),
             url: format!("{}/", url.trim_end_matches('/')),
         })
@@ -166,30 +168,35 @@ impl Site {
 }
 
 impl Servers {
-    fn link(&self) -> Option<(Arc<Hub>, &str)> {
-        let link = self.link.get()?;
-        Some((link.hub.upgrade()?, &link.system_account))
+    fn attached(&self) -> Option<(Arc<Hub>, &str)> {
+        let attachment = self.attachment.get()?;
+        Some((attachment.hub.upgrade()?, &attachment.system_account))
     }
 
-    /// The first token that one of them has.
-    async fn ask(&self, account: &str) -> anyhow::Result<Bytes> {
-        let (hub, system_account) = self.link().context("not connected to other servers yet")?;
-        let sources = self.link.get().and_then(|link| link.sources.upgrade());
+    /// Returns the first JWT that any server responds with.
+    async fn fetch(&self, account: &str) -> anyhow::Result<Bytes> {
+        let (hub, system_account) = self
+            .attached()
+            .context("not connected to other servers yet")?;
+        let sources = self
+            .attachment
+            .get()
+            .and_then(|attachment| attachment.sources.upgrade());
         let others = sources.map_or(0, |sources| sources.other_servers());
         if others == 0 {
             bail!("account jwt not found");
         }
-        let (sender, mut answers) = mpsc::channel(MAX_ANSWERS);
+        let (sender, mut responses) = mpsc::channel(MAX_QUEUED_RESPONSES);
         let inbox = format!("$SYS._INBOX.LOOKUP.{:032x}", rand::random::<u128>());
-        let hear = move |answer: &Delivery<'_>| {
-            // One of them is enough.
+        let handler = move |response: &Delivery<'_>| {
+            // One response is enough, so overflow is harmless.
             sender
-                .try_send(Bytes::copy_from_slice(answer.payload()))
+                .try_send(Bytes::copy_from_slice(response.payload()))
                 .ok();
         };
-        let hearing = hub
+        let subscription = hub
             .router
-            .subscribe(system_account, &inbox, None, Arc::new(hear));
+            .subscribe(system_account, &inbox, None, Arc::new(handler));
         let subject = format!("$SYS.REQ.ACCOUNT.{account}.CLAIMS.LOOKUP");
         let publish = Publish {
             subject: subject.as_bytes(),
@@ -198,22 +205,22 @@ impl Servers {
         };
         hub.router
             .publish(&hub.router.account(system_account), &publish);
-        let asked = others + usize::from(self.is_one);
+        let expected = others + usize::from(self.responds_locally);
         let first = async {
-            // Those who do not have it say so.
-            for _ in 0..asked {
-                let answer = answers.recv().await?;
-                if !answer.is_empty() {
-                    return Some(answer);
+            // Servers without the JWT send an empty response.
+            for _ in 0..expected {
+                let response = responses.recv().await?;
+                if !response.is_empty() {
+                    return Some(response);
                 }
             }
             None
         };
-        let patience = *self.timeout.lock();
-        let first = tokio::time::timeout(patience, first).await;
-        hub.router.unsubscribe(hearing);
+        let limit = *self.timeout.lock();
+        let first = tokio::time::timeout(limit, first).await;
+        hub.router.unsubscribe(subscription);
         match first {
-            Ok(Some(token)) => Ok(token),
+            Ok(Some(jwt)) => Ok(jwt),
             Ok(None) => bail!("account jwt not found"),
             Err(_) => bail!("fetching jwt timed out"),
         }

@@ -1,5 +1,5 @@
-//! Account tokens as files `<account>.jwt` in one directory. Every change is durable when its call
-//! returns: a power failure must not undo a confirmed revocation.
+//! Stores account JWTs as `<account>.jwt` files in one directory. Every change is durable when its
+//! call returns: a power failure must not undo a confirmed revocation.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,41 +10,41 @@ use anyhow::{Context, bail};
 use settings::options::{DirectoryKind, Resolver};
 use storage::fs::{FileSystem, read_file, write_file_atomic};
 
-/// Accounts a cache keeps unless it is told a number.
-const CACHED_ACCOUNTS: usize = 1000;
-/// The largest file that is read; far above any token that could be valid.
+/// Default capacity of a cache, in accounts.
+const DEFAULT_CACHE_LIMIT: usize = 1000;
+/// Maximum size of a file, far above that of any valid JWT.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// What is kept, and for how long.
+/// The retention policy of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Keeping {
-    /// Every account until its token expires. When there is no room for one more, it is refused.
-    All { deletion: Deletion },
-    /// Accounts that are used. The one that was used longest ago makes room for another; `None` keeps
-    /// those that are not used for ever.
-    Used { ttl_s: Option<i64> },
+pub enum Mode {
+    /// Keeps every account until its JWT expires. At the limit, new accounts are refused.
+    Full { deletion: Deletion },
+    /// Keeps accounts that are in use. At the limit, the least recently used is evicted. Without
+    /// `ttl_s`, unused accounts never expire.
+    Cache { ttl_s: Option<i64> },
 }
 
-/// What becomes of the file when an account is deleted.
+/// How the file of a deleted account is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Deletion {
     /// Accounts cannot be deleted.
-    Refused,
-    Renamed,
-    Removed,
+    Disabled,
+    Soft,
+    Hard,
 }
 
-/// What a directory is for. May change while the server runs.
+/// The configuration of a store. A reload may change it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoreRules {
-    pub keeping: Keeping,
-    /// Accounts there is room for.
+pub struct StoreConfig {
+    pub mode: Mode,
+    /// Maximum number of accounts.
     pub limit: usize,
 }
 
-impl StoreRules {
-    /// The configured directory and its rules, if there is one.
-    pub fn of(settings: &settings::Options) -> Option<(&PathBuf, StoreRules)> {
+impl StoreConfig {
+    /// The configured directory and its settings, if there is one.
+    pub fn of(settings: &settings::Options) -> Option<(&PathBuf, StoreConfig)> {
         let Some(Resolver::Directory {
             kind,
             dir,
@@ -59,48 +59,48 @@ impl StoreRules {
         };
         let limit = limit.and_then(|limit| usize::try_from(limit).ok());
         let deletion = match (allow_delete, hard_delete) {
-            (false, _) => Deletion::Refused,
-            (true, false) => Deletion::Renamed,
-            (true, true) => Deletion::Removed,
+            (false, _) => Deletion::Disabled,
+            (true, false) => Deletion::Soft,
+            (true, true) => Deletion::Hard,
         };
-        let rules = match kind {
-            DirectoryKind::Full => StoreRules {
-                keeping: Keeping::All { deletion },
+        let config = match kind {
+            DirectoryKind::Full => StoreConfig {
+                mode: Mode::Full { deletion },
                 limit: limit.unwrap_or(usize::MAX),
             },
-            DirectoryKind::Cache => StoreRules {
-                keeping: Keeping::Used {
+            DirectoryKind::Cache => StoreConfig {
+                mode: Mode::Cache {
                     ttl_s: ttl.map(|ttl| i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX)),
                 },
-                limit: limit.unwrap_or(CACHED_ACCOUNTS),
+                limit: limit.unwrap_or(DEFAULT_CACHE_LIMIT),
             },
         };
-        Some((dir, rules))
+        Some((dir, config))
     }
 }
 
-/// The files, and which of them count.
+/// A directory of JWT files, with an index of the valid ones.
 pub struct Store {
     fs: Arc<dyn FileSystem>,
     directory: PathBuf,
-    rules: StoreRules,
-    kept: BTreeMap<String, Kept>,
-    /// Uses of all accounts so far.
+    config: StoreConfig,
+    index: BTreeMap<String, IndexEntry>,
+    /// Counts accesses to all accounts, for LRU ordering.
     uses: u64,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct IndexEntry {
     last_use: u64,
-    ends_at_s: Option<i64>,
+    expires_at_s: Option<i64>,
 }
 
 impl Store {
-    /// Opens a directory, which is made if it is not there. Files count once they are noted.
+    /// Opens a directory, creating it if needed. Files are indexed by [`Store::register`].
     pub fn open(
         fs: Arc<dyn FileSystem>,
         directory: PathBuf,
-        rules: StoreRules,
+        config: StoreConfig,
     ) -> anyhow::Result<Store> {
         fs.create_dir_all(&directory)
             .with_context(|| format!("resolver directory {}", directory.display()))?;
@@ -111,87 +111,87 @@ impl Store {
         Ok(Store {
             fs,
             directory,
-            rules,
-            kept: BTreeMap::new(),
+            config,
+            index: BTreeMap::new(),
             uses: 0,
         })
     }
 
-    /// Goes by other rules from now on.
-    pub fn set_rules(&mut self, rules: StoreRules) {
-        self.rules = rules;
+    /// Applies a reloaded configuration.
+    pub fn set_config(&mut self, config: StoreConfig) {
+        self.config = config;
     }
 
-    /// Every token in the directory, with its file.
+    /// Every JWT in the directory, with its path.
     pub fn read(&self) -> anyhow::Result<Vec<(PathBuf, String)>> {
-        let mut tokens = Vec::new();
+        let mut jwts = Vec::new();
         for entry in self.fs.read_dir(&self.directory)? {
             let path = self.directory.join(entry.name);
             if path.extension().is_some_and(|extension| extension == "jwt") {
-                let token = read_file(&*self.fs, &path, FILE_BYTES_MAX)
+                let jwt = read_file(&*self.fs, &path, FILE_BYTES_MAX)
                     .with_context(|| format!("account JWT {}", path.display()))?;
-                tokens.push((path, String::from_utf8_lossy(&token).trim().to_owned()));
+                jwts.push((path, String::from_utf8_lossy(&jwt).trim().to_owned()));
             }
         }
-        Ok(tokens)
+        Ok(jwts)
     }
 
-    /// An account whose token is in the directory. `expires_at_s` is the token's.
-    pub fn note(&mut self, account: &str, expires_at_s: Option<i64>, now_s: i64) {
-        let kept = Kept {
+    /// Indexes an account whose JWT is in the directory. `expires_at_s` is the JWT's expiry.
+    pub fn register(&mut self, account: &str, expires_at_s: Option<i64>, now_s: i64) {
+        let entry = IndexEntry {
             last_use: 0,
-            ends_at_s: expires_at_s,
+            expires_at_s,
         };
-        self.kept.insert(account.to_owned(), kept);
+        self.index.insert(account.to_owned(), entry);
         self.touch(account, now_s);
     }
 
-    /// The account is used.
+    /// Marks the account as recently used.
     pub fn touch(&mut self, account: &str, now_s: i64) {
-        let Some(kept) = self.kept.get_mut(account) else {
+        let Some(entry) = self.index.get_mut(account) else {
             return;
         };
         self.uses += 1;
-        kept.last_use = self.uses;
-        if let Keeping::Used { ttl_s } = self.rules.keeping {
-            kept.ends_at_s = ttl_s.map(|ttl_s| now_s.saturating_add(ttl_s));
+        entry.last_use = self.uses;
+        if let Mode::Cache { ttl_s } = self.config.mode {
+            entry.expires_at_s = ttl_s.map(|ttl_s| now_s.saturating_add(ttl_s));
         }
     }
 
-    /// Whether every account is meant to be here.
-    pub fn keeps_all(&self) -> bool {
-        matches!(self.rules.keeping, Keeping::All { .. })
+    /// Whether the store is meant to hold every account.
+    pub fn is_full_mode(&self) -> bool {
+        matches!(self.config.mode, Mode::Full { .. })
     }
 
     pub fn contains(&self, account: &str) -> bool {
-        self.kept.contains_key(account)
+        self.index.contains_key(account)
     }
 
-    /// The accounts that are kept, in order.
+    /// The stored accounts, sorted.
     pub fn accounts(&self) -> Vec<String> {
-        self.kept.keys().cloned().collect()
+        self.index.keys().cloned().collect()
     }
 
-    /// Keeps a token, durably.
+    /// Stores a JWT durably.
     pub fn write(
         &mut self,
         account: &str,
-        token: &str,
+        jwt: &str,
         expires_at_s: Option<i64>,
         now_s: i64,
     ) -> anyhow::Result<()> {
-        if !self.contains(account) && self.kept.len() >= self.rules.limit {
-            self.make_room()?;
+        if !self.contains(account) && self.index.len() >= self.config.limit {
+            self.evict()?;
         }
-        write_file_atomic(&*self.fs, &self.file(account), token.as_bytes())?;
-        self.note(account, expires_at_s, now_s);
+        write_file_atomic(&*self.fs, &self.file(account), jwt.as_bytes())?;
+        self.register(account, expires_at_s, now_s);
         Ok(())
     }
 
-    fn make_room(&mut self) -> anyhow::Result<()> {
-        let longest_ago = self.kept.iter().min_by_key(|(_, kept)| kept.last_use);
-        match (self.rules.keeping, longest_ago) {
-            (Keeping::Used { .. }, Some((account, _))) => {
+    fn evict(&mut self) -> anyhow::Result<()> {
+        let least_recent = self.index.iter().min_by_key(|(_, entry)| entry.last_use);
+        match (self.config.mode, least_recent) {
+            (Mode::Cache { .. }, Some((account, _))) => {
                 let account = account.clone();
                 Ok(self.unlink(&account)?)
             }
@@ -202,32 +202,34 @@ impl Store {
     /// Deletes an account as configured.
     pub fn delete(&mut self, account: &str) -> anyhow::Result<()> {
         let file = self.file(account);
-        match self.rules.keeping {
-            Keeping::All {
-                deletion: Deletion::Refused,
+        match self.config.mode {
+            Mode::Full {
+                deletion: Deletion::Disabled,
             } => bail!("delete must be enabled in server config"),
-            Keeping::All {
-                deletion: Deletion::Renamed,
+            Mode::Full {
+                deletion: Deletion::Soft,
             } if self.fs.exists(&file)? => {
                 self.fs.rename(&file, &file.with_extension("jwt.deleted"))?;
-                self.kept.remove(account);
+                self.index.remove(account);
             }
             _ => self.unlink(account)?,
         }
         Ok(self.fs.sync_dir(&self.directory)?)
     }
 
-    /// Removes what has had its time. The server goes on with what it knows of these accounts.
+    /// Removes expired files. The server keeps its in-memory claims for these accounts.
     pub fn expire(&mut self, now_s: i64) -> anyhow::Result<()> {
-        let ended = |kept: &Kept| kept.ends_at_s.is_some_and(|end| end <= now_s);
-        let ended: Vec<String> = self
-            .kept
+        let is_expired = |entry: &IndexEntry| entry.expires_at_s.is_some_and(|end| end <= now_s);
+        let expired: Vec<String> = self
+            .index
             .iter()
-            .filter(|(_, kept)| ended(kept))
+            .filter(|(_, entry)| is_expired(entry))
             .map(|(account, _)| account.clone())
             .collect();
-        if !ended.is_empty() {
-            ended.iter().try_for_each(|account| self.unlink(account))?;
+        if !expired.is_empty() {
+            expired
+                .iter()
+                .try_for_each(|account| self.unlink(account))?;
             self.fs.sync_dir(&self.directory)?;
         }
         Ok(())
@@ -235,7 +237,7 @@ impl Store {
 
     /// The caller syncs the directory.
     fn unlink(&mut self, account: &str) -> io::Result<()> {
-        self.kept.remove(account);
+        self.index.remove(account);
         match self.fs.remove_file(&self.file(account)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
@@ -262,20 +264,20 @@ mod tests {
         names
     }
 
-    fn store(dir: &tempfile::TempDir, keeping: Keeping, limit: usize) -> Store {
+    fn store(dir: &tempfile::TempDir, mode: Mode, limit: usize) -> Store {
         Store::open(
             Arc::new(DiskFs),
             dir.path().join("jwt"),
-            StoreRules { keeping, limit },
+            StoreConfig { mode, limit },
         )
         .unwrap()
     }
 
     #[test]
-    fn a_full_store_refuses_and_a_cache_forgets_what_is_not_used() {
+    fn at_the_limit_a_full_store_refuses_and_a_cache_evicts() {
         let dir = tempfile::tempdir().unwrap();
-        let deletion = Deletion::Refused;
-        let mut full = store(&dir, Keeping::All { deletion }, 2);
+        let deletion = Deletion::Disabled;
+        let mut full = store(&dir, Mode::Full { deletion }, 2);
         for account in ["A", "B", "A"] {
             full.write(account, "token", None, 0).unwrap();
         }
@@ -284,10 +286,10 @@ mod tests {
         assert_eq!(files(&full), ["A.jwt", "B.jwt"]);
         assert!(full.delete("A").is_err());
 
-        let mut cache = store(&dir, Keeping::Used { ttl_s: None }, 2);
+        let mut cache = store(&dir, Mode::Cache { ttl_s: None }, 2);
         assert_eq!(cache.read().unwrap().len(), 2);
-        cache.note("A", None, 0);
-        cache.note("B", None, 0);
+        cache.register("A", None, 0);
+        cache.register("B", None, 0);
         cache.touch("A", 0);
         cache.write("C", "token", None, 0).unwrap();
         assert_eq!(files(&cache), ["A.jwt", "C.jwt"]);
@@ -295,10 +297,10 @@ mod tests {
     }
 
     #[test]
-    fn files_go_when_their_time_is_over() {
+    fn expired_files_are_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let deletion = Deletion::Refused;
-        let mut full = store(&dir, Keeping::All { deletion }, 9);
+        let deletion = Deletion::Disabled;
+        let mut full = store(&dir, Mode::Full { deletion }, 9);
         full.write("A", "token", Some(10), 0).unwrap();
         full.write("B", "token", None, 0).unwrap();
         full.expire(9).unwrap();
@@ -306,7 +308,7 @@ mod tests {
         full.expire(10).unwrap();
         assert_eq!(files(&full), ["B.jwt"]);
 
-        let mut cache = store(&dir, Keeping::Used { ttl_s: Some(5) }, 9);
+        let mut cache = store(&dir, Mode::Cache { ttl_s: Some(5) }, 9);
         cache.write("A", "token", Some(1000), 0).unwrap();
         cache.touch("A", 3);
         cache.expire(7).unwrap();
@@ -316,16 +318,16 @@ mod tests {
     }
 
     #[test]
-    fn deleted_accounts_leave_a_file_or_none() {
+    fn soft_deletion_renames_the_file_and_hard_deletion_removes_it() {
         for (deletion, left) in [
-            (Deletion::Renamed, vec!["A.jwt.deleted"]),
-            (Deletion::Removed, vec![]),
+            (Deletion::Soft, vec!["A.jwt.deleted"]),
+            (Deletion::Hard, vec![]),
         ] {
             let dir = tempfile::tempdir().unwrap();
-            let mut store = store(&dir, Keeping::All { deletion }, 9);
+            let mut store = store(&dir, Mode::Full { deletion }, 9);
             store.write("A", "token", None, 0).unwrap();
             store.delete("A").unwrap();
-            // Nothing is there any more, which is what is wanted.
+            // Deleting is idempotent.
             store.delete("A").unwrap();
             assert_eq!(files(&store), left);
             assert!(!store.contains("A"));
@@ -334,27 +336,27 @@ mod tests {
 
     #[test]
     fn every_change_survives_a_power_failure() {
-        let check = |keeping, change: fn(&mut Store) -> anyhow::Result<()>, expected: &[&str]| {
+        let check = |mode, change: fn(&mut Store) -> anyhow::Result<()>, expected: &[&str]| {
             for seed in 0..16 {
                 let fs = Arc::new(SimFs::new(seed));
-                let rules = StoreRules { keeping, limit: 1 };
-                let open = || Store::open(fs.clone(), "/jwt".into(), rules).unwrap();
+                let config = StoreConfig { mode, limit: 1 };
+                let open = || Store::open(fs.clone(), "/jwt".into(), config).unwrap();
                 let mut store = open();
                 store.write("A", "old", Some(10), 0).unwrap();
                 change(&mut store).unwrap();
                 fs.crash();
-                let tokens = open().read().unwrap();
-                let tokens: Vec<&str> = tokens.iter().map(|(_, token)| token.as_str()).collect();
-                assert_eq!(tokens, expected, "{keeping:?}, seed {seed}");
+                let jwts = open().read().unwrap();
+                let jwts: Vec<&str> = jwts.iter().map(|(_, jwt)| jwt.as_str()).collect();
+                assert_eq!(jwts, expected, "{mode:?}, seed {seed}");
             }
         };
-        for deletion in [Deletion::Renamed, Deletion::Removed] {
-            let all = Keeping::All { deletion };
-            check(all, |store| store.write("A", "new", None, 0), &["new"]);
-            check(all, |store| store.delete("A"), &[]);
-            check(all, |store| store.expire(10), &[]);
+        for deletion in [Deletion::Soft, Deletion::Hard] {
+            let full = Mode::Full { deletion };
+            check(full, |store| store.write("A", "new", None, 0), &["new"]);
+            check(full, |store| store.delete("A"), &[]);
+            check(full, |store| store.expire(10), &[]);
         }
-        let cache = Keeping::Used { ttl_s: None };
+        let cache = Mode::Cache { ttl_s: None };
         check(cache, |store| store.write("B", "new", None, 0), &["new"]);
     }
 }

@@ -23,8 +23,8 @@ fn account(number: u8) -> String {
     KeyPair::from_entropy(Kind::Account, [number; 32]).public_key()
 }
 
-/// The token of an account, issued so many seconds ago.
-fn token(number: u8, age_s: i64, change: impl FnOnce(&mut AccountClaims)) -> String {
+/// The JWT of an account, issued `age_s` seconds ago.
+fn jwt(number: u8, age_s: i64, change: impl FnOnce(&mut AccountClaims)) -> String {
     let mut claims = AccountClaims::new(&account(number));
     claims.body.limits = OperatorLimits::unlimited();
     change(&mut claims);
@@ -68,10 +68,10 @@ fn limit_of(resolver: &Resolver, number: u8) -> Option<i64> {
 }
 
 #[tokio::test]
-async fn what_is_pushed_stays_and_what_is_merged_has_to_be_newer() {
+async fn saved_jwts_persist_and_merging_ignores_older_ones() {
     let dir = tempfile::tempdir().unwrap();
     let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
-    let with_limit = |limit, age_s| token(2, age_s, |claims| claims.body.limits.conn = limit);
+    let with_limit = |limit, age_s| jwt(2, age_s, |claims| claims.body.limits.conn = limit);
     resolver.keep(&with_limit(1, 10), Order::Any).unwrap();
     resolver.merge(&format!("{}|{}", account(2), with_limit(2, 20)));
     assert_eq!(limit_of(&resolver, 2), Some(1));
@@ -82,26 +82,26 @@ async fn what_is_pushed_stays_and_what_is_merged_has_to_be_newer() {
 
     let again = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
     assert_eq!(limit_of(&again, 2), Some(4));
-    assert_eq!(again.state(), resolver.state());
-    resolver.keep(&token(3, 0, |_| {}), Order::Any).unwrap();
-    assert_ne!(again.state(), resolver.state());
+    assert_eq!(again.hash(), resolver.hash());
+    resolver.keep(&jwt(3, 0, |_| {}), Order::Any).unwrap();
+    assert_ne!(again.hash(), resolver.hash());
     for pack in resolver.packs() {
         again.merge(&pack);
     }
-    assert_eq!(again.state(), resolver.state());
+    assert_eq!(again.hash(), resolver.hash());
 }
 
 #[tokio::test]
-async fn tokens_of_strangers_and_with_faults_are_refused() {
+async fn untrusted_expired_and_invalid_jwts_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
-    let stranger = KeyPair::from_entropy(Kind::Operator, [7; 32]);
-    let foreign = AccountClaims::new(&account(2)).encode(&stranger, now_s());
+    let untrusted = KeyPair::from_entropy(Kind::Operator, [7; 32]);
+    let foreign = AccountClaims::new(&account(2)).encode(&untrusted, now_s());
     assert!(resolver.keep(&foreign.unwrap(), Order::Any).is_err());
-    let expired = token(2, 0, |claims| claims.expires_at_s = Some(1));
+    let expired = jwt(2, 0, |claims| claims.expires_at_s = Some(1));
     assert!(resolver.keep(&expired, Order::Any).is_err());
-    let faulty = token(2, 0, |claims| claims.body.cluster_traffic = "x".to_owned());
-    assert!(resolver.keep(&faulty, Order::Any).is_err());
+    let invalid = jwt(2, 0, |claims| claims.body.cluster_traffic = "x".to_owned());
+    assert!(resolver.keep(&invalid, Order::Any).is_err());
     assert_eq!(limit_of(&resolver, 2), None);
 }
 
@@ -109,7 +109,7 @@ async fn tokens_of_strangers_and_with_faults_are_refused() {
 async fn operators_delete_accounts() {
     let dir = tempfile::tempdir().unwrap();
     let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
-    resolver.keep(&token(2, 0, |_| {}), Order::Any).unwrap();
+    resolver.keep(&jwt(2, 0, |_| {}), Order::Any).unwrap();
     let request = |signer: &KeyPair, accounts: &[String]| {
         let mut claims = GenericClaims::new(&signer.public_key());
         let accounts = accounts.to_vec().into();
@@ -121,14 +121,14 @@ async fn operators_delete_accounts() {
         deleted.map_err(|error| error.to_string())
     };
     let refused = |reason: &str| Err(reason.to_owned());
-    let stranger = KeyPair::from_entropy(Kind::Operator, [7; 32]);
+    let untrusted = KeyPair::from_entropy(Kind::Operator, [7; 32]);
     assert_eq!(
-        delete(&request(&stranger, &[account(2)])),
+        delete(&request(&untrusted, &[account(2)])),
         refused("not trusted")
     );
-    let nobody = ["A".to_owned()];
+    let malformed = ["A".to_owned()];
     assert_eq!(
-        delete(&request(&operator(), &nobody)),
+        delete(&request(&operator(), &malformed)),
         refused("malformed request")
     );
     let system = delete(&request(&operator(), &[account(99)]));
@@ -143,29 +143,29 @@ async fn operators_delete_accounts() {
 }
 
 #[tokio::test]
-async fn an_account_server_is_asked_when_an_account_is_needed() {
-    let nobody = options::Resolver::Url("http://127.0.0.1:1/accounts".to_owned());
-    assert!(open(nobody).await.is_err());
+async fn a_url_resolver_fetches_accounts_on_demand() {
+    let unreachable_url = options::Resolver::Url("http://127.0.0.1:1/accounts".to_owned());
+    assert!(open(unreachable_url).await.is_err());
 
-    let importing = token(2, 0, |claims| {
+    let importing = jwt(2, 0, |claims| {
         claims.body.imports = vec![Import {
             account: account(3),
             subject: "a".to_owned(),
             ..Import::default()
         }];
     });
-    let tokens = [
+    let jwts = [
         (account(2), importing),
-        (account(3), token(3, 0, |_| {})),
-        // Somebody else's.
-        (account(4), token(3, 0, |_| {})),
+        (account(3), jwt(3, 0, |_| {})),
+        // The JWT of a different account.
+        (account(4), jwt(3, 0, |_| {})),
     ];
     let server = serve(move |request| {
         let request = String::from_utf8_lossy(request);
         let path = request.split(' ').nth(1).unwrap_or_default();
         let name = path.strip_prefix("/accounts/").unwrap_or("?");
-        match tokens.iter().find(|(account, _)| account == name) {
-            Some((_, token)) => http_response("200 OK", token.as_bytes()),
+        match jwts.iter().find(|(account, _)| account == name) {
+            Some((_, jwt)) => http_response("200 OK", jwt.as_bytes()),
             None if name.is_empty() => http_response("200 OK", b"hello"),
             None => http_response("404 Not Found", b""),
         }
@@ -173,34 +173,34 @@ async fn an_account_server_is_asked_when_an_account_is_needed() {
     .await;
     let url = options::Resolver::Url(format!("http://{server}/accounts"));
     let resolver = open(url).await.unwrap();
-    let (nobodys, wanted) = (account(50), account(2));
-    assert!(resolver.account(&wanted).is_none());
-    let both = tokio::join!(resolver.fetch(&nobodys), resolver.fetch(&wanted));
+    let (unknown, existing) = (account(50), account(2));
+    assert!(resolver.account(&existing).is_none());
+    let both = tokio::join!(resolver.fetch(&unknown), resolver.fetch(&existing));
     assert_eq!(both, (false, true));
-    // The account that it imports from came with it.
+    // The account that it imports from was fetched too.
     assert!(resolver.account(&account(2)).is_some() && resolver.account(&account(3)).is_some());
     assert!(!resolver.fetch(&account(4)).await && !resolver.fetch("A").await);
     assert!(resolver.fetches.lock().is_empty());
 }
 
 #[tokio::test]
-async fn the_system_account_is_there_before_its_token() {
+async fn the_system_account_exists_before_its_jwt_is_known() {
     let dir = tempfile::tempdir().unwrap();
     let resolver = open(directory(&dir, DirectoryKind::Cache)).await.unwrap();
     let claims = resolver.account(&account(99)).unwrap();
     assert_eq!(claims.issuer, operator().public_key());
     assert!(resolver.account(&account(2)).is_none());
-    let named = token(99, 0, |claims| claims.name = "SYS".to_owned());
+    let named = jwt(99, 0, |claims| claims.name = "SYS".to_owned());
     resolver.keep(&named, Order::Any).unwrap();
     assert_eq!(resolver.account(&account(99)).unwrap().name, "SYS");
 }
 
 #[tokio::test]
-async fn tokens_may_be_elsewhere_after_a_reload() {
+async fn a_reload_can_replace_the_backend() {
     let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let store = |dir: &TempDir, number| {
         let file = dir.path().join(format!("{}.jwt", account(number)));
-        std::fs::write(file, token(number, 0, |_| {})).unwrap();
+        std::fs::write(file, jwt(number, 0, |_| {})).unwrap();
     };
     store(&one, 1);
     store(&other, 2);
@@ -209,17 +209,17 @@ async fn tokens_may_be_elsewhere_after_a_reload() {
     let known = || [1, 2, 3].map(|number| limit_of(&resolver, number).is_some());
     assert_eq!(known(), [true, false, false]);
     let mut preloaded = settings(options::Resolver::Memory);
-    preloaded.resolver_preload = BTreeMap::from([(account(3), token(3, 0, |_| {}))]);
+    preloaded.resolver_preload = BTreeMap::from([(account(3), jwt(3, 0, |_| {}))]);
     let cache = settings(directory(&other, DirectoryKind::Cache));
-    // Who is known stays so, unless all accounts are in the configuration.
+    // Known accounts remain, unless the new resolver has only preloaded accounts.
     for (after, expected) in [
         (cache, [true, true, false]),
         (preloaded, [false, false, true]),
     ] {
-        let moved = Place::open_another(&before, &after, &resolver.rules).await;
-        let moved = moved.unwrap();
-        assert!(moved.is_some());
-        resolver.reload(&after, moved).unwrap();
+        let backend = Place::open_another(&before, &after, &resolver.rules).await;
+        let backend = backend.unwrap();
+        assert!(backend.is_some());
+        resolver.reload(&after, backend).unwrap();
         assert_eq!(known(), expected);
         let again = Place::open_another(&after, &after, &resolver.rules).await;
         assert!(again.unwrap().is_none());
@@ -227,7 +227,7 @@ async fn tokens_may_be_elsewhere_after_a_reload() {
     }
 }
 
-/// A server of a cluster that has these tokens, and where others reach it.
+/// Starts a cluster member with this resolver. Returns its hub and route URL.
 async fn member(id: &str, resolver: &Arc<Resolver>) -> (Arc<Hub>, RouteUrl) {
     let server = hub::ServerMetadata {
         server_id: id.to_owned(),
@@ -256,24 +256,24 @@ async fn member(id: &str, resolver: &Arc<Resolver>) -> (Arc<Hub>, RouteUrl) {
 }
 
 #[tokio::test]
-async fn who_joins_a_cluster_learns_its_accounts_at_once() {
+async fn a_joining_server_syncs_accounts_immediately() {
     let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let first = open(directory(&one, DirectoryKind::Full)).await.unwrap();
-    first.keep(&token(2, 0, |_| {}), Order::Any).unwrap();
+    first.keep(&jwt(2, 0, |_| {}), Order::Any).unwrap();
     let joining = open(directory(&other, DirectoryKind::Full)).await.unwrap();
-    let (sender, mut learnt) = mpsc::unbounded_channel();
+    let (sender, mut changes) = mpsc::unbounded_channel();
     joining.on_change(Box::new(move |account, _| {
         sender.send(account.to_owned()).ok();
     }));
     let (_first, url) = member("N1", &first).await;
     let (hub, _) = member("N2", &joining).await;
     hub.routes.set_routes(&[url]);
-    let learnt = tokio::time::timeout(SYNC_INTERVAL / 3, learnt.recv()).await;
-    assert_eq!(learnt, Ok(Some(account(2))));
+    let synced = tokio::time::timeout(SYNC_INTERVAL / 3, changes.recv()).await;
+    assert_eq!(synced, Ok(Some(account(2))));
 }
 
 #[tokio::test]
-async fn times_of_day_have_a_zone() {
+async fn utc_offsets_follow_the_time_zone() {
     let resolver = open(options::Resolver::Memory).await.unwrap();
     let (winter, summer) = (1_767_225_600, 1_782_864_000);
     let offset = |zone, at| resolver.utc_offset_s(zone, at);

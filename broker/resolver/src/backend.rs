@@ -1,4 +1,4 @@
-//! Where account tokens come from and where they are kept, as one kind of resolver has it.
+//! The JWT source and store of one resolver type.
 
 use std::mem::discriminant;
 use std::path::Path;
@@ -12,16 +12,17 @@ use settings::options::{self, DirectoryKind};
 use storage::fs::DiskFs;
 
 use super::source::Source;
-use super::store::{Store, StoreRules};
+use super::store::{Store, StoreConfig};
 use crate::CurrentRules;
 
-/// What a resolver is made of that cannot become another kind. A reload may exchange it as a whole.
+/// The parts of a resolver that depend on its type. A reload may replace them as a whole.
 pub struct Place {
     pub(super) source: Source,
     pub(super) store: Option<Mutex<Store>>,
-    /// The store has only some of the accounts.
+    /// The store holds only some of the accounts.
     pub(super) is_cache: bool,
-    /// The system account, for as long as its token is not here: somebody has to bring the first.
+    /// Placeholder claims for the system account until its JWT is known, so that a user can connect
+    /// to push the first JWT.
     pub(super) bootstrap: Option<Arc<AccountClaims>>,
 }
 
@@ -31,27 +32,27 @@ impl Place {
         source(settings).map(drop)
     }
 
-    /// Opens what is configured, and finds out whether a web server that is to be asked is there.
+    /// Opens the configured backend, and checks that a URL resolver is reachable.
     pub async fn open(settings: &Options, rules: &CurrentRules) -> anyhow::Result<Place> {
         let source = source(settings)?;
         source.check().await?;
-        let store = match StoreRules::of(settings) {
-            Some((dir, rules)) => Some(Store::open(Arc::new(DiskFs), dir.clone(), rules)?),
+        let store = match StoreConfig::of(settings) {
+            Some((dir, config)) => Some(Store::open(Arc::new(DiskFs), dir.clone(), config)?),
             None => None,
         };
         let bootstrap = match &source {
-            Source::Nowhere => None,
+            Source::Memory => None,
             _ => bootstrap(settings, rules),
         };
         Ok(Place {
             source,
-            is_cache: store.as_ref().is_some_and(|store| !store.keeps_all()),
+            is_cache: store.as_ref().is_some_and(|store| !store.is_full_mode()),
             store: store.map(Mutex::new),
             bootstrap,
         })
     }
 
-    /// The place to go to from that of other options; `None` if it is the same.
+    /// Opens the backend for `settings`, or returns `None` if it is the same as for `before`.
     pub async fn open_another(
         before: &Options,
         settings: &Options,
@@ -69,15 +70,15 @@ impl Place {
         }
     }
 
-    /// Whether the tokens of all accounts are meant to be here, on disk.
-    pub(super) fn keeps_all(&self) -> bool {
+    /// Whether this is a full resolver, which stores the JWTs of all accounts on disk.
+    pub(super) fn is_full(&self) -> bool {
         self.store.is_some() && !self.is_cache
     }
 }
 
 fn source(settings: &Options) -> anyhow::Result<Source> {
     let source = Source::new(settings)?;
-    if matches!(source, Source::Web(_)) && !settings.resolver_preload.is_empty() {
+    if matches!(source, Source::Url(_)) && !settings.resolver_preload.is_empty() {
         bail!("resolver_preload requires a writable resolver, not a URL resolver");
     }
     Ok(source)
@@ -90,7 +91,7 @@ fn directory(resolver: &options::Resolver) -> Option<(DirectoryKind, &Path)> {
     }
 }
 
-/// The system account as it is before its token is here: its own key signs its users.
+/// Placeholder claims for the system account, in which only the account's own key signs users.
 fn bootstrap(settings: &Options, rules: &CurrentRules) -> Option<Arc<AccountClaims>> {
     let account = settings.system_account.as_deref()?;
     let rules = rules.load();
