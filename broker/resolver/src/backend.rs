@@ -16,7 +16,7 @@ use super::store::{Store, StoreConfig};
 use crate::CurrentRules;
 
 /// The parts of a resolver that depend on its type. A reload may replace them as a whole.
-pub struct Place {
+pub struct Backend {
     pub(super) source: Source,
     pub(super) store: Option<Mutex<Store>>,
     /// The store holds only some of the accounts.
@@ -26,14 +26,14 @@ pub struct Place {
     pub(super) bootstrap: Option<Arc<AccountClaims>>,
 }
 
-impl Place {
+impl Backend {
     /// Validates the options without creating a directory or sending a request.
     pub fn check(settings: &Options) -> anyhow::Result<()> {
         source(settings).map(drop)
     }
 
     /// Opens the configured backend, and checks that a URL resolver is reachable.
-    pub async fn open(settings: &Options, rules: &CurrentRules) -> anyhow::Result<Place> {
+    pub async fn open(settings: &Options, rules: &CurrentRules) -> anyhow::Result<Backend> {
         let source = source(settings)?;
         source.check().await?;
         let store = match StoreConfig::of(settings) {
@@ -44,7 +44,7 @@ impl Place {
             Source::Memory => None,
             _ => bootstrap(settings, rules),
         };
-        Ok(Place {
+        Ok(Backend {
             source,
             is_cache: store.as_ref().is_some_and(|store| !store.is_full_mode()),
             store: store.map(Mutex::new),
@@ -53,11 +53,11 @@ impl Place {
     }
 
     /// Opens the backend for `settings`, or returns `None` if it is the same as for `before`.
-    pub async fn open_another(
+    pub async fn open_if_changed(
         before: &Options,
         settings: &Options,
         rules: &CurrentRules,
-    ) -> anyhow::Result<Option<Place>> {
+    ) -> anyhow::Result<Option<Backend>> {
         let is_same = match (&before.resolver, &settings.resolver) {
             (Some(old), Some(new)) => {
                 discriminant(old) == discriminant(new) && directory(old) == directory(new)
@@ -66,7 +66,7 @@ impl Place {
         };
         match is_same {
             true => Ok(None),
-            false => Place::open(settings, rules).await.map(Some),
+            false => Backend::open(settings, rules).await.map(Some),
         }
     }
 

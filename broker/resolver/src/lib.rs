@@ -34,7 +34,7 @@ use sha2::{Digest, Sha256};
 
 /// The current login rules, which a reload replaces.
 pub type CurrentRules = Arc<arc_swap::ArcSwap<identity::Authenticator>>;
-pub use backend::Place;
+pub use backend::Backend;
 use source::Source;
 use store::StoreConfig;
 
@@ -54,7 +54,7 @@ const MAX_EXPORTERS: usize = 256;
 /// The account JWTs known to this server.
 pub struct Resolver {
     rules: CurrentRules,
-    backend: ArcSwap<Place>,
+    backend: ArcSwap<Backend>,
     /// Subscriptions of the claims service for the current backend.
     subscriptions: Mutex<Vec<SubscriptionId>>,
     /// Interval at which this server synchronizes its JWTs with the others.
@@ -65,7 +65,7 @@ pub struct Resolver {
     listeners: Mutex<Vec<ChangeListener>>,
     fetches: Mutex<HashMap<String, Fetch>>,
     /// Number of clients refused because their account is not pinned.
-    pub unpinned: AtomicU64,
+    pub pinned_account_fails: AtomicU64,
 }
 
 type Fetch = Shared<BoxFuture<'static, bool>>;
@@ -80,16 +80,16 @@ struct ActiveJwt {
 
 /// Whether a JWT replaces one that was issued later.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Order {
+pub enum Replace {
     /// The caller requires exactly this JWT.
-    Any,
-    Newer,
+    Always,
+    UnlessOlder,
 }
 
 impl ActiveJwt {
     /// Whether this JWT is kept instead of being replaced by `other`.
-    fn supersedes(&self, other: &AccountClaims, policy: Order) -> bool {
-        policy == Order::Newer && self.claims.issued_at_s > other.issued_at_s
+    fn supersedes(&self, other: &AccountClaims, policy: Replace) -> bool {
+        policy == Replace::UnlessOlder && self.claims.issued_at_s > other.issued_at_s
     }
 }
 
@@ -99,7 +99,7 @@ impl Resolver {
         settings: &settings::Options,
         rules: CurrentRules,
     ) -> anyhow::Result<Arc<Self>> {
-        let backend = Place::open(settings, &rules).await?;
+        let backend = Backend::open(settings, &rules).await?;
         let resolver = Resolver {
             rules,
             backend: ArcSwap::from_pointee(backend),
@@ -108,7 +108,7 @@ impl Resolver {
             jwts: RwLock::default(),
             listeners: Mutex::default(),
             fetches: Mutex::default(),
-            unpinned: AtomicU64::new(0),
+            pinned_account_fails: AtomicU64::new(0),
         };
         resolver.read_directory()?;
         resolver.preload(&settings.resolver_preload)?;
@@ -120,7 +120,7 @@ impl Resolver {
     pub fn reload(
         &self,
         settings: &settings::Options,
-        new_backend: Option<Place>,
+        new_backend: Option<Backend>,
     ) -> anyhow::Result<()> {
         if let Some(backend) = new_backend {
             self.backend.store(Arc::new(backend));
@@ -160,7 +160,7 @@ impl Resolver {
                 tracing::warn!("Account [{account}] has validation issues: {error:#}");
                 continue;
             }
-            let saved = self.keep(jwt, Order::Newer);
+            let saved = self.save(jwt, Replace::UnlessOlder);
             saved.with_context(|| format!("preloaded JWT of account {account}"))?;
         }
         Ok(())
@@ -177,7 +177,7 @@ impl Resolver {
                 Ok(claims) => {
                     let (account, expires_at_s) = (&claims.subject, claims.expires_at_s);
                     store.lock().register(account, expires_at_s, now_s());
-                    self.activate(&jwt, &claims, Order::Any);
+                    self.activate(&jwt, &claims, Replace::Always);
                 }
                 Err(error) => {
                     tracing::warn!(file = %file.display(), "ignoring account JWT: {error:#}");
@@ -188,7 +188,7 @@ impl Resolver {
     }
 
     /// The JWT of an account.
-    pub fn token(&self, account: &str) -> Option<AccountToken> {
+    pub fn jwt(&self, account: &str) -> Option<AccountToken> {
         let jwts = self.jwts.read();
         jwts.get(account).map(|jwt| AccountToken {
             text: jwt.text.to_string(),
@@ -197,7 +197,7 @@ impl Resolver {
     }
 
     /// Whether an account's JWT is known or could be fetched.
-    pub fn may_have(&self, account: &str) -> bool {
+    pub fn may_resolve(&self, account: &str) -> bool {
         !matches!(self.backend().source, Source::Memory) || self.jwts.read().contains_key(account)
     }
 
@@ -205,7 +205,7 @@ impl Resolver {
         *self.sync_interval.lock()
     }
 
-    fn backend(&self) -> Arc<Place> {
+    fn backend(&self) -> Arc<Backend> {
         self.backend.load_full()
     }
 
@@ -217,7 +217,7 @@ impl Resolver {
     }
 
     /// Replays all known accounts to every listener.
-    pub fn tell_all(&self) {
+    pub fn notify_all(&self) {
         self.listeners
             .lock()
             .iter()
@@ -237,7 +237,7 @@ impl Resolver {
     }
 
     /// Activates a verified JWT and notifies the listeners.
-    fn activate(&self, text: &str, claims: &Arc<AccountClaims>, policy: Order) {
+    fn activate(&self, text: &str, claims: &Arc<AccountClaims>, policy: Replace) {
         let listeners = self.listeners.lock();
         {
             let mut jwts = self.jwts.write();
@@ -259,7 +259,7 @@ impl Resolver {
     }
 
     /// Verifies a JWT, writes it to the store if there is one, and activates it.
-    pub fn keep(&self, text: &str, policy: Order) -> anyhow::Result<Arc<AccountClaims>> {
+    pub fn save(&self, text: &str, policy: Replace) -> anyhow::Result<Arc<AccountClaims>> {
         let text = text.trim();
         let claims = self.verify(text)?;
         if let Some(store) = &self.backend().store {
@@ -365,7 +365,7 @@ impl Resolver {
     /// Polls for an account that is expected to appear. A failed fetch is not logged.
     async fn poll(&self, account: &str) {
         if let Ok(jwt) = self.backend().source.fetch(account).await
-            && let Err(error) = self.keep(&jwt, Order::Newer)
+            && let Err(error) = self.save(&jwt, Replace::UnlessOlder)
         {
             tracing::warn!(account, "ignoring account JWT: {error:#}");
         }
@@ -398,7 +398,7 @@ impl Resolver {
             if claims.subject != account {
                 bail!("fetched JWT belongs to account {}", claims.subject);
             }
-            self.keep(&jwt, Order::Newer)
+            self.save(&jwt, Replace::UnlessOlder)
         };
         match fetched.await {
             Ok(claims) => {
@@ -467,8 +467,8 @@ impl Resolver {
             let merged = match self.backend().is_cache {
                 true => self
                     .verify(jwt)
-                    .map(|claims| self.activate(jwt, &claims, Order::Newer)),
-                false => self.keep(jwt, Order::Newer).map(drop),
+                    .map(|claims| self.activate(jwt, &claims, Replace::UnlessOlder)),
+                false => self.save(jwt, Replace::UnlessOlder).map(drop),
             };
             if let Err(error) = merged {
                 tracing::debug!("ignoring account JWT from another server: {error:#}");

@@ -17,7 +17,7 @@ use serde::Serialize;
 use tokio::sync::{Notify, mpsc};
 
 use super::source::Source;
-use super::{JwtHash, Order, Place, Resolver};
+use super::{Backend, JwtHash, Replace, Resolver};
 
 /// Subject on which servers send each other JWTs.
 pub const JWTS_SUBJECT: &str = "$SYS._CLAIMS.TOKENS";
@@ -46,7 +46,7 @@ const STATUS_ERROR: u16 = 500;
 pub struct ClaimsService {
     resolver: Arc<Resolver>,
     /// The backend that this service was started for. A new backend gets a new service.
-    backend: Arc<Place>,
+    backend: Arc<Backend>,
     hub: Weak<Hub>,
     sources: Weak<Sources>,
     system_account: String,
@@ -328,13 +328,13 @@ impl ClaimsService {
             return Err((subject.clone(), reason));
         }
         let known = self.resolver.jwts.read().get(subject).cloned();
-        if known.is_some_and(|known| known.supersedes(&claims, Order::Newer)) {
+        if known.is_some_and(|known| known.supersedes(&claims, Replace::UnlessOlder)) {
             return Err(failed(
                 subject,
                 &"jwt is older than the stored jwt, it must be re-issued",
             ));
         }
-        let saved = self.resolver.keep(jwt, Order::Newer);
+        let saved = self.resolver.save(jwt, Replace::UnlessOlder);
         saved.map_err(|error| failed(subject, &format_args!("{error:#}")))?;
         self.resolver.fetch_exporters(&claims);
         Ok((claims.subject, texts.updated.to_owned()))

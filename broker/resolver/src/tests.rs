@@ -72,10 +72,10 @@ async fn saved_jwts_persist_and_merging_ignores_older_ones() {
     let dir = tempfile::tempdir().unwrap();
     let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
     let with_limit = |limit, age_s| jwt(2, age_s, |claims| claims.body.limits.conn = limit);
-    resolver.keep(&with_limit(1, 10), Order::Any).unwrap();
+    resolver.save(&with_limit(1, 10), Replace::Always).unwrap();
     resolver.merge(&format!("{}|{}", account(2), with_limit(2, 20)));
     assert_eq!(limit_of(&resolver, 2), Some(1));
-    resolver.keep(&with_limit(3, 20), Order::Any).unwrap();
+    resolver.save(&with_limit(3, 20), Replace::Always).unwrap();
     assert_eq!(limit_of(&resolver, 2), Some(3));
     resolver.merge(&format!("{}|{}\nnonsense", account(2), with_limit(4, 5)));
     assert_eq!(limit_of(&resolver, 2), Some(4));
@@ -83,7 +83,7 @@ async fn saved_jwts_persist_and_merging_ignores_older_ones() {
     let again = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
     assert_eq!(limit_of(&again, 2), Some(4));
     assert_eq!(again.hash(), resolver.hash());
-    resolver.keep(&jwt(3, 0, |_| {}), Order::Any).unwrap();
+    resolver.save(&jwt(3, 0, |_| {}), Replace::Always).unwrap();
     assert_ne!(again.hash(), resolver.hash());
     for pack in resolver.packs() {
         again.merge(&pack);
@@ -97,11 +97,11 @@ async fn untrusted_expired_and_invalid_jwts_are_refused() {
     let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
     let untrusted = KeyPair::from_entropy(Kind::Operator, [7; 32]);
     let foreign = AccountClaims::new(&account(2)).encode(&untrusted, now_s());
-    assert!(resolver.keep(&foreign.unwrap(), Order::Any).is_err());
+    assert!(resolver.save(&foreign.unwrap(), Replace::Always).is_err());
     let expired = jwt(2, 0, |claims| claims.expires_at_s = Some(1));
-    assert!(resolver.keep(&expired, Order::Any).is_err());
+    assert!(resolver.save(&expired, Replace::Always).is_err());
     let invalid = jwt(2, 0, |claims| claims.body.cluster_traffic = "x".to_owned());
-    assert!(resolver.keep(&invalid, Order::Any).is_err());
+    assert!(resolver.save(&invalid, Replace::Always).is_err());
     assert_eq!(limit_of(&resolver, 2), None);
 }
 
@@ -109,7 +109,7 @@ async fn untrusted_expired_and_invalid_jwts_are_refused() {
 async fn operators_delete_accounts() {
     let dir = tempfile::tempdir().unwrap();
     let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
-    resolver.keep(&jwt(2, 0, |_| {}), Order::Any).unwrap();
+    resolver.save(&jwt(2, 0, |_| {}), Replace::Always).unwrap();
     let request = |signer: &KeyPair, accounts: &[String]| {
         let mut claims = GenericClaims::new(&signer.public_key());
         let accounts = accounts.to_vec().into();
@@ -191,7 +191,7 @@ async fn the_system_account_exists_before_its_jwt_is_known() {
     assert_eq!(claims.issuer, operator().public_key());
     assert!(resolver.account(&account(2)).is_none());
     let named = jwt(99, 0, |claims| claims.name = "SYS".to_owned());
-    resolver.keep(&named, Order::Any).unwrap();
+    resolver.save(&named, Replace::Always).unwrap();
     assert_eq!(resolver.account(&account(99)).unwrap().name, "SYS");
 }
 
@@ -216,12 +216,12 @@ async fn a_reload_can_replace_the_backend() {
         (cache, [true, true, false]),
         (preloaded, [false, false, true]),
     ] {
-        let backend = Place::open_another(&before, &after, &resolver.rules).await;
+        let backend = Backend::open_if_changed(&before, &after, &resolver.rules).await;
         let backend = backend.unwrap();
         assert!(backend.is_some());
         resolver.reload(&after, backend).unwrap();
         assert_eq!(known(), expected);
-        let again = Place::open_another(&after, &after, &resolver.rules).await;
+        let again = Backend::open_if_changed(&after, &after, &resolver.rules).await;
         assert!(again.unwrap().is_none());
         before = after;
     }
@@ -259,7 +259,7 @@ async fn member(id: &str, resolver: &Arc<Resolver>) -> (Arc<Hub>, RouteUrl) {
 async fn a_joining_server_syncs_accounts_immediately() {
     let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let first = open(directory(&one, DirectoryKind::Full)).await.unwrap();
-    first.keep(&jwt(2, 0, |_| {}), Order::Any).unwrap();
+    first.save(&jwt(2, 0, |_| {}), Replace::Always).unwrap();
     let joining = open(directory(&other, DirectoryKind::Full)).await.unwrap();
     let (sender, mut changes) = mpsc::unbounded_channel();
     joining.on_change(Box::new(move |account, _| {

@@ -233,7 +233,9 @@ impl hub::Authenticator for Gate {
                     // A warning, so that the operators of a callout service see its faults.
                     AuthError::Service(_) => tracing::warn!(%peer, %error, "authentication failed"),
                     AuthError::AccountNotPinned(_) => {
-                        self.accounts.unpinned.fetch_add(1, Ordering::Relaxed);
+                        self.accounts
+                            .pinned_account_fails
+                            .fetch_add(1, Ordering::Relaxed);
                         tracing::debug!(%peer, %error, "authentication failed");
                     }
                     _ => tracing::debug!(%peer, %error, "authentication failed"),

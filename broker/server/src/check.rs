@@ -3,7 +3,7 @@
 use anyhow::Context;
 use identity::nkey::{KeyPair, Kind};
 use pki::ocsp::Staples;
-use resolver::Place;
+use resolver::Backend;
 use settings::flags::Flags;
 use settings::options::{OcspMode, Resolver};
 use settings::{Options, Source};
@@ -50,7 +50,7 @@ async fn dry_run(mut options: Options) -> anyhow::Result<()> {
     operators::complete(&mut options, &operators)?;
 
     // Resolvers and OCSP stapling use the disk and the network: check them, then go on without.
-    Place::check(&options)?;
+    Backend::check(&options)?;
     Staples::check(&options)?;
     let fetches_accounts = !matches!(options.resolver, None | Some(Resolver::Memory));
     options.resolver = options.resolver.and(Some(Resolver::Memory));
@@ -60,7 +60,7 @@ async fn dry_run(mut options: Options) -> anyhow::Result<()> {
     let server_id = server_key.public_key();
     let trust = Trust::open(&mut options, server_key).await?;
     start::refuse_missing_system_account(&options, |account| {
-        fetches_accounts || trust.resolver.may_have(account)
+        fetches_accounts || trust.resolver.may_resolve(account)
     })?;
     let hub = trust.open_hub(&options, server_id)?;
     accounts::create(&options, &hub)?;

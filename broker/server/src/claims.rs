@@ -48,7 +48,7 @@ impl Claims {
     /// Applies all JWTs again after JetStream was turned on or off.
     pub fn reapply(&self, options: &Options, resolver: &Resolver) {
         self.domain.store(Arc::new(Domain::of(options)));
-        resolver.tell_all();
+        resolver.notify_all();
     }
 
     fn grant(&self, account: &str, claims: &AccountClaims) {
@@ -141,9 +141,9 @@ mod tests {
         let rules = Arc::new(arc_swap::ArcSwap::from_pointee(Authenticator::new(rules)));
         let resolver = Resolver::open(&options, rules).await.unwrap();
         resolver
-            .keep(
+            .save(
                 &claims.encode(&operator, pki::now_s()).unwrap(),
-                resolver::Order::Any,
+                resolver::Replace::Always,
             )
             .unwrap();
         let hub = Hub::new(hub::Options::default(), Arc::new(hub::AllowAll));

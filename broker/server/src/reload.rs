@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use pki::ocsp::Staples;
 use pki::ocsp::clients::Registry;
 use pki::tls;
-use resolver::Place;
+use resolver::Backend;
 use resolver::service::ClaimsService;
 use rustls::ServerConfig;
 use settings::flags::Flags;
@@ -110,7 +110,7 @@ struct Prepared {
     leafnodes: LeafOptions,
     gateway: Option<GatewayOptions>,
     /// The new source of account JWTs, if it has changed.
-    place: Option<Place>,
+    place: Option<Backend>,
 }
 
 impl Reloader {
@@ -157,7 +157,7 @@ impl Reloader {
         if self.parts.monitoring.is_some() {
             prepared.monitoring = Some(https::config(after.tls.as_ref())?);
         }
-        prepared.place = wait_for(Place::open_another(&before, &after, &trust.rules))?;
+        prepared.place = wait_for(Backend::open_if_changed(&before, &after, &trust.rules))?;
         let staples = wait_for(Staples::get(&after));
         self.parts.files.write(&after)?;
         self.parts.log.apply(&after.logging)?;
@@ -282,7 +282,7 @@ impl Reloader {
         before: &Options,
         after: &Options,
         rules: Option<Authenticator>,
-        place: Option<Place>,
+        place: Option<Backend>,
     ) {
         let Parts { hub, trust, .. } = &self.parts;
         // The accounts were validated when the options were read.

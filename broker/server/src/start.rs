@@ -43,7 +43,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
 
     let mut options = configured.clone();
     let trust = Trust::open(&mut options, server_key).await?;
-    refuse_missing_system_account(&options, |account| trust.resolver.may_have(account))?;
+    refuse_missing_system_account(&options, |account| trust.resolver.may_resolve(account))?;
     let listeners = Listeners::reserve(&mut options).await?;
     let hub = trust.open_hub(&options, server_id)?;
     accounts::create(&options, &hub)?;

@@ -80,10 +80,10 @@ impl Trust {
     /// Exposes the account JWTs and the authentication counters to monitoring.
     pub fn expose_to(&self, sources: &Sources) {
         let resolver = self.resolver.clone();
-        sources.show_tokens(move |account| resolver.token(account));
+        sources.show_tokens(move |account| resolver.jwt(account));
         let (ocsp_registry, resolver) = (self.ocsp_registry.clone(), self.resolver.clone());
         sources.show_trust(move || TrustStats {
-            pinned_account_fails: resolver.unpinned.load(Ordering::Relaxed),
+            pinned_account_fails: resolver.pinned_account_fails.load(Ordering::Relaxed),
             ocsp_peer_cache: ocsp_registry.stats(),
         });
     }
