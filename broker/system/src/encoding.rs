@@ -1,4 +1,4 @@
-//! Compressed messages, for those who accept them.
+//! Compresses messages for requesters that accept an encoding.
 
 use std::io::Write;
 
@@ -7,12 +7,13 @@ use flate2::write::GzEncoder;
 use snap::write::FrameEncoder;
 use wire::headers::Builder;
 
-/// What a requester accepts.
-pub const ACCEPTS: &str = "Accept-Encoding";
-const ENCODING: &str = "Content-Encoding";
+/// The header that lists the encodings a requester accepts.
+pub const ACCEPT_ENCODING: &str = "Accept-Encoding";
+const CONTENT_ENCODING: &str = "Content-Encoding";
 
-/// Header block and payload of a message to somebody who accepts these encodings, if he named any.
-pub fn encoded(payload: Vec<u8>, accepted: Option<&str>) -> (Vec<u8>, Vec<u8>) {
+/// Returns the header block and payload, compressed with one of the `accepted` encodings if any is
+/// supported.
+pub fn encode_payload(payload: Vec<u8>, accepted: Option<&str>) -> (Vec<u8>, Vec<u8>) {
     let Some(accepted) = accepted.map(str::to_ascii_lowercase) else {
         return (Vec::new(), payload);
     };
@@ -30,7 +31,7 @@ pub fn encoded(payload: Vec<u8>, accepted: Option<&str>) -> (Vec<u8>, Vec<u8>) {
 }
 
 fn header(encoding: &str) -> Vec<u8> {
-    Builder::new().add(ENCODING, encoding).build()
+    Builder::new().add(CONTENT_ENCODING, encoding).build()
 }
 
 fn snappy(payload: &[u8]) -> Option<Vec<u8>> {
@@ -52,11 +53,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_accepts_an_encoding_can_read_it() {
+    fn accepted_encodings_round_trip() {
         let text = b"a message ".repeat(100);
         let encode = |accepted: Option<&str>| {
-            let (headers, payload) = encoded(text.clone(), accepted);
-            let encoding = wire::headers::get(&headers, ENCODING).map(<[u8]>::to_vec);
+            let (headers, payload) = encode_payload(text.clone(), accepted);
+            let encoding = wire::headers::get(&headers, CONTENT_ENCODING).map(<[u8]>::to_vec);
             (encoding, payload)
         };
         assert_eq!(encode(None), (None, text.clone()));
@@ -66,15 +67,15 @@ mod tests {
         );
         let (encoding, compressed) = encode(Some("gzip, Snappy"));
         assert_eq!(encoding.as_deref(), Some(&b"snappy"[..]));
-        let mut back = Vec::new();
+        let mut decoded = Vec::new();
         let mut decoder = snap::read::FrameDecoder::new(&compressed[..]);
-        decoder.read_to_end(&mut back).unwrap();
-        assert_eq!(back, text);
+        decoder.read_to_end(&mut decoded).unwrap();
+        assert_eq!(decoded, text);
         let (encoding, compressed) = encode(Some("gzip"));
         assert_eq!(encoding.as_deref(), Some(&b"gzip"[..]));
-        back.clear();
+        decoded.clear();
         let mut decoder = flate2::read::GzDecoder::new(&compressed[..]);
-        decoder.read_to_end(&mut back).unwrap();
-        assert_eq!(back, text);
+        decoder.read_to_end(&mut decoded).unwrap();
+        assert_eq!(decoded, text);
     }
 }

@@ -1,4 +1,4 @@
-//! How system messages are wrapped.
+//! The JSON envelopes of system responses and events.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,34 +12,34 @@ use pki::tls;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-/// A page, and whose it is.
+/// A monitoring page with the identity of the responding server.
 #[derive(Serialize)]
 struct Response<'a, T> {
     server: &'a ServerInfo,
     /// `null` when there is an error instead.
     data: Option<T>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<Failure>,
+    error: Option<ApiError>,
 }
 
-/// An order was carried out, or was not.
+/// A response without data: the result of a command, or an error.
 #[derive(Serialize)]
-struct Done<'a> {
+struct StatusResponse<'a> {
     server: &'a ServerInfo,
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<Failure>,
+    error: Option<ApiError>,
 }
 
 #[derive(Serialize)]
-struct Failure {
+struct ApiError {
     code: u16,
     description: String,
 }
 
-/// The request made no sense.
+/// The request is malformed.
 pub const BAD_REQUEST: u16 = 400;
-/// It did, but what it asks for cannot be had.
-pub const FAILED: u16 = 500;
+/// The request is well-formed but cannot be fulfilled.
+pub const INTERNAL_ERROR: u16 = 500;
 
 pub fn data(server: &ServerInfo, data: impl Serialize) -> Vec<u8> {
     json(&Response {
@@ -49,25 +49,25 @@ pub fn data(server: &ServerInfo, data: impl Serialize) -> Vec<u8> {
     })
 }
 
-/// The page that was asked for, or why there is none.
+/// The requested page, or the error that prevented it.
 pub fn result<T: Serialize, E: ToString>(server: &ServerInfo, page: Result<T, E>) -> Vec<u8> {
     match page {
         Ok(page) => data(server, page),
         Err(error) => json(&Response::<T> {
             server,
             data: None,
-            error: Some(Failure {
-                code: FAILED,
+            error: Some(ApiError {
+                code: INTERNAL_ERROR,
                 description: error.to_string(),
             }),
         }),
     }
 }
 
-/// Without `error`, an order was carried out.
-pub fn done(server: &ServerInfo, error: Option<(u16, String)>) -> Vec<u8> {
-    let error = error.map(|(code, description)| Failure { code, description });
-    json(&Done { server, error })
+/// A response without data. Without `error`, it reports that a command succeeded.
+pub fn status(server: &ServerInfo, error: Option<(u16, String)>) -> Vec<u8> {
+    let error = error.map(|(code, description)| ApiError { code, description });
+    json(&StatusResponse { server, error })
 }
 
 #[derive(Serialize)]
@@ -83,7 +83,7 @@ pub fn statistics(server: &ServerInfo, sources: &Sources) -> Vec<u8> {
     })
 }
 
-/// The short form in which a server names itself.
+/// The short server identity returned by `IDZ`.
 #[derive(Serialize)]
 struct Identity<'a> {
     name: &'a str,
@@ -99,25 +99,25 @@ pub fn identity(server: &ServerInfo) -> Vec<u8> {
     })
 }
 
-/// The whole of who a server is, without anything else.
+/// The full server identity, without an envelope.
 pub fn server(server: &ServerInfo) -> Vec<u8> {
     json(server)
 }
 
-/// What became of a message that was followed.
+/// A message trace event.
 #[derive(Serialize)]
-struct Followed<'a> {
+struct TraceEvent<'a> {
     server: &'a ServerInfo,
     #[serde(flatten)]
     report: &'a hub::Report,
 }
 
-pub fn followed(server: &ServerInfo, report: &hub::Report) -> Vec<u8> {
-    json(&Followed { server, report })
+pub fn trace(server: &ServerInfo, report: &hub::Report) -> Vec<u8> {
+    json(&TraceEvent { server, report })
 }
 
 #[derive(Serialize)]
-struct ClientChange<'a> {
+struct ClientAdvisory<'a> {
     #[serde(rename = "type")]
     kind: &'static str,
     id: String,
@@ -133,7 +133,7 @@ struct ClientChange<'a> {
 }
 
 pub fn client_connected(server: &ServerInfo, client: &ClientInfo) -> Vec<u8> {
-    json(&ClientChange {
+    json(&ClientAdvisory {
         kind: "io.nats.server.advisory.v1.client_connect",
         id: event_id(),
         timestamp: server.time,
@@ -145,16 +145,16 @@ pub fn client_connected(server: &ServerInfo, client: &ClientInfo) -> Vec<u8> {
     })
 }
 
-/// `connection` as it ended. What it sent is what the server received. An empty reason stands
-/// for the usual words.
+/// `connection` is the final snapshot. `sent` and `received` are from the client's point of view.
+/// An empty `reason` defaults to the connection's close reason.
 pub fn client_disconnected(
     server: &ServerInfo,
     client: &ClientInfo,
     connection: &ConnectionSnapshot,
     reason: &str,
 ) -> Vec<u8> {
-    let usual = connection.reason.map(|reason| reason.name());
-    json(&ClientChange {
+    let close_reason = connection.reason.map(|reason| reason.name());
+    json(&ClientAdvisory {
         kind: "io.nats.server.advisory.v1.client_disconnect",
         id: event_id(),
         timestamp: server.time,
@@ -165,7 +165,9 @@ pub fn client_disconnected(
             connection.out_messages,
             connection.out_bytes,
         )),
-        reason: Some(reason).filter(|reason| !reason.is_empty()).or(usual),
+        reason: Some(reason)
+            .filter(|reason| !reason.is_empty())
+            .or(close_reason),
     })
 }
 
@@ -200,20 +202,20 @@ pub fn leafnode_connected(server: &ServerInfo, acc: &str) -> Vec<u8> {
     json(&LeafnodeConnected { server, acc })
 }
 
-/// A certificate that is refused.
+/// An OCSP peer rejection event.
 #[derive(Serialize)]
-struct RefusedCertificate<'a> {
+struct OcspRejectionEvent<'a> {
     #[serde(rename = "type")]
     event: &'static str,
     id: String,
     timestamp: Timestamp,
-    /// Who is not let in.
+    /// The kind of connection that was rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
-    /// The certificate that is not good, if it is told which.
+    /// The certificate in the chain that failed the check, if the event names one.
     #[serde(skip_serializing_if = "Option::is_none")]
     link: Option<Certificate>,
-    /// The client's own.
+    /// The client's leaf certificate.
     peer: Certificate,
     server: &'a ServerInfo,
     reason: &'a str,
@@ -241,8 +243,8 @@ impl Certificate {
     }
 }
 
-pub fn refused_certificate(server: &ServerInfo, refused: &Rejection) -> Vec<u8> {
-    let (event, kind, link, client, reason) = match refused {
+pub fn ocsp_rejection(server: &ServerInfo, rejection: &Rejection) -> Vec<u8> {
+    let (event, kind, link, client, reason) = match rejection {
         Rejection::Client { client, reason } => {
             let event = "io.nats.server.advisory.v1.ocsp_peer_reject";
             (event, Some("Client"), None, client, *reason)
@@ -256,7 +258,7 @@ pub fn refused_certificate(server: &ServerInfo, refused: &Rejection) -> Vec<u8> 
             (event, None, Some(link), client, reason.as_str())
         }
     };
-    json(&RefusedCertificate {
+    json(&OcspRejectionEvent {
         event,
         id: event_id(),
         timestamp: server.time,
@@ -268,7 +270,7 @@ pub fn refused_certificate(server: &ServerInfo, refused: &Rejection) -> Vec<u8> 
     })
 }
 
-/// A name that no other event has.
+/// A unique event ID.
 pub fn event_id() -> String {
     const LETTERS: usize = 22;
     let letters = rand::Rng::sample_iter(rand::rng(), rand::distr::Alphanumeric);

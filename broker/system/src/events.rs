@@ -1,4 +1,4 @@
-//! What the server tells about itself and its clients unasked.
+//! Events that the server publishes about itself and its clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,27 +14,27 @@ use wire::CloseReason;
 
 use super::{Shared, encoding, envelope};
 
-/// Pauses between two reports of the server's numbers. The first ones come soon after each other.
-const STATISTICS_PAUSE_MIN: Duration = Duration::from_millis(250);
-const STATISTICS_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// How often every account's connections are told although none came or went.
+/// Bounds of the interval between `STATSZ` heartbeats. It starts short and doubles.
+const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(250);
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// Interval at which every account's connection counts are published even if unchanged.
 const CONNECTIONS_INTERVAL: Duration = Duration::from_secs(30);
-/// Comings and goings that wait to be told; more are not told at all.
-const MAX_CHANGES: usize = 4096;
-/// Traced messages that wait to be told of; of more nothing is told.
-const MAX_TRACES: usize = 4096;
+/// Capacity of the queues of client and OCSP events. Further events are dropped.
+const MAX_QUEUED_EVENTS: usize = 4096;
+/// Capacity of the queue of trace events. Further events are dropped.
+const MAX_QUEUED_TRACES: usize = 4096;
 
-/// Sends the server's numbers regularly, while somebody listens.
-pub async fn tell_statistics(shared: Arc<Shared>) {
-    let mut pause = STATISTICS_PAUSE_MIN;
+/// Publishes `STATSZ` heartbeats periodically while there is interest.
+pub async fn publish_heartbeats(shared: Arc<Shared>) {
+    let mut interval = HEARTBEAT_INTERVAL_MIN;
     loop {
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(STATISTICS_PAUSE_MAX);
+        tokio::time::sleep(interval).await;
+        interval = (interval * 2).min(HEARTBEAT_INTERVAL_MAX);
         heartbeat(&shared);
     }
 }
 
-/// Sends the server's numbers once, if somebody listens.
+/// Publishes one `STATSZ` heartbeat if there is interest.
 pub fn heartbeat(shared: &Shared) {
     let subject = subject(shared, "STATSZ");
     if shared.hub.router.has_interest(&shared.system, &subject) {
@@ -51,7 +51,7 @@ pub fn heartbeat(shared: &Shared) {
 
 /// In a super-cluster, sends `LEAFNODE.CONNECT` once for each account that has one of these leafnode links with this
 /// server as the hub. Older nats-servers switch the account's gateways to interest-only mode on it.
-fn tell_leafnodes(shared: &Shared, ids: &BTreeSet<u64>) {
+fn publish_leafnode_connects(shared: &Shared, ids: &BTreeSet<u64>) {
     if ids.is_empty() || shared.hub.gateways.options().is_none() {
         return;
     }
@@ -65,38 +65,38 @@ fn tell_leafnodes(shared: &Shared, ids: &BTreeSet<u64>) {
     }
 }
 
-/// Tells who comes and goes.
-pub async fn tell_changes(shared: Arc<Shared>) {
-    let (sender, mut waiting) = mpsc::channel(MAX_CHANGES);
+/// Publishes client connect and disconnect events.
+pub async fn publish_client_events(shared: Arc<Shared>) {
+    let (sender, mut receiver) = mpsc::channel(MAX_QUEUED_EVENTS);
     shared.hub.shared.on_client_change(Arc::new(move |change| {
-        // Clients do not wait for those who watch them.
+        // Clients must not block on event subscribers.
         if sender.try_send(change).is_err() {
             tracing::debug!("client connect or disconnect event dropped: queue is full");
         }
     }));
     let mut changes = Vec::new();
-    while waiting.recv_many(&mut changes, MAX_CHANGES).await > 0 {
-        let last = last_of_accounts(&changes);
+    while receiver.recv_many(&mut changes, MAX_QUEUED_EVENTS).await > 0 {
+        let last = last_change_by_account(&changes);
         let leafnodes = new_leafnodes(&changes);
         for (at, change) in changes.drain(..).enumerate() {
             let account = &change.connection().account;
-            let has_new_numbers = last.get(account) == Some(&at);
+            let is_last_change = last.get(account) == Some(&at);
             match &change {
                 ClientEvent::Connected(connection) => {
-                    if has_new_numbers {
-                        tell_account(&shared, account);
+                    if is_last_change {
+                        publish_account_connections(&shared, account);
                     }
-                    tell_connected(&shared, connection);
+                    publish_connect(&shared, connection);
                 }
                 ClientEvent::Disconnected(connection) => {
-                    tell_disconnected(&shared, connection);
-                    if has_new_numbers {
-                        tell_account(&shared, account);
+                    publish_disconnect(&shared, connection);
+                    if is_last_change {
+                        publish_account_connections(&shared, account);
                     }
                 }
             }
         }
-        tell_leafnodes(&shared, &leafnodes);
+        publish_leafnode_connects(&shared, &leafnodes);
     }
 }
 
@@ -108,9 +108,9 @@ fn new_leafnodes(changes: &[ClientEvent]) -> BTreeSet<u64> {
     changes.iter().filter_map(leafnode).collect()
 }
 
-/// The last of the changes that concern each account, with which its numbers are told once for all that waited. Who
-/// was not let in did not count.
-fn last_of_accounts(changes: &[ClientEvent]) -> BTreeMap<String, usize> {
+/// The index of each account's last change in a batch, at which its counts are published once for
+/// the whole batch. Connections that were never admitted do not affect the counts.
+fn last_change_by_account(changes: &[ClientEvent]) -> BTreeMap<String, usize> {
     let connections = changes.iter().map(ClientEvent::connection).enumerate();
     connections
         .filter(|(_, connection)| connection.was_admitted)
@@ -118,39 +118,39 @@ fn last_of_accounts(changes: &[ClientEvent]) -> BTreeMap<String, usize> {
         .collect()
 }
 
-/// Tells which certificates are refused because their authorities say so.
-pub fn tell_of_certificates(shared: &Arc<Shared>, known: &Registry) {
-    let (sender, mut refusals) = mpsc::channel(MAX_CHANGES);
-    known.on_rejection(Arc::new(move |refused| {
-        // Handshakes do not wait for those who watch them.
-        if sender.try_send(refused).is_err() {
+/// Publishes events for certificates that fail OCSP peer checks.
+pub fn publish_ocsp_rejections(shared: &Arc<Shared>, registry: &Registry) {
+    let (sender, mut rejections) = mpsc::channel(MAX_QUEUED_EVENTS);
+    registry.on_rejection(Arc::new(move |rejection| {
+        // Handshakes must not block on event subscribers.
+        if sender.try_send(rejection).is_err() {
             tracing::debug!("OCSP peer reject event dropped: queue is full");
         }
     }));
     let shared = Arc::downgrade(shared);
     tokio::spawn(async move {
-        while let Some(refused) = refusals.recv().await {
+        while let Some(rejection) = rejections.recv().await {
             let Some(shared) = shared.upgrade() else {
                 return;
             };
-            let event = match refused {
+            let event = match rejection {
                 Rejection::Client { .. } => "OCSP.PEER.CONN.REJECT",
                 Rejection::Link { .. } => "OCSP.PEER.LINK.INVALID",
             };
             let server = statsz::server_info(&shared.sources);
-            let message = envelope::refused_certificate(&server, &refused);
+            let message = envelope::ocsp_rejection(&server, &rejection);
             let subject = subject(&shared, event);
             shared.publish(&shared.system, subject.as_bytes(), &message);
         }
     });
 }
 
-/// Tells what becomes of messages that are followed.
-pub async fn tell_traces(shared: Arc<Shared>) {
-    let (sender, mut reports) = mpsc::channel(MAX_TRACES);
-    shared.hub.router.on_trace(Arc::new(move |told| {
-        // Publishers do not wait for those who watch them.
-        if sender.try_send(told).is_err() {
+/// Publishes message trace events.
+pub async fn publish_traces(shared: Arc<Shared>) {
+    let (sender, mut reports) = mpsc::channel(MAX_QUEUED_TRACES);
+    shared.hub.router.on_trace(Arc::new(move |trace| {
+        // Publishers must not block on event subscribers.
+        if sender.try_send(trace).is_err() {
             tracing::debug!("message trace event dropped: queue is full");
         }
     }));
@@ -161,8 +161,9 @@ pub async fn tell_traces(shared: Arc<Shared>) {
     }) = reports.recv().await
     {
         let server = statsz::server_info(&shared.sources);
-        let message = envelope::followed(&server, &report);
-        let (headers, payload) = encoding::encoded(message, report.header(encoding::ACCEPTS));
+        let message = envelope::trace(&server, &report);
+        let (headers, payload) =
+            encoding::encode_payload(message, report.header(encoding::ACCEPT_ENCODING));
         let publish = Publish {
             subject: &subject,
             headers: &headers,
@@ -173,8 +174,8 @@ pub async fn tell_traces(shared: Arc<Shared>) {
     }
 }
 
-/// Tells how many connections the accounts have, for those who missed a change.
-pub async fn tell_connections(shared: Arc<Shared>) {
+/// Periodically publishes the accounts' connection counts, for subscribers that missed a change.
+pub async fn publish_connection_counts(shared: Arc<Shared>) {
     let mut ticks = tokio::time::interval(CONNECTIONS_INTERVAL);
     ticks.tick().await;
     loop {
@@ -182,13 +183,13 @@ pub async fn tell_connections(shared: Arc<Shared>) {
         for account in shared.hub.account_snapshots() {
             if account.connections + account.leafnodes > 0 {
                 let name = account.name.clone();
-                tell_numbers(&shared, &name, || Some(account.into()));
+                publish_account_stat(&shared, &name, || Some(account.into()));
             }
         }
     }
 }
 
-fn tell_connected(shared: &Shared, connection: &ConnectionSnapshot) {
+fn publish_connect(shared: &Shared, connection: &ConnectionSnapshot) {
     let mut client = shared.hub.router.describe(connection);
     client.name_tag.clone_from(&connection.account_tag);
     let subject = format!("$SYS.ACCOUNT.{}.CONNECT", connection.account);
@@ -199,10 +200,10 @@ fn tell_connected(shared: &Shared, connection: &ConnectionSnapshot) {
     }
 }
 
-fn tell_disconnected(shared: &Shared, connection: &ConnectionSnapshot) {
+fn publish_disconnect(shared: &Shared, connection: &ConnectionSnapshot) {
     let mut client = shared.hub.router.describe(connection);
     if client.acc.is_empty() {
-        // Who is refused belongs nowhere.
+        // A rejected client has no account.
         client.acc = GLOBAL_ACCOUNT.to_owned();
     }
     client.name_tag = match connection.account_tag.as_str() {
@@ -210,15 +211,15 @@ fn tell_disconnected(shared: &Shared, connection: &ConnectionSnapshot) {
         tag => tag.to_owned(),
     };
     if connection.reason == Some(CloseReason::AuthenticationFailure) {
-        tell_refused(shared, &client, connection);
+        publish_auth_error(shared, &client, connection);
     }
-    let of_account = format!("$SYS.ACCOUNT.{}.DISCONNECT", client.acc);
-    let refused = matches!(
+    let account_subject = format!("$SYS.ACCOUNT.{}.DISCONNECT", client.acc);
+    let is_auth_error = matches!(
         connection.reason,
         Some(CloseReason::AuthenticationFailure | CloseReason::AuthenticationTimeout)
     );
-    let of_server = refused.then(|| subject(shared, "CLIENT.AUTH.ERR"));
-    for subject in of_server.into_iter().chain([of_account]) {
+    let server_subject = is_auth_error.then(|| subject(shared, "CLIENT.AUTH.ERR"));
+    for subject in server_subject.into_iter().chain([account_subject]) {
         if shared.hub.router.has_interest(&shared.system, &subject) {
             let server = statsz::server_info(&shared.sources);
             let message = envelope::client_disconnected(&server, &client, connection, "");
@@ -227,9 +228,9 @@ fn tell_disconnected(shared: &Shared, connection: &ConnectionSnapshot) {
     }
 }
 
-/// Tells the account whose service refused a client; without a service, the one that everybody
-/// is in who has not logged in yet.
-fn tell_refused(shared: &Shared, client: &ClientInfo, connection: &ConnectionSnapshot) {
+/// Publishes an authentication error in the account whose auth callout rejected the client. Without
+/// a callout it goes to the global account, which holds clients until they log in.
+fn publish_auth_error(shared: &Shared, client: &ClientInfo, connection: &ConnectionSnapshot) {
     const SUBJECT: &str = "$SYS.ACCOUNT.CLIENT.AUTH.ERR";
     let name = match connection.refused_by.as_str() {
         "" => GLOBAL_ACCOUNT,
@@ -251,15 +252,19 @@ fn tell_refused(shared: &Shared, client: &ClientInfo, connection: &ConnectionSna
     shared.publish(&account, SUBJECT.as_bytes(), &message);
 }
 
-/// Tells how many connections an account has.
-pub fn tell_account(shared: &Shared, account: &str) {
+/// Publishes an account's connection counts.
+pub fn publish_account_connections(shared: &Shared, account: &str) {
     let stat = || accountz::account_stat(&shared.sources, account);
-    tell_numbers(shared, account, stat);
+    publish_account_stat(shared, account, stat);
 }
 
-/// Tells an account's numbers to those who listen, under the present subject or the older one. The global
-/// account is nobody's.
-fn tell_numbers(shared: &Shared, account: &str, stat: impl FnOnce() -> Option<AccountStat>) {
+/// Publishes an account's counts on the current and the legacy subject, where there is interest.
+/// The global account is skipped because it belongs to no tenant.
+fn publish_account_stat(
+    shared: &Shared,
+    account: &str,
+    stat: impl FnOnce() -> Option<AccountStat>,
+) {
     if account == GLOBAL_ACCOUNT {
         return;
     }
@@ -281,18 +286,18 @@ fn tell_numbers(shared: &Shared, account: &str, stat: impl FnOnce() -> Option<Ac
     }
 }
 
-/// Where servers tell how many connections an account has.
+/// The subject on which servers publish an account's connection counts.
 pub fn connections_subject(account: &str) -> String {
     format!("$SYS.ACCOUNT.{account}.SERVER.CONNS")
 }
 
-/// Sends an event that says nothing but who sends it.
-pub fn tell(shared: &Shared, event: &str) {
+/// Publishes an event that contains only this server's identity.
+pub fn publish_server_event(shared: &Shared, event: &str) {
     let message = envelope::server(&statsz::server_info(&shared.sources));
     shared.publish(&shared.system, subject(shared, event).as_bytes(), &message);
 }
 
-/// Where this server tells its events.
+/// The subject of one of this server's events.
 pub fn subject(shared: &Shared, event: &str) -> String {
     format!(
         "$SYS.SERVER.{}.{event}",

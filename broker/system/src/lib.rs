@@ -1,14 +1,16 @@
-//! The services of the system account: servers tell about themselves on `$SYS.REQ.…`.
+//! The services of the system account: monitoring and control requests on `$SYS.REQ.…`, and server
+//! events.
 //!
-//! Every server hears every request for "all servers" and answers for itself. Handlers only queue;
-//! one task answers, one request after the other, but for answers that take their time. Requests of
-//! ordinary accounts have a queue and a task of their own, which tells them about their account only.
+//! Every server receives a request addressed to all servers and responds for itself. Subscription
+//! handlers only enqueue. One task handles the requests in order, except slow ones, which run
+//! concurrently. Requests from ordinary accounts have their own queue and task, and see only their
+//! own account.
 
-mod answer;
-mod elsewhere;
 mod encoding;
 mod envelope;
 mod events;
+mod handlers;
+mod remote_connections;
 mod request;
 mod servers;
 mod subscribers;
@@ -27,13 +29,13 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use wire::headers;
 
-use request::{Asked, OfAccount, OfServer};
+use request::{AccountEndpoint, RequestKind, ServerEndpoint};
 
-/// Requests that wait for an answer; more are dropped.
-const MAX_WAITING: usize = 1024;
-/// Answers that take their time at the same moment; who gets none asks again.
-const MAX_SLOW: usize = 16;
-/// How often accounts are looked for that have no services yet.
+/// Capacity of each request queue. Further requests are dropped.
+const MAX_QUEUED_REQUESTS: usize = 1024;
+/// Maximum number of concurrent slow requests. Further ones are dropped and must be retried.
+const MAX_SLOW_REQUESTS: usize = 16;
+/// Interval between scans for accounts that have no services yet.
 const ACCOUNTS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Answers `$SYS.REQ.…` and sends `$SYS.SERVER.…` events until it is dropped.
@@ -42,14 +44,14 @@ pub struct SystemServices {
     tasks: Vec<JoinHandle<()>>,
 }
 
-/// What handlers and tasks have in common.
+/// State shared by handlers and tasks.
 struct Shared {
     hub: Arc<Hub>,
     sources: Arc<Sources>,
     system: Arc<Account>,
-    waiting: mpsc::Sender<Request>,
-    /// Requests of ordinary accounts.
-    waiting_of_users: mpsc::Sender<Request>,
+    system_queue: mpsc::Sender<Request>,
+    /// Requests from ordinary accounts.
+    user_queue: mpsc::Sender<Request>,
     reload: Reload,
     /// Held from numbering a heartbeat or connection count until it is published: nats-server logs an error for one that
     /// arrives out of order.
@@ -61,12 +63,12 @@ struct Shared {
 /// See [`start`].
 pub type Reload = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
 
-/// A request that waits for its answer.
+/// A queued request.
 struct Request {
-    asked: Asked,
-    /// The account it is about.
-    about: String,
-    /// Where it came from, which is where the answer goes.
+    kind: RequestKind,
+    /// The account that the request is about.
+    target_account: String,
+    /// The requester's account, in which the response is published.
     account: Arc<Account>,
     origin: Origin,
     reply: Bytes,
@@ -74,17 +76,17 @@ struct Request {
     body: Bytes,
 }
 
-/// Starts the services in the system account. Must be called inside a tokio runtime.
-/// `reload` reads the configuration again, and says why if that fails.
+/// Starts the services in the system account. Must be called inside a tokio runtime. `reload`
+/// reloads the configuration and returns the reason if that fails.
 pub fn start(
     sources: Arc<Sources>,
     hub: &Arc<Hub>,
     system_account: &str,
     reload: Reload,
 ) -> SystemServices {
-    let (waiting, requests) = mpsc::channel(MAX_WAITING);
-    let (waiting_of_users, requests_of_users) = mpsc::channel(MAX_WAITING);
-    let queue = waiting.downgrade();
+    let (system_queue, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
+    let (user_queue, user_requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
+    let queue = system_queue.downgrade();
     sources.show_queue("System recvQ", move || {
         queue
             .upgrade()
@@ -94,8 +96,8 @@ pub fn start(
         hub: hub.clone(),
         sources,
         system: hub.router.account(system_account),
-        waiting,
-        waiting_of_users,
+        system_queue,
+        user_queue,
         reload,
         sequence_order: Mutex::default(),
         subscriptions: Mutex::default(),
@@ -103,21 +105,21 @@ pub fn start(
     shared.serve_system();
     shared.serve_accounts();
     let tasks = vec![
-        tokio::spawn(answer_all(shared.clone(), requests)),
-        tokio::spawn(answer_all(shared.clone(), requests_of_users)),
-        tokio::spawn(follow_accounts(shared.clone())),
-        tokio::spawn(events::tell_statistics(shared.clone())),
-        tokio::spawn(events::tell_changes(shared.clone())),
-        tokio::spawn(events::tell_traces(shared.clone())),
-        tokio::spawn(events::tell_connections(shared.clone())),
-        tokio::spawn(elsewhere::count(shared.clone())),
+        tokio::spawn(handle_requests(shared.clone(), requests)),
+        tokio::spawn(handle_requests(shared.clone(), user_requests)),
+        tokio::spawn(serve_new_accounts(shared.clone())),
+        tokio::spawn(events::publish_heartbeats(shared.clone())),
+        tokio::spawn(events::publish_client_events(shared.clone())),
+        tokio::spawn(events::publish_traces(shared.clone())),
+        tokio::spawn(events::publish_connection_counts(shared.clone())),
+        tokio::spawn(remote_connections::track(shared.clone())),
         tokio::spawn(servers::track(shared.clone())),
     ];
     SystemServices { shared, tasks }
 }
 
 impl SystemServices {
-    /// Serves accounts that have just come to be, when it is called.
+    /// Returns a callback that starts the services of newly created accounts.
     pub fn account_watcher(&self) -> impl Fn() + Send + Sync + 'static {
         let shared = Arc::downgrade(&self.shared);
         move || {
@@ -127,19 +129,19 @@ impl SystemServices {
         }
     }
 
-    /// Tells the system account of certificates that are refused.
-    pub fn tell_of_certificates(&self, known: &Registry) {
-        events::tell_of_certificates(&self.shared, known);
+    /// Publishes OCSP peer rejections in the system account.
+    pub fn tell_of_certificates(&self, registry: &Registry) {
+        events::publish_ocsp_rejections(&self.shared, registry);
     }
 
-    /// Tells the cluster that this server is about to stop serving.
+    /// Announces to the cluster that this server is entering lame duck mode.
     pub fn announce_lame_duck(&self) {
-        events::tell(&self.shared, "LAMEDUCK");
+        events::publish_server_event(&self.shared, "LAMEDUCK");
     }
 
-    /// Tells the cluster that this server stops now.
+    /// Announces to the cluster that this server is shutting down.
     pub fn announce_shutdown(&self) {
-        events::tell(&self.shared, "SHUTDOWN");
+        events::publish_server_event(&self.shared, "SHUTDOWN");
     }
 }
 
@@ -158,39 +160,43 @@ impl Drop for SystemServices {
 }
 
 impl Shared {
-    /// Services for the system account's users: everything about every server and account.
+    /// Subscribes the system account's services, which cover every server and account.
     fn serve_system(self: &Arc<Self>) {
         let id = &self.hub.shared.options().server.server_id;
         let mut ids = Vec::new();
-        for (name, service) in OfServer::ALL {
-            let asked = Asked::Server(*service);
-            for whom in ["PING", id.as_str()] {
-                ids.push(self.listen(&format!("$SYS.REQ.SERVER.{whom}.{name}"), asked));
+        for (name, endpoint) in ServerEndpoint::ALL {
+            let kind = RequestKind::Server(*endpoint);
+            for target in ["PING", id.as_str()] {
+                ids.push(self.subscribe(&format!("$SYS.REQ.SERVER.{target}.{name}"), kind));
             }
         }
-        ids.push(self.listen("$SYS.REQ.SERVER.PING", Asked::Server(OfServer::Statsz)));
-        for (name, order) in request::Order::ALL {
+        ids.push(self.subscribe(
+            "$SYS.REQ.SERVER.PING",
+            RequestKind::Server(ServerEndpoint::Statsz),
+        ));
+        for (name, command) in request::Command::ALL {
             let subject = format!("$SYS.REQ.SERVER.{id}.{name}");
-            ids.push(self.listen(&subject, Asked::Order(*order)));
+            ids.push(self.subscribe(&subject, RequestKind::Command(*command)));
         }
-        ids.push(self.listen("$SYS.REQ.ACCOUNT.NSUBS", Asked::CountSubscribers));
-        let about_subscribers = Asked::Subscribers;
-        ids.push(self.listen_local(
+        ids.push(self.subscribe("$SYS.REQ.ACCOUNT.NSUBS", RequestKind::LocalSubscribers));
+        let cluster_subscribers = RequestKind::ClusterSubscribers;
+        ids.push(self.subscribe_local(
             self.system.name(),
             "$SYS.DEBUG.SUBSCRIBERS",
-            about_subscribers,
+            cluster_subscribers,
         ));
-        for (name, service) in OfAccount::ALL {
-            let asked = Asked::Account(*service);
-            ids.push(self.listen(&format!("$SYS.REQ.ACCOUNT.*.{name}"), asked));
+        for (name, endpoint) in AccountEndpoint::ALL {
+            let kind = RequestKind::Account(*endpoint);
+            ids.push(self.subscribe(&format!("$SYS.REQ.ACCOUNT.*.{name}"), kind));
         }
-        ids.push(self.listen_local(self.system.name(), "$SYS.REQ.USER.INFO", Asked::User));
+        ids.push(self.subscribe_local(self.system.name(), "$SYS.REQ.USER.INFO", RequestKind::User));
         self.subscriptions
             .lock()
             .insert(self.system.name().to_owned(), ids);
     }
 
-    /// Services for the users of every other account: about themselves and their account.
+    /// Subscribes the services of every other account, which cover only the requester and its
+    /// account.
     fn serve_accounts(self: &Arc<Self>) {
         for account in self.hub.router.accounts() {
             let name = account.name();
@@ -199,62 +205,79 @@ impl Shared {
                 if served.contains_key(name) {
                     continue;
                 }
-                // Nobody else serves it meanwhile.
+                // Reserves the entry, so that a concurrent call skips this account.
                 served.insert(name.to_owned(), Vec::new());
             }
-            let own = |service| Asked::OwnAccount(service);
+            let own = |endpoint| RequestKind::OwnAccount(endpoint);
             let ids = vec![
-                self.listen_local(name, "$SYS.REQ.USER.INFO", Asked::User),
-                self.listen_in(name, "$SYS.REQ.ACCOUNT.PING.CONNZ", own(OfAccount::Connz)),
-                self.listen_in(name, "$SYS.REQ.SERVER.PING.CONNZ", own(OfAccount::Connz)),
-                self.listen_in(name, "$SYS.REQ.ACCOUNT.PING.STATZ", own(OfAccount::Statz)),
+                self.subscribe_local(name, "$SYS.REQ.USER.INFO", RequestKind::User),
+                self.subscribe_in(
+                    name,
+                    "$SYS.REQ.ACCOUNT.PING.CONNZ",
+                    own(AccountEndpoint::Connz),
+                ),
+                self.subscribe_in(
+                    name,
+                    "$SYS.REQ.SERVER.PING.CONNZ",
+                    own(AccountEndpoint::Connz),
+                ),
+                self.subscribe_in(
+                    name,
+                    "$SYS.REQ.ACCOUNT.PING.STATZ",
+                    own(AccountEndpoint::Statz),
+                ),
             ];
             self.subscriptions.lock().insert(name.to_owned(), ids);
         }
     }
 
-    fn listen(self: &Arc<Self>, subject: &str, asked: Asked) -> SubscriptionId {
-        self.listen_in(self.system.name(), subject, asked)
+    fn subscribe(self: &Arc<Self>, subject: &str, kind: RequestKind) -> SubscriptionId {
+        self.subscribe_in(self.system.name(), subject, kind)
     }
 
-    fn listen_in(self: &Arc<Self>, account: &str, subject: &str, asked: Asked) -> SubscriptionId {
-        self.hub
-            .router
-            .subscribe(account, subject, None, self.handler(asked))
-    }
-
-    /// Hears only the users of this server.
-    fn listen_local(
+    fn subscribe_in(
         self: &Arc<Self>,
         account: &str,
         subject: &str,
-        asked: Asked,
+        kind: RequestKind,
     ) -> SubscriptionId {
         self.hub
             .router
-            .subscribe_local(account, subject, None, self.handler(asked))
+            .subscribe(account, subject, None, self.handler(kind))
     }
 
-    fn handler(self: &Arc<Self>, asked: Asked) -> Arc<dyn hub::Handler> {
-        let waiting = match asked.is_of_users() {
-            true => self.waiting_of_users.clone(),
-            false => self.waiting.clone(),
+    /// Receives requests only from this server's own clients.
+    fn subscribe_local(
+        self: &Arc<Self>,
+        account: &str,
+        subject: &str,
+        kind: RequestKind,
+    ) -> SubscriptionId {
+        self.hub
+            .router
+            .subscribe_local(account, subject, None, self.handler(kind))
+    }
+
+    fn handler(self: &Arc<Self>, kind: RequestKind) -> Arc<dyn hub::Handler> {
+        let queue = match kind.is_user_request() {
+            true => self.user_queue.clone(),
+            false => self.system_queue.clone(),
         };
         Arc::new(move |delivery: &Delivery<'_>| {
-            if delivery.reply.is_empty() && !asked.needs_no_reply() {
+            if delivery.reply.is_empty() && !kind.needs_no_reply() {
                 return;
             }
             let request = Request {
-                asked,
-                about: asked.about(delivery.subject, delivery.account.name()),
+                kind,
+                target_account: kind.target_account(delivery.subject, delivery.account.name()),
                 account: delivery.account.clone(),
                 origin: delivery.origin,
                 reply: Bytes::copy_from_slice(delivery.reply),
                 headers: Bytes::copy_from_slice(delivery.headers()),
                 body: Bytes::copy_from_slice(delivery.payload()),
             };
-            // Who gets no answer asks again.
-            if waiting.try_send(request).is_err() {
+            // The requester retries if it gets no response.
+            if queue.try_send(request).is_err() {
                 tracing::debug!("system request dropped: queue is full");
             }
         })
@@ -279,43 +302,43 @@ impl Shared {
     }
 }
 
-async fn answer_all(shared: Arc<Shared>, mut requests: mpsc::Receiver<Request>) {
-    let slow = Arc::new(Semaphore::new(MAX_SLOW));
+async fn handle_requests(shared: Arc<Shared>, mut requests: mpsc::Receiver<Request>) {
+    let slow = Arc::new(Semaphore::new(MAX_SLOW_REQUESTS));
     while let Some(request) = requests.recv().await {
-        if !request.asked.takes_time() {
+        if !request.kind.is_slow() {
             let shared = shared.clone();
-            let answering = tokio::spawn(async move { answer_one(&shared, &request).await });
-            // A panic is in the log. It costs one answer, not all that follow.
-            answering.await.ok();
+            let handling = tokio::spawn(async move { handle_request(&shared, &request).await });
+            // A panic is logged and loses only this response.
+            handling.await.ok();
         } else if let Ok(slot) = slow.clone().try_acquire_owned() {
             let shared = shared.clone();
             tokio::spawn(async move {
-                answer_one(&shared, &request).await;
+                handle_request(&shared, &request).await;
                 drop(slot);
             });
         }
-        // A long answer must not keep this thread from its other tasks for two.
+        // Yields so that consecutive expensive responses do not starve this thread's other tasks.
         tokio::task::yield_now().await;
     }
 }
 
-async fn answer_one(shared: &Shared, request: &Request) {
-    let Some(answer) = answer::answer(shared, request).await else {
+async fn handle_request(shared: &Shared, request: &Request) {
+    let Some(response) = handlers::respond(shared, request).await else {
         return;
     };
     if request.reply.is_empty() {
-        // Whoever asks for statistics without waiting for an answer wants everybody to hear them.
-        if request.asked == Asked::Server(OfServer::Statsz) {
+        // A `STATSZ` request without a reply subject is answered by a broadcast.
+        if request.kind == RequestKind::Server(ServerEndpoint::Statsz) {
             let subject = events::subject(shared, "STATSZ");
-            shared.publish(&shared.system, subject.as_bytes(), &answer);
+            shared.publish(&shared.system, subject.as_bytes(), &response);
         }
         return;
     }
-    let (headers, payload) = match request.asked {
-        Asked::Server(OfServer::Idz | OfServer::Statsz) => (Vec::new(), answer),
+    let (headers, payload) = match request.kind {
+        RequestKind::Server(ServerEndpoint::Idz | ServerEndpoint::Statsz) => (Vec::new(), response),
         _ => {
-            let accepted = headers::get(&request.headers, encoding::ACCEPTS);
-            encoding::encoded(answer, accepted.map(String::from_utf8_lossy).as_deref())
+            let accepted = headers::get(&request.headers, encoding::ACCEPT_ENCODING);
+            encoding::encode_payload(response, accepted.map(String::from_utf8_lossy).as_deref())
         }
     };
     let publish = Publish {
@@ -327,7 +350,7 @@ async fn answer_one(shared: &Shared, request: &Request) {
     shared.hub.router.publish(&request.account, &publish);
 }
 
-async fn follow_accounts(shared: Arc<Shared>) {
+async fn serve_new_accounts(shared: Arc<Shared>) {
     let mut ticks = tokio::time::interval(ACCOUNTS_INTERVAL);
     loop {
         ticks.tick().await;

@@ -1,53 +1,59 @@
-//! What system requests ask, and whom.
+//! The kinds of system requests, and the filter that selects servers.
 
 use monitor::statsz::ServerInfo;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-/// Options that are longer than this are not read, in bytes.
+/// Maximum size of a request's options, in bytes.
 const MAX_BODY: usize = 64 * 1024;
 
-/// What a request asks for.
+/// The kind of a system request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked {
-    /// Each server that the filter names.
-    Server(OfServer),
-    /// This server alone, to do something.
-    Order(Order),
-    /// Each server, about the account that the subject names.
-    Account(OfAccount),
-    /// Each server, about the account of who asks.
-    OwnAccount(OfAccount),
-    /// The server of who asks, about themselves.
+pub enum RequestKind {
+    /// A monitoring page from each server that matches the filter.
+    Server(ServerEndpoint),
+    /// A command for this server only.
+    Command(Command),
+    /// A page from each server about the account named in the subject.
+    Account(AccountEndpoint),
+    /// A page from each server about the requester's account.
+    OwnAccount(AccountEndpoint),
+    /// Information about the requester, from the server it is connected to.
     User,
-    /// The server of who asks, about the subscribers of the whole cluster.
-    Subscribers,
-    /// Each server, about its own subscribers.
-    CountSubscribers,
+    /// The cluster-wide subscriber count, from the requester's server.
+    ClusterSubscribers,
+    /// Each server's own subscriber count.
+    LocalSubscribers,
 }
 
-impl Asked {
-    /// Whether it means something also if nobody waits for an answer.
+impl RequestKind {
+    /// Whether the request has an effect even without a reply subject.
     pub fn needs_no_reply(self) -> bool {
-        matches!(self, Asked::Order(_) | Asked::Server(OfServer::Statsz))
+        matches!(
+            self,
+            RequestKind::Command(_) | RequestKind::Server(ServerEndpoint::Statsz)
+        )
     }
 
-    /// Whether users of any account may ask it.
-    pub fn is_of_users(self) -> bool {
-        matches!(self, Asked::OwnAccount(_) | Asked::User)
+    /// Whether users of any account may send the request.
+    pub fn is_user_request(self) -> bool {
+        matches!(self, RequestKind::OwnAccount(_) | RequestKind::User)
     }
 
-    /// Whether the answer takes its time: others are asked, or something is watched.
-    pub fn takes_time(self) -> bool {
-        let of_server = matches!(self, Asked::Server(OfServer::Safez | OfServer::Profilez));
-        of_server || self == Asked::Subscribers
+    /// Whether the request is slow, because it queries other servers or collects a profile.
+    pub fn is_slow(self) -> bool {
+        let is_slow_endpoint = matches!(
+            self,
+            RequestKind::Server(ServerEndpoint::Safez | ServerEndpoint::Profilez)
+        );
+        is_slow_endpoint || self == RequestKind::ClusterSubscribers
     }
 
     /// The account that a request is about: the one named in `$SYS.REQ.ACCOUNT.<name>.<service>`,
-    /// or else that of who asks.
-    pub fn about(self, subject: &[u8], asker: &str) -> String {
-        let Asked::Account(_) = self else {
-            return asker.to_owned();
+    /// or else the requester's.
+    pub fn target_account(self, subject: &[u8], requester_account: &str) -> String {
+        let RequestKind::Account(_) = self else {
+            return requester_account.to_owned();
         };
         let name = subject
             .split(|byte| *byte == b'.')
@@ -57,9 +63,9 @@ impl Asked {
     }
 }
 
-/// Pages about a server.
+/// Monitoring endpoints for a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OfServer {
+pub enum ServerEndpoint {
     Idz,
     Statsz,
     Varz,
@@ -78,48 +84,48 @@ pub enum OfServer {
     Raftz,
 }
 
-impl OfServer {
-    pub const ALL: &[(&str, OfServer)] = &[
-        ("IDZ", OfServer::Idz),
-        ("STATSZ", OfServer::Statsz),
-        ("VARZ", OfServer::Varz),
-        ("SUBSZ", OfServer::Subsz),
-        ("CONNZ", OfServer::Connz),
-        ("ROUTEZ", OfServer::Routez),
-        ("GATEWAYZ", OfServer::Gatewayz),
-        ("LEAFZ", OfServer::Leafz),
-        ("ACCOUNTZ", OfServer::Accountz),
-        ("JSZ", OfServer::Jsz),
-        ("HEALTHZ", OfServer::Healthz),
-        ("SAFEZ", OfServer::Safez),
-        ("PROFILEZ", OfServer::Profilez),
-        ("EXPVARZ", OfServer::Expvarz),
-        ("IPQUEUESZ", OfServer::Ipqueuesz),
-        ("RAFTZ", OfServer::Raftz),
+impl ServerEndpoint {
+    pub const ALL: &[(&str, ServerEndpoint)] = &[
+        ("IDZ", ServerEndpoint::Idz),
+        ("STATSZ", ServerEndpoint::Statsz),
+        ("VARZ", ServerEndpoint::Varz),
+        ("SUBSZ", ServerEndpoint::Subsz),
+        ("CONNZ", ServerEndpoint::Connz),
+        ("ROUTEZ", ServerEndpoint::Routez),
+        ("GATEWAYZ", ServerEndpoint::Gatewayz),
+        ("LEAFZ", ServerEndpoint::Leafz),
+        ("ACCOUNTZ", ServerEndpoint::Accountz),
+        ("JSZ", ServerEndpoint::Jsz),
+        ("HEALTHZ", ServerEndpoint::Healthz),
+        ("SAFEZ", ServerEndpoint::Safez),
+        ("PROFILEZ", ServerEndpoint::Profilez),
+        ("EXPVARZ", ServerEndpoint::Expvarz),
+        ("IPQUEUESZ", ServerEndpoint::Ipqueuesz),
+        ("RAFTZ", ServerEndpoint::Raftz),
     ];
 }
 
-/// Things a server can be told to do.
+/// Control commands for a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum Command {
     Reload,
-    /// End one connection.
+    /// Closes one connection.
     Kick,
-    /// Ask one client to leave.
+    /// Sends one client a lame duck notice.
     LameDuck,
 }
 
-impl Order {
-    pub const ALL: &[(&str, Order)] = &[
-        ("RELOAD", Order::Reload),
-        ("KICK", Order::Kick),
-        ("LDM", Order::LameDuck),
+impl Command {
+    pub const ALL: &[(&str, Command)] = &[
+        ("RELOAD", Command::Reload),
+        ("KICK", Command::Kick),
+        ("LDM", Command::LameDuck),
     ];
 }
 
-/// Pages about an account.
+/// Monitoring endpoints for an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OfAccount {
+pub enum AccountEndpoint {
     Subsz,
     Connz,
     Leafz,
@@ -129,42 +135,42 @@ pub enum OfAccount {
     Conns,
 }
 
-impl OfAccount {
-    pub const ALL: &[(&str, OfAccount)] = &[
-        ("SUBSZ", OfAccount::Subsz),
-        ("CONNZ", OfAccount::Connz),
-        ("LEAFZ", OfAccount::Leafz),
-        ("JSZ", OfAccount::Jsz),
-        ("INFO", OfAccount::Info),
-        ("STATZ", OfAccount::Statz),
-        ("CONNS", OfAccount::Conns),
+impl AccountEndpoint {
+    pub const ALL: &[(&str, AccountEndpoint)] = &[
+        ("SUBSZ", AccountEndpoint::Subsz),
+        ("CONNZ", AccountEndpoint::Connz),
+        ("LEAFZ", AccountEndpoint::Leafz),
+        ("JSZ", AccountEndpoint::Jsz),
+        ("INFO", AccountEndpoint::Info),
+        ("STATZ", AccountEndpoint::Statz),
+        ("CONNS", AccountEndpoint::Conns),
     ];
 }
 
-/// Which servers a request is for; an empty field does not matter.
+/// Selects the servers that a request is for. An empty field matches every server.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Filter {
     server_name: String,
     cluster: String,
     host: String,
-    /// Names must be equal, not only contain the text.
+    /// Requires equal names instead of a substring match.
     exact_match: bool,
-    /// The server has all of them.
+    /// The server must have all of these tags.
     tags: Vec<String>,
     domain: String,
 }
 
 impl Filter {
     pub fn accepts(&self, server: &ServerInfo) -> bool {
-        let named = |wanted: &str, is: &str| match self.exact_match {
-            _ if wanted.is_empty() => true,
-            true => wanted == is,
-            false => is.contains(wanted),
+        let name_matches = |pattern: &str, actual: &str| match self.exact_match {
+            _ if pattern.is_empty() => true,
+            true => pattern == actual,
+            false => actual.contains(pattern),
         };
-        named(&self.server_name, &server.name)
-            && named(&self.cluster, &server.cluster)
-            && named(&self.host, &server.host)
+        name_matches(&self.server_name, &server.name)
+            && name_matches(&self.cluster, &server.cluster)
+            && name_matches(&self.host, &server.host)
             && self.tags.iter().all(|tag| {
                 let mut known = server.tags.iter();
                 known.any(|known| known.eq_ignore_ascii_case(tag))
@@ -173,15 +179,15 @@ impl Filter {
     }
 }
 
-/// The connection that an order is about.
+/// The connection that a command targets.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct OneConnection {
+pub struct ConnectionOptions {
     pub cid: u64,
 }
 
-/// Reads the options in a request's body. None are the same as empty ones, and so is `null`, for all of them
-/// or for one: Go writes so what nobody has made.
+/// Parses the options in a request's body. An empty body means defaults. So does `null`, for the
+/// whole body or for one field, since Go encodes nil values that way.
 pub fn options<T: Default + DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(T::default());
@@ -218,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_names_servers_in_part_or_exactly() {
+    fn a_filter_matches_by_substring_or_exactly() {
         let accepts = |body: &str| {
             options::<Filter>(body.as_bytes())
                 .unwrap()
@@ -241,18 +247,24 @@ mod tests {
     }
 
     #[test]
-    fn only_requests_about_named_accounts_look_at_the_subject() {
+    fn only_account_requests_take_the_account_from_the_subject() {
         let subject = b"$SYS.REQ.ACCOUNT.ORDERS.CONNZ";
         assert_eq!(
-            Asked::Account(OfAccount::Connz).about(subject, "A"),
+            RequestKind::Account(AccountEndpoint::Connz).target_account(subject, "A"),
             "ORDERS"
         );
-        assert_eq!(Asked::OwnAccount(OfAccount::Connz).about(subject, "A"), "A");
-        assert_eq!(Asked::Account(OfAccount::Connz).about(b"short", "A"), "");
+        assert_eq!(
+            RequestKind::OwnAccount(AccountEndpoint::Connz).target_account(subject, "A"),
+            "A"
+        );
+        assert_eq!(
+            RequestKind::Account(AccountEndpoint::Connz).target_account(b"short", "A"),
+            ""
+        );
     }
 
     #[test]
-    fn a_body_that_cannot_be_read_is_an_error() {
+    fn a_malformed_body_is_an_error() {
         assert!(options::<Filter>(b"{\"sort\":").is_err());
         assert!(options::<Filter>(b"[]").is_err());
         assert!(

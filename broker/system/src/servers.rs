@@ -1,7 +1,8 @@
-//! Tracks the servers behind gateways and system-account leafnodes by their `STATSZ` heartbeats and `SHUTDOWN` events.
+//! Tracks the servers behind gateways and system-account leafnodes by their `STATSZ` heartbeats and
+//! `SHUTDOWN` events.
 //!
-//! Tools wait for as many answers as `active_servers` says, and so do JWT lookups. A server with only routes knows its
-//! peers without this, and does not subscribe.
+//! Tools and JWT lookups wait for as many responses as `active_servers` reports. A server with only
+//! routes already knows its peers, and does not subscribe.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,31 +12,32 @@ use tokio::sync::{Notify, mpsc};
 
 use super::{Shared, events};
 
-/// A server that is silent for this long is gone, with its connections. As in nats-server.
-const SILENCE_MAX: Duration = Duration::from_secs(150);
-/// How often silent servers and changes of the configuration are looked for.
+/// A server that is silent for this long is removed with its connection counts, as in nats-server.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(150);
+/// Interval between checks for silent servers and configuration changes.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// Shortest pause between two heartbeats that greet new servers.
-const GREETING_PAUSE: Duration = Duration::from_secs(1);
-/// Events that wait to be handled. A lost heartbeat is repeated, and a lost shutdown becomes silence.
-const MAX_EVENTS: usize = 4096;
+/// Minimum interval between the extra heartbeats sent for new servers.
+const ANNOUNCE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Capacity of the event queue. A lost heartbeat is repeated, and a lost shutdown ends in a
+/// timeout.
+const MAX_QUEUED_EVENTS: usize = 4096;
 
-/// A subscription and an interest watch in the system account, until this is dropped.
-pub struct Listening {
+/// A subscription and an interest watch in the system account. Both are removed on drop.
+pub struct SubscriptionGuard {
     hub: Arc<Hub>,
     subscription: SubscriptionId,
     watch: WatchId,
 }
 
-impl Listening {
+impl SubscriptionGuard {
     pub fn new(
         shared: &Shared,
         subject: &str,
         handler: Arc<dyn Handler>,
         (watched, watcher): (&str, InterestWatcher),
-    ) -> Listening {
+    ) -> SubscriptionGuard {
         let (hub, system) = (shared.hub.clone(), shared.system.name());
-        Listening {
+        SubscriptionGuard {
             subscription: hub.router.subscribe(system, subject, None, handler),
             watch: hub.router.watch_interest(system, watched, watcher),
             hub,
@@ -43,7 +45,7 @@ impl Listening {
     }
 }
 
-impl Drop for Listening {
+impl Drop for SubscriptionGuard {
     fn drop(&mut self) {
         self.hub.router.unsubscribe(self.subscription);
         self.hub.router.unwatch_interest(self.watch);
@@ -56,33 +58,36 @@ enum Event {
 }
 
 pub async fn track(shared: Arc<Shared>) {
-    let greeting = Arc::new(Notify::new());
-    tokio::join!(follow(&shared, &greeting), greet(&shared, &greeting));
+    let announce = Arc::new(Notify::new());
+    tokio::join!(
+        process_events(&shared, &announce),
+        send_announcements(&shared, &announce)
+    );
 }
 
-async fn follow(shared: &Shared, greeting: &Arc<Notify>) {
-    let (sender, mut events) = mpsc::channel(MAX_EVENTS);
-    let listen = |name, event| listen(shared, name, event, sender.clone(), greeting.clone());
-    let mut listening = Vec::new();
+async fn process_events(shared: &Shared, announce: &Arc<Notify>) {
+    let (sender, mut events) = mpsc::channel(MAX_QUEUED_EVENTS);
+    let subscribe = |name, event| subscribe(shared, name, event, sender.clone(), announce.clone());
+    let mut subscriptions = Vec::new();
     let mut sweeps = tokio::time::interval(SWEEP_INTERVAL);
     let servers = &shared.sources.servers;
     loop {
         tokio::select! {
             _ = sweeps.tick() => {
                 if !shared.may_have_links() {
-                    listening.clear();
-                } else if listening.is_empty() {
-                    listening.push(listen("SHUTDOWN", Event::Shutdown as fn(String) -> Event));
-                    listening.push(listen("STATSZ", Event::Heartbeat));
+                    subscriptions.clear();
+                } else if subscriptions.is_empty() {
+                    subscriptions.push(subscribe("SHUTDOWN", Event::Shutdown as fn(String) -> Event));
+                    subscriptions.push(subscribe("STATSZ", Event::Heartbeat));
                 }
-                for id in servers.expire(Instant::now(), SILENCE_MAX) {
+                for id in servers.expire(Instant::now(), SERVER_TIMEOUT) {
                     shared.hub.clear_remote_counts(&id);
                 }
             }
             Some(event) = events.recv() => match event {
                 Event::Heartbeat(id) => {
                     if servers.hear(&id, Instant::now()) {
-                        greeting.notify_one();
+                        announce.notify_one();
                     }
                 }
                 Event::Shutdown(id) => forget(shared, &id),
@@ -91,40 +96,41 @@ async fn follow(shared: &Shared, greeting: &Arc<Notify>) {
     }
 }
 
-/// Hears one event of the other servers, and greets whoever starts to listen for this server's.
-fn listen(
+/// Subscribes to one event of the other servers, and triggers a heartbeat when interest in this
+/// server's event changes.
+fn subscribe(
     shared: &Shared,
     name: &str,
     event: fn(String) -> Event,
     sender: mpsc::Sender<Event>,
-    greeting: Arc<Notify>,
-) -> Listening {
-    let here = shared.hub.shared.options().server.server_id.clone();
-    let hear = move |delivery: &Delivery<'_>| {
+    announce: Arc<Notify>,
+) -> SubscriptionGuard {
+    let own_id = shared.hub.shared.options().server.server_id.clone();
+    let handler = move |delivery: &Delivery<'_>| {
         let id = delivery.subject.split(|byte| *byte == b'.').nth(2);
-        if let Some(id) = id.filter(|id| *id != here.as_bytes()) {
+        if let Some(id) = id.filter(|id| *id != own_id.as_bytes()) {
             let id = String::from_utf8_lossy(id).into_owned();
             sender.try_send(event(id)).ok();
         }
     };
-    let greet: InterestWatcher = Arc::new(move || greeting.notify_one());
+    let watcher: InterestWatcher = Arc::new(move || announce.notify_one());
     let (all, own) = (
         format!("$SYS.SERVER.*.{name}"),
         events::subject(shared, name),
     );
-    Listening::new(shared, &all, Arc::new(hear), (&own, greet))
+    SubscriptionGuard::new(shared, &all, Arc::new(handler), (&own, watcher))
 }
 
-/// Introduces this server to new ones without waiting for the next regular heartbeat.
-async fn greet(shared: &Shared, greeting: &Notify) {
+/// Announces this server to new ones without waiting for the next regular heartbeat.
+async fn send_announcements(shared: &Shared, announce: &Notify) {
     loop {
-        greeting.notified().await;
+        announce.notified().await;
         events::heartbeat(shared);
-        tokio::time::sleep(GREETING_PAUSE).await;
+        tokio::time::sleep(ANNOUNCE_INTERVAL_MIN).await;
     }
 }
 
-/// A server is gone, and its connections with it.
+/// Removes a server and its connection counts.
 pub fn forget(shared: &Shared, server_id: &str) {
     shared.sources.servers.forget(server_id);
     shared.hub.clear_remote_counts(server_id);

@@ -11,14 +11,14 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::*;
 
-/// Longest time that an answer may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Timeout for a response or event.
+const TIMEOUT: Duration = Duration::from_secs(20);
 const SYSTEM: &str = "$SYS";
 
-/// Lets everybody into account `A`.
-struct Everybody;
+/// Admits every client to account `A`.
+struct AdmitAll;
 
-impl Authenticator for Everybody {
+impl Authenticator for AdmitAll {
     fn auth_required(&self) -> bool {
         false
     }
@@ -46,15 +46,15 @@ impl Authenticator for Everybody {
 struct Fixture {
     hub: Arc<Hub>,
     services: SystemServices,
-    answers: UnboundedReceiver<Vec<u8>>,
+    responses: UnboundedReceiver<Vec<u8>>,
 }
 
 impl Fixture {
     fn new() -> Fixture {
-        Fixture::within(None)
+        Fixture::with_cluster(None)
     }
 
-    fn within(cluster: Option<hub::ClusterOptions>) -> Fixture {
+    fn with_cluster(cluster: Option<hub::ClusterOptions>) -> Fixture {
         Fixture::with(hub::Options {
             cluster,
             ..hub::Options::default()
@@ -68,7 +68,7 @@ impl Fixture {
             ..hub::ServerMetadata::default()
         };
         let options = hub::Options { server, ..options };
-        let hub = Hub::new(options, Arc::new(Everybody));
+        let hub = Hub::new(options, Arc::new(AdmitAll));
         hub.router.account("A");
         let facts = ServerFacts {
             tags: vec!["az:1".to_owned()],
@@ -81,23 +81,23 @@ impl Fixture {
             SYSTEM,
             Box::new(|| Err("no file".to_owned())),
         );
-        let (sender, answers) = mpsc::unbounded_channel();
-        let hear = move |delivery: &Delivery<'_>| {
+        let (sender, responses) = mpsc::unbounded_channel();
+        let handler = move |delivery: &Delivery<'_>| {
             sender.send(delivery.payload().to_vec()).ok();
         };
         hub.router
-            .subscribe(SYSTEM, "answers", None, Arc::new(hear));
+            .subscribe(SYSTEM, "answers", None, Arc::new(handler));
         Fixture {
             hub,
             services,
-            answers,
+            responses,
         }
     }
 
-    /// The next answer to requests in the system account.
-    async fn answer(&mut self) -> Value {
-        let answer = tokio::time::timeout(PATIENCE, self.answers.recv()).await;
-        serde_json::from_slice(&answer.unwrap().unwrap()).unwrap()
+    /// The next response to a request in the system account.
+    async fn next_response(&mut self) -> Value {
+        let response = tokio::time::timeout(TIMEOUT, self.responses.recv()).await;
+        serde_json::from_slice(&response.unwrap().unwrap()).unwrap()
     }
 
     fn send(&self, subject: &str, body: &str) -> bool {
@@ -112,9 +112,9 @@ impl Fixture {
             .publish(&self.hub.router.account(SYSTEM), &publish)
     }
 
-    async fn ask(&mut self, subject: &str, body: &str) -> Value {
-        assert!(self.send(subject, body), "nobody listens on {subject}");
-        self.answer().await
+    async fn request(&mut self, subject: &str, body: &str) -> Value {
+        assert!(self.send(subject, body), "no subscriber on {subject}");
+        self.next_response().await
     }
 }
 
@@ -128,27 +128,27 @@ fn keys(value: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn every_server_page_is_answered_under_both_names() {
+async fn every_server_endpoint_responds_to_ping_and_to_the_server_id() {
     let mut fixture = Fixture::new();
-    for (name, service) in OfServer::ALL {
-        for whom in ["PING", "NTEST"] {
-            let answer = fixture
-                .ask(&format!("$SYS.REQ.SERVER.{whom}.{name}"), "")
+    for (name, service) in ServerEndpoint::ALL {
+        for target in ["PING", "NTEST"] {
+            let response = fixture
+                .request(&format!("$SYS.REQ.SERVER.{target}.{name}"), "")
                 .await;
             match service {
-                OfServer::Idz => {
+                ServerEndpoint::Idz => {
                     assert_eq!(
-                        answer,
+                        response,
                         json!({"name": "n1", "host": "0.0.0.0", "id": "NTEST"})
                     );
                 }
-                // It has to be told which.
-                OfServer::Profilez => assert_eq!(answer["data"]["profile"], Value::Null),
-                OfServer::Statsz => assert!(answer["statsz"]["cores"].as_u64() > Some(0)),
+                // The request names no profile.
+                ServerEndpoint::Profilez => assert_eq!(response["data"]["profile"], Value::Null),
+                ServerEndpoint::Statsz => assert!(response["statsz"]["cores"].as_u64() > Some(0)),
                 _ => {
-                    assert_eq!(answer["server"]["id"], "NTEST", "{name}");
-                    assert!(answer["data"].is_object(), "{name}: {answer}");
-                    assert_eq!(answer.get("error"), None, "{name}");
+                    assert_eq!(response["server"]["id"], "NTEST", "{name}");
+                    assert!(response["data"].is_object(), "{name}: {response}");
+                    assert_eq!(response.get("error"), None, "{name}");
                 }
             }
         }
@@ -156,9 +156,9 @@ async fn every_server_page_is_answered_under_both_names() {
 }
 
 #[tokio::test]
-async fn a_server_names_itself_as_tools_expect() {
+async fn the_ping_response_has_the_fields_that_tools_expect() {
     let mut fixture = Fixture::new();
-    let answer = fixture.ask("$SYS.REQ.SERVER.PING", "").await;
+    let response = fixture.request("$SYS.REQ.SERVER.PING", "").await;
     let server = [
         "feature_flags",
         "flags",
@@ -171,9 +171,9 @@ async fn a_server_names_itself_as_tools_expect() {
         "time",
         "ver",
     ];
-    let mut named = keys(&answer["server"]);
-    named.sort_unstable();
-    assert_eq!(named, server);
+    let mut server_keys = keys(&response["server"]);
+    server_keys.sort_unstable();
+    assert_eq!(server_keys, server);
     let statistics = [
         "active_accounts",
         "active_servers",
@@ -191,41 +191,41 @@ async fn a_server_names_itself_as_tools_expect() {
         "subscriptions",
         "total_connections",
     ];
-    let mut told = keys(&answer["statsz"]);
-    told.sort_unstable();
-    assert_eq!(told, statistics);
-    let again = fixture.ask("$SYS.REQ.SERVER.PING", "").await;
-    assert!(again["server"]["seq"].as_u64() > answer["server"]["seq"].as_u64());
+    let mut statsz_keys = keys(&response["statsz"]);
+    statsz_keys.sort_unstable();
+    assert_eq!(statsz_keys, statistics);
+    let again = fixture.request("$SYS.REQ.SERVER.PING", "").await;
+    assert!(again["server"]["seq"].as_u64() > response["server"]["seq"].as_u64());
 }
 
 #[tokio::test]
-async fn only_the_servers_that_are_asked_answer() {
+async fn only_servers_that_match_the_filter_respond() {
     let mut fixture = Fixture::new();
     assert!(fixture.send("$SYS.REQ.SERVER.PING.VARZ", r#"{"server_name":"other"}"#));
     assert!(fixture.send("$SYS.REQ.SERVER.PING.JSZ", r#"{"leader_only":true}"#));
-    let answer = fixture
-        .ask("$SYS.REQ.SERVER.PING.IDZ", r#"{"tags":["az:1"]}"#)
+    let response = fixture
+        .request("$SYS.REQ.SERVER.PING.IDZ", r#"{"tags":["az:1"]}"#)
         .await;
     assert_eq!(
-        answer["name"], "n1",
+        response["name"], "n1",
         "the requests before were for other servers"
     );
     assert!(!fixture.send("$SYS.REQ.SERVER.NOTHER.VARZ", ""));
 }
 
 #[tokio::test]
-async fn statistics_without_an_answer_are_for_everybody() {
+async fn statsz_without_a_reply_subject_is_broadcast() {
     let fixture = Fixture::new();
     let (sender, mut events) = mpsc::unbounded_channel();
-    let hear = move |delivery: &Delivery<'_>| {
-        let told: Value = serde_json::from_slice(delivery.payload()).unwrap();
-        sender.send(told["statsz"]["subscriptions"].as_u64()).ok();
+    let handler = move |delivery: &Delivery<'_>| {
+        let event: Value = serde_json::from_slice(delivery.payload()).unwrap();
+        sender.send(event["statsz"]["subscriptions"].as_u64()).ok();
     };
-    let everybody = "$SYS.SERVER.*.STATSZ";
+    let broadcast = "$SYS.SERVER.*.STATSZ";
     fixture
         .hub
         .router
-        .subscribe(SYSTEM, everybody, None, Arc::new(hear));
+        .subscribe(SYSTEM, broadcast, None, Arc::new(handler));
     let publish = Publish {
         subject: b"$SYS.REQ.SERVER.PING.STATSZ",
         ..Publish::default()
@@ -234,16 +234,16 @@ async fn statistics_without_an_answer_are_for_everybody() {
         .hub
         .router
         .publish(&fixture.hub.router.account(SYSTEM), &publish);
-    let told = tokio::time::timeout(PATIENCE, events.recv()).await;
-    assert!(told.unwrap().flatten() > Some(0));
+    let event = tokio::time::timeout(TIMEOUT, events.recv()).await;
+    assert!(event.unwrap().flatten() > Some(0));
 }
 
 #[tokio::test]
-async fn profiles_and_subscribers_are_told() {
+async fn profiles_queues_and_subscriber_counts_are_served() {
     let mut fixture = Fixture::new();
     let body = r#"{"name":"goroutine","debug":1}"#;
-    let answer = fixture.ask("$SYS.REQ.SERVER.PING.PROFILEZ", body).await;
-    let profile = answer["data"]["profile"].as_str().unwrap();
+    let response = fixture.request("$SYS.REQ.SERVER.PING.PROFILEZ", body).await;
+    let profile = response["data"]["profile"].as_str().unwrap();
     let decoded = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, profile);
     assert!(
         String::from_utf8(decoded.unwrap())
@@ -251,23 +251,25 @@ async fn profiles_and_subscribers_are_told() {
             .contains(" threads\n")
     );
     let heap = r#"{"name":"heap"}"#;
-    let answer = fixture.ask("$SYS.REQ.SERVER.PING.PROFILEZ", heap).await;
+    let response = fixture.request("$SYS.REQ.SERVER.PING.PROFILEZ", heap).await;
     assert!(
-        answer["data"]["error"]
+        response["data"]["error"]
             .as_str()
             .unwrap()
             .contains("not found")
     );
     let queues = r#"{"all":true,"filter":"recvQ"}"#;
-    let answer = fixture.ask("$SYS.REQ.SERVER.PING.IPQUEUESZ", queues).await;
-    assert_eq!(answer["data"], json!({"System recvQ": {"pending": 0}}));
-    // Handlers of the server itself are no clients.
-    let count = fixture.ask("$SYS.DEBUG.SUBSCRIBERS", "answers").await;
+    let response = fixture
+        .request("$SYS.REQ.SERVER.PING.IPQUEUESZ", queues)
+        .await;
+    assert_eq!(response["data"], json!({"System recvQ": {"pending": 0}}));
+    // The server's internal subscriptions do not count as clients.
+    let count = fixture.request("$SYS.DEBUG.SUBSCRIBERS", "answers").await;
     assert_eq!(count, 0);
 }
 
 #[tokio::test]
-async fn refusals_say_why() {
+async fn errors_have_a_code_and_a_description() {
     let mut fixture = Fixture::new();
     let cases = [
         ("SERVER.NTEST.CONNZ", "{\"sort\":", 400),
@@ -279,40 +281,40 @@ async fn refusals_say_why() {
         ("ACCOUNT.NO.INFO", "", 500),
     ];
     for (service, body, code) in cases {
-        let answer = fixture.ask(&format!("$SYS.REQ.{service}"), body).await;
-        assert_eq!(answer["error"]["code"], code, "{service}: {answer}");
-        assert!(answer["error"]["description"].is_string(), "{service}");
+        let response = fixture.request(&format!("$SYS.REQ.{service}"), body).await;
+        assert_eq!(response["error"]["code"], code, "{service}: {response}");
+        assert!(response["error"]["description"].is_string(), "{service}");
     }
 }
 
 #[tokio::test]
-async fn an_account_is_told_about() {
+async fn account_endpoints_respond() {
     let mut fixture = Fixture::new();
-    let info = fixture.ask("$SYS.REQ.ACCOUNT.A.INFO", "").await;
+    let info = fixture.request("$SYS.REQ.ACCOUNT.A.INFO", "").await;
     assert_eq!(info["data"]["account_name"], "A");
-    let connections = fixture.ask("$SYS.REQ.ACCOUNT.A.CONNS", "").await;
+    let connections = fixture.request("$SYS.REQ.ACCOUNT.A.CONNS", "").await;
     assert_eq!(
         connections["type"],
         "io.nats.server.advisory.v1.account_connections"
     );
     assert_eq!(connections["acc"], "A");
-    let subscriptions = fixture.ask("$SYS.REQ.ACCOUNT.A.SUBSZ", "").await;
+    let subscriptions = fixture.request("$SYS.REQ.ACCOUNT.A.SUBSZ", "").await;
     assert!(subscriptions["data"]["total"].as_u64() > Some(0));
     let body = r#"{"include_unused":true}"#;
-    let all = fixture.ask("$SYS.REQ.ACCOUNT.PING.STATZ", body).await;
+    let all = fixture.request("$SYS.REQ.ACCOUNT.PING.STATZ", body).await;
     assert_eq!(
         all["data"]["account_statz"].as_array().map(Vec::len),
         Some(2)
     );
-    // Only statistics are told of all accounts; there is none of that name.
-    let none = fixture.ask("$SYS.REQ.ACCOUNT.PING.CONNZ", "null").await;
+    // Only `STATZ` treats `PING` as all accounts. Elsewhere it is an unknown account name.
+    let none = fixture.request("$SYS.REQ.ACCOUNT.PING.CONNZ", "null").await;
     assert_eq!(none["data"]["num_connections"], 0);
-    let none = fixture.ask("$SYS.REQ.ACCOUNT.PING.INFO", "").await;
+    let none = fixture.request("$SYS.REQ.ACCOUNT.PING.INFO", "").await;
     assert_eq!(none["error"]["description"], "Account PING does not exist");
 }
 
 #[tokio::test]
-async fn users_learn_who_they_are_and_nothing_about_other_accounts() {
+async fn users_see_only_their_own_info_and_account() {
     let fixture = Fixture::new();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -321,42 +323,42 @@ async fn users_learn_who_they_are_and_nothing_about_other_accounts() {
     let mut stream = BufReader::new(TcpStream::connect(address).await.unwrap());
     let hello = b"CONNECT {\"user\":\"a\",\"verbose\":false}\r\nSUB inbox 1\r\n";
     stream.get_mut().write_all(hello).await.unwrap();
-    let mut ask = async |subject: &str, body: &str| -> Value {
-        let request = format!("PUB {subject} inbox {}\r\n{body}\r\n", body.len());
+    let mut request = async |subject: &str, body: &str| -> Value {
+        let command = format!("PUB {subject} inbox {}\r\n{body}\r\n", body.len());
         stream
             .get_mut()
-            .write_all(request.as_bytes())
+            .write_all(command.as_bytes())
             .await
             .unwrap();
         let mut line = String::new();
         while !line.starts_with("MSG inbox") {
             line.clear();
             let read = stream.read_line(&mut line);
-            tokio::time::timeout(PATIENCE, read).await.unwrap().unwrap();
+            tokio::time::timeout(TIMEOUT, read).await.unwrap().unwrap();
         }
         line.clear();
         stream.read_line(&mut line).await.unwrap();
         serde_json::from_str(&line).unwrap()
     };
-    let user = ask("$SYS.REQ.USER.INFO", "").await;
-    let wanted = json!({
+    let user = request("$SYS.REQ.USER.INFO", "").await;
+    let expected = json!({
         "user": "a",
         "account": "A",
         "account_name": "A",
         "permissions": {"publish": {"allow": ["$SYS.REQ.>"]}, "subscribe": null},
     });
-    assert_eq!(user["data"], wanted);
-    let own = ask("$SYS.REQ.ACCOUNT.PING.CONNZ", r#"{"acc":"$SYS"}"#).await;
+    assert_eq!(user["data"], expected);
+    let own = request("$SYS.REQ.ACCOUNT.PING.CONNZ", r#"{"acc":"$SYS"}"#).await;
     assert_eq!(own["data"]["num_connections"], 1);
-    let moved = ask("$SYS.REQ.ACCOUNT.PING.STATZ", r#"{"accounts":["$SYS"]}"#).await;
-    assert_eq!(moved["data"]["account_statz"][0]["acc"], "A");
+    let statz = request("$SYS.REQ.ACCOUNT.PING.STATZ", r#"{"accounts":["$SYS"]}"#).await;
+    assert_eq!(statz["data"]["account_statz"][0]["acc"], "A");
 }
 
 #[tokio::test]
-async fn the_end_is_announced_and_services_end() {
+async fn shutdown_is_announced_and_drop_unsubscribes() {
     let mut fixture = Fixture::new();
     let (sender, mut events) = mpsc::unbounded_channel();
-    let hear = move |delivery: &Delivery<'_>| {
+    let handler = move |delivery: &Delivery<'_>| {
         sender
             .send(String::from_utf8_lossy(delivery.subject).into_owned())
             .ok();
@@ -364,7 +366,7 @@ async fn the_end_is_announced_and_services_end() {
     fixture
         .hub
         .router
-        .subscribe(SYSTEM, "$SYS.SERVER.*.*", None, Arc::new(hear));
+        .subscribe(SYSTEM, "$SYS.SERVER.*.*", None, Arc::new(handler));
     fixture.services.announce_lame_duck();
     fixture.services.announce_shutdown();
     assert_eq!(
@@ -375,7 +377,7 @@ async fn the_end_is_announced_and_services_end() {
         events.recv().await.as_deref(),
         Some("$SYS.SERVER.NTEST.SHUTDOWN")
     );
-    fixture.ask("$SYS.REQ.SERVER.PING.IDZ", "").await;
+    fixture.request("$SYS.REQ.SERVER.PING.IDZ", "").await;
     let hub = fixture.hub.clone();
     drop(fixture);
     let account = hub.router.account(SYSTEM);
@@ -386,10 +388,10 @@ async fn the_end_is_announced_and_services_end() {
 }
 
 #[tokio::test]
-async fn comings_and_goings_are_told() {
+async fn connects_and_disconnects_are_published() {
     let fixture = Fixture::new();
     let (sender, mut events) = mpsc::unbounded_channel();
-    let hear = move |delivery: &Delivery<'_>| {
+    let handler = move |delivery: &Delivery<'_>| {
         let event: Value = serde_json::from_slice(delivery.payload()).unwrap();
         let subject = String::from_utf8_lossy(delivery.subject).into_owned();
         sender.send((subject, event)).ok();
@@ -397,13 +399,13 @@ async fn comings_and_goings_are_told() {
     fixture
         .hub
         .router
-        .subscribe(SYSTEM, "$SYS.ACCOUNT.>", None, Arc::new(hear));
+        .subscribe(SYSTEM, "$SYS.ACCOUNT.>", None, Arc::new(handler));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let hub = fixture.hub.clone();
     tokio::spawn(async move { hub.clients.serve(listener).await });
     let mut next = async || {
-        tokio::time::timeout(PATIENCE, events.recv())
+        tokio::time::timeout(TIMEOUT, events.recv())
             .await
             .unwrap()
             .unwrap()
@@ -432,19 +434,19 @@ async fn comings_and_goings_are_told() {
 
 #[tokio::test]
 async fn the_limit_of_an_account_counts_clients_of_other_servers() {
-    let fixture = Fixture::within(Some(hub::ClusterOptions::default()));
+    let fixture = Fixture::with_cluster(Some(hub::ClusterOptions::default()));
     let limits = hub::AccountLimits {
         max_connections: 1,
         ..hub::AccountLimits::default()
     };
     fixture.hub.update_account("A", &limits);
-    let told = r#"{"server":{"id":"NOTHER"},"acc":"A","conns":1}"#;
-    let heard = async {
-        while !fixture.send("$SYS.ACCOUNT.A.SERVER.CONNS", told) {
+    let event = r#"{"server":{"id":"NOTHER"},"acc":"A","conns":1}"#;
+    let delivered = async {
+        while !fixture.send("$SYS.ACCOUNT.A.SERVER.CONNS", event) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, heard).await.unwrap();
+    tokio::time::timeout(TIMEOUT, delivered).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let hub = fixture.hub.clone();
@@ -456,8 +458,8 @@ async fn the_limit_of_an_account_counts_clients_of_other_servers() {
     while !line.starts_with("-ERR") {
         line.clear();
         let read = stream.read_line(&mut line);
-        let read = tokio::time::timeout(PATIENCE, read).await.unwrap();
-        assert!(read.unwrap() > 0, "the end without a word");
+        let read = tokio::time::timeout(TIMEOUT, read).await.unwrap();
+        assert!(read.unwrap() > 0, "closed without an error");
     }
     assert!(line.contains("maximum account active connections exceeded"));
 }
@@ -472,13 +474,13 @@ async fn servers_behind_links_count_until_they_shut_down() {
         let counted = async {
             loop {
                 fixture.send(&format!("$SYS.SERVER.NOTHER.{event}"), "{}");
-                let answer = fixture.ask("$SYS.REQ.SERVER.PING", "").await;
-                if answer["statsz"]["active_servers"] == servers {
-                    return answer;
+                let response = fixture.request("$SYS.REQ.SERVER.PING", "").await;
+                if response["statsz"]["active_servers"] == servers {
+                    return response;
                 }
             }
         };
-        let answer = tokio::time::timeout(PATIENCE, counted).await.unwrap();
-        assert_eq!(answer["server"]["cluster"], "east");
+        let response = tokio::time::timeout(TIMEOUT, counted).await.unwrap();
+        assert_eq!(response["server"]["cluster"], "east");
     }
 }

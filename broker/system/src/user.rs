@@ -1,4 +1,4 @@
-//! What users are told about themselves.
+//! The response to `$SYS.REQ.USER.INFO`.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -17,7 +17,7 @@ pub struct UserInfo {
     user_name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     permissions: Option<Permissions>,
-    /// Nanoseconds until the login ends.
+    /// Nanoseconds until the login expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires: Option<i64>,
 }
@@ -45,7 +45,7 @@ struct Responses {
     ttl: i64,
 }
 
-/// Who sent the request; `None` unless it was a client that is still there.
+/// Describes the requester. `None` unless it is a client that is still connected.
 pub(super) fn info(shared: &Shared, request: &Request) -> Option<UserInfo> {
     if request.origin.kind != OriginKind::Client {
         return None;
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn permissions_are_shown_as_they_were_written() {
+    fn permissions_are_reported_as_configured() {
         let rules = PermissionRules {
             publish: SubjectRules {
                 allow: Some(vec!["foo.>".into()]),
@@ -113,12 +113,12 @@ mod tests {
                 expires_ns: 5,
             }),
         };
-        let shown = serde_json::to_value(permissions(&rules)).unwrap();
-        let wanted = serde_json::json!({
+        let actual = serde_json::to_value(permissions(&rules)).unwrap();
+        let expected = serde_json::json!({
             "publish": {"allow": ["foo.>"]},
             "subscribe": null,
             "responses": {"max": 3, "ttl": 5},
         });
-        assert_eq!(shown, wanted);
+        assert_eq!(actual, expected);
     }
 }

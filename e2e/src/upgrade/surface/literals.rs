@@ -69,8 +69,14 @@ pub fn list(source: &Path) -> Names {
         &|line, service| {
             let of =
                 |table: &str| line.contains(&format!("\", {table}::")) && is_upper_case(service);
-            let server = (of("OfServer") || of("Order")).then_some("SERVER");
-            let scope = server.or(of("OfAccount").then_some("ACCOUNT"))?;
+            // The released sources have the first names of each list.
+            let server = ["OfServer", "Order", "ServerEndpoint", "Command"]
+                .into_iter()
+                .any(of);
+            let account = ["OfAccount", "AccountEndpoint"].into_iter().any(of);
+            let scope = server
+                .then_some("SERVER")
+                .or(account.then_some("ACCOUNT"))?;
             Some(format!("$SYS.REQ.{scope}.*.{service}"))
         },
     );
