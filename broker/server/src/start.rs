@@ -194,7 +194,7 @@ fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
     let reload = reloader.clone();
     let reload = Box::new(move || reload.reload());
     let services = system::start(sources.clone(), hub, &system_account, reload);
-    services.tell_of_certificates(&trust.ocsp_registry);
+    services.publish_ocsp_rejections(&trust.ocsp_registry);
     // A client whose login fetched its account may request its user info at once.
     let serve = services.account_watcher();
     trust.resolver.on_change(Box::new(move |_, claims| {

@@ -130,7 +130,7 @@ impl SystemServices {
     }
 
     /// Publishes OCSP peer rejections in the system account.
-    pub fn tell_of_certificates(&self, registry: &Registry) {
+    pub fn publish_ocsp_rejections(&self, registry: &Registry) {
         events::publish_ocsp_rejections(&self.shared, registry);
     }
 
