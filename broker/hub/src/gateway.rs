@@ -32,8 +32,9 @@ use crate::{
     accept::record_bound_port,
     address::{addresses_of, host_and_port, split},
     link::{self, GatewayLink, GatewaySnapshot, Handshake, PROTOCOL, RemoteServer},
+    login::servers::Passwords,
     options::{GatewayOptions, GatewayRemote},
-    route::{Advertisements, ClusterChange, ClusterObserver, Passwords, Routes},
+    route::{Advertisements, ClusterChange, ClusterObserver, Routes},
     shared::{Phase, Shared},
 };
 use routing::Router;

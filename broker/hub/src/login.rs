@@ -1,4 +1,6 @@
-//! The steps of a login that clients of every protocol share.
+//! The steps of a login that every listener shares.
+
+pub(crate) mod servers;
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -8,6 +10,7 @@ use routing::{
     account::Account,
     claimed::Claimed,
     connection::{Connection, traits},
+    delivery::OriginKind,
 };
 use wire::{ConnectOptions, Error};
 
@@ -38,7 +41,9 @@ pub(crate) async fn authenticate(
     let mut options = options.clone();
     let request = {
         let facts = connection.facts.lock();
-        if let Some(cookies) = &facts.cookies {
+        if let Some(cookies) = &facts.cookies
+            && connection.kind == OriginKind::Client
+        {
             cookies.complete(&mut options);
         }
         ConnectRequest {
@@ -191,9 +196,12 @@ impl ListenerKind {
     }
 }
 
-/// The connection type of a client, for permissions and authentication.
+/// The connection type of a client or leafnode, for permissions and authentication.
 pub(crate) fn kind_of(connection: &Connection) -> ConnectionKind {
+    let is_leaf = connection.kind == OriginKind::Leaf;
     match (connection.is_mqtt(), ListenerKind::of(connection)) {
+        (_, ListenerKind::Clients) if is_leaf => ConnectionKind::LeafNode,
+        (_, ListenerKind::WebSockets) if is_leaf => ConnectionKind::LeafNodeWs,
         (true, ListenerKind::Clients) => ConnectionKind::Mqtt,
         (true, ListenerKind::WebSockets) => ConnectionKind::MqttWs,
         (false, listener) => listener.kind(),

@@ -44,14 +44,15 @@ use tokio::sync::watch;
 use wire::{CloseReason, SubjectPermission};
 
 pub use self::dialling::ConfiguredRoute;
+pub(crate) use self::info::Advertisements;
 pub use self::peer::{PeerHello, PeerStreams};
-pub(crate) use self::{admission::Passwords, info::Advertisements};
 use self::{
     info::PeerInfo,
     peer::InboundPeer,
     pool::Pool,
     table::{Peer, Route, Table},
 };
+use crate::login::servers::Passwords;
 
 use crate::{options::ClusterOptions, shared::Shared};
 use routing::Router;

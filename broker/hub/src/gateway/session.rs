@@ -24,6 +24,7 @@ use super::Gateways;
 use crate::{
     drive::{Driver, InboundBudget, Next, Protocol},
     link::{self, Handshake, LinkSession, RemoteServer, jetstream},
+    login::servers::Rules,
     shared::Phase,
 };
 
@@ -282,23 +283,15 @@ impl GatewaySession {
             return Err(Error::WrongPortGateway);
         }
         let certificates = self.connection.certificates();
-        let is_admitted = match (&options.admits, &options.user) {
-            (Some(admits), _) => admits(&certificates),
-            (None, Some((user, password))) => {
-                connect.user == *user
-                    && self
-                        .gateways
-                        .passwords
-                        .verify(password, &connect.pass)
-                        .await
-            }
-            (None, None) => true,
+        let rules = Rules {
+            tls: options.tls.as_ref(),
+            admits: options.admits.as_ref(),
+            user: options.user.as_ref(),
         };
-        if !is_admitted
-            || options
-                .tls
-                .as_ref()
-                .is_some_and(|tls| !(tls.accepts)(&certificates))
+        let passwords = &self.gateways.passwords;
+        if !passwords
+            .admit(rules, &certificates, &connect.user, &connect.pass)
+            .await
         {
             return Err(Error::AuthorizationViolation);
         }

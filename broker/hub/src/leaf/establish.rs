@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use identity::{Login, PermissionRules, Permissions, SubjectRules, authenticator::ConnectionKind};
+use identity::{Login, PermissionRules, Permissions, SubjectRules};
 use routing::{
     account::Account,
     batch,
@@ -23,12 +23,12 @@ use super::{
 };
 
 use crate::{
-    auth::{AuthFailure, ConnectRequest},
+    auth::AuthFailure,
     close::disconnect,
     drive::Protocol,
     link::jetstream::leaf_filter,
     link::{LinkSession, RemoteServer},
-    login::{grant_responses, set_expiry},
+    login::{authenticate, grant_responses, set_expiry},
 };
 
 /// Maximum number of entries accepted from a leafnode's deny list; each costs time for every message.
@@ -213,40 +213,19 @@ impl LeafSession {
         login: Option<Login>,
     ) -> Result<Login, AuthFailure> {
         let is_websocket = self.connection.has_trait(traits::WEBSOCKET);
-        let (nonce, tls) = {
-            let facts = self.connection.facts.lock();
-            (facts.nonce.to_string(), facts.tls.as_deref().cloned())
-        };
         let accepts = self
             .leaves
             .options()
             .listener
             .as_ref()
             .and_then(|listener| listener.accepts.clone());
-        if let (Some(accepts), Some(tls), false) = (accepts, &tls, is_websocket)
-            && !accepts(&tls.certificates)
+        let is_encrypted = self.connection.facts.lock().tls.is_some();
+        if let Some(accepts) = accepts.filter(|_| is_encrypted && !is_websocket)
+            && !accepts(&self.connection.certificates())
         {
             return Err(AuthFailure::Violation);
         }
-        let request = ConnectRequest {
-            mqtt_client: String::new(),
-            cid: self.connection.id,
-            options: options.clone(),
-            kind: if is_websocket {
-                ConnectionKind::LeafNodeWs
-            } else {
-                ConnectionKind::LeafNode
-            },
-            nonce,
-            peer: self.connection.peer,
-            tls,
-            login,
-        };
-        self.leaves
-            .shared
-            .authenticator()
-            .authenticate(request)
-            .await
+        authenticate(&self.leaves.shared, &self.connection, options, login).await
     }
 
     /// Checks for revoked credentials and changed permissions. The peer receives new permissions when it reconnects.

@@ -160,10 +160,8 @@ impl Routes {
 
 impl Routes {
     async fn admits_peer(&self, inbound: &InboundPeer) -> bool {
-        self.accepts_certificates(&inbound.certificates)
-            && self
-                .admits(&inbound.certificates, &inbound.user, &inbound.pass)
-                .await
+        self.admits(&inbound.certificates, &inbound.user, &inbound.pass)
+            .await
     }
 
     fn register_peer(&self, inbound: &Arc<InboundPeer>) {
