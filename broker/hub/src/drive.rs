@@ -3,6 +3,9 @@
 //! An idle connection owns no buffer. Each thread reads into a scratch buffer, and only an incomplete operation at the
 //! end of a read is kept until the rest arrives.
 
+mod memory;
+mod socket;
+
 use std::{
     cell::RefCell,
     future::{Future, poll_fn},
@@ -13,23 +16,23 @@ use std::{
     time::Duration,
 };
 
-use budget::{Holding, Share};
 use bytes::BufMut;
 use routing::{
-    account::Account,
     batch::{self, Lag},
     connection::{Connection, NewConnection, Socket, signal},
-    ingress::Throttle,
-    outbound::Writer,
-    protocol_log,
 };
 use tokio::{
-    io::{AsyncReadExt, AsyncWrite, Interest},
+    io::AsyncWrite,
     net::TcpStream,
     time::{Sleep, timeout},
 };
 use wire::{CloseReason, ConnectOptions};
 
+pub(crate) use self::memory::InboundBudget;
+use self::{
+    memory::Charges,
+    socket::{Plain, read_some, write_through},
+};
 use crate::{
     linger::{self, OpenConnection},
     panics::PanicCounter,
@@ -45,20 +48,13 @@ const READ_BYTES: usize = 256 * 1024;
 const SMALL_READ_BYTES: usize = 4 * 1024;
 /// Time between two attempts to reserve that memory.
 const MEMORY_RETRY: Duration = Duration::from_millis(20);
-/// A peer that is silent for this long in the middle of an operation is closed if its account is short of that memory.
-const STALL_MAX: Duration = Duration::from_secs(10);
 /// A longer wait is interrupted to record activity, so that the sweeper does not consider the peer silent.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// A login that has taken this long is cancelled if its peer has closed the socket. A quicker one is answered, since a
 /// script may close only its sending side.
 const ABANDONED_LOGIN: Duration = Duration::from_secs(1);
-/// The account that peers are charged to before their login. No real account has this name.
-const ANONYMOUS: &str = "";
 /// Operations longer than this are gathered in a buffer of their own size.
 const GATHER_BYTES: usize = 16 * 1024;
-/// A shorter read has drained the socket, and no more data is on its way yet. After a larger read, more data often
-/// arrives while it is processed.
-const SHORT_READ_BYTES: usize = 4 * 1024;
 /// Reads per turn, before the task yields to other connections.
 const READS_PER_TURN: usize = 2;
 /// How long a publisher waits when a subscriber falls behind: long enough for the subscriber to catch up while its
@@ -89,18 +85,6 @@ pub(crate) enum Next {
     Close,
 }
 
-/// The memory budget that is charged for a connection's unprocessed input.
-pub(crate) enum InboundBudget<'a> {
-    /// The peer has not logged in.
-    Anonymous,
-    Account {
-        memory: &'a Arc<Share>,
-        is_rate_limited: bool,
-    },
-    /// A trusted server, whose connection carries the messages of many clients and is never paused.
-    Unmetered,
-}
-
 /// The protocol of one kind of connection.
 pub(crate) trait Protocol: Send {
     fn inbound_budget(&self) -> InboundBudget<'_>;
@@ -129,29 +113,11 @@ pub(crate) trait Protocol: Send {
     fn write_final_output(&mut self) {}
 }
 
-impl<'a> InboundBudget<'a> {
-    pub fn of(account: &'a Account, throttle: &Throttle) -> InboundBudget<'a> {
-        InboundBudget::Account {
-            memory: &account.inbound,
-            is_rate_limited: throttle.is_limited(),
-        }
-    }
-}
-
 /// The reason a turn ended without waiting for the socket.
 enum Turn {
     Login(Option<Box<ConnectOptions>>),
     Reauthenticate,
     End,
-}
-
-/// A socket without a transport, to which publishers write directly.
-struct Plain(TcpStream);
-
-impl Socket for Plain {
-    fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
-    }
 }
 
 /// A new connection and the source that its task reads from: the plain socket or a transport.
@@ -191,10 +157,7 @@ pub(crate) struct Driver<P> {
     is_paused: bool,
     /// Nothing is read until it has elapsed.
     waiting: Option<Pin<Box<Sleep>>>,
-    /// The memory reserved for `leftover`, if it is or will be large.
-    memory: Option<Box<Holding>>,
-    stall_check: Option<Pin<Box<Sleep>>>,
-    anonymous: Arc<Share>,
+    charges: Charges,
     panics: Arc<PanicCounter>,
     open: OpenConnection,
 }
@@ -211,9 +174,7 @@ impl<P: Protocol> Driver<P> {
             unread: false,
             is_paused: false,
             waiting: None,
-            memory: None,
-            stall_check: None,
-            anonymous: shared.router.memory().inbound.share(ANONYMOUS),
+            charges: Charges::new(shared.router.memory()),
             panics: shared.panics.clone(),
             open: shared.open.register(),
         }
@@ -360,7 +321,11 @@ impl<P: Protocol> Driver<P> {
                 {
                     self.record_activity();
                 }
-                if read.is_pending() && self.is_stalled(cx) {
+                if read.is_pending()
+                    && self
+                        .charges
+                        .is_stalled(&self.connection, self.needed > 0, cx)
+                {
                     self.connection.close(CloseReason::StaleConnection);
                     return Poll::Ready(Turn::End);
                 }
@@ -407,20 +372,17 @@ impl<P: Protocol> Driver<P> {
     }
 
     fn read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Step>> {
-        if self.needed > SMALL_READ_BYTES && !self.reserve() {
+        let budget = self.protocol.inbound_budget();
+        if self.needed > SMALL_READ_BYTES && !self.charges.reserve_input(budget, self.needed) {
             self.wait(MEMORY_RETRY);
             return Poll::Ready(Ok(Step::Done));
         }
         if self.needed > GATHER_BYTES {
             return self.read_long(cx);
         }
-        let read_bytes = match self.protocol.inbound_budget() {
-            InboundBudget::Account {
-                memory,
-                is_rate_limited,
-            } if is_rate_limited || memory.is_short() => SMALL_READ_BYTES,
-            InboundBudget::Anonymous => SMALL_READ_BYTES,
-            InboundBudget::Account { .. } | InboundBudget::Unmetered => READ_BYTES,
+        let read_bytes = match budget.is_tight() {
+            true => SMALL_READ_BYTES,
+            false => READ_BYTES,
         };
         SCRATCH.with_borrow_mut(|scratch| {
             scratch.clear();
@@ -435,63 +397,6 @@ impl<P: Protocol> Driver<P> {
             ))?;
             Poll::Ready(Ok(self.process(scratch)))
         })
-    }
-
-    /// The memory reservation for `leftover`; `None` if the connection is unmetered.
-    fn memory(&mut self) -> Option<&Holding> {
-        let share = match self.protocol.inbound_budget() {
-            InboundBudget::Anonymous => &self.anonymous,
-            InboundBudget::Account { memory, .. } => memory,
-            InboundBudget::Unmetered => return None,
-        };
-        Some(
-            self.memory
-                .get_or_insert_with(|| Box::new(Holding::new(share))),
-        )
-    }
-
-    /// Reserves memory for the rest of the current operation. Returns whether it may be read.
-    fn reserve(&mut self) -> bool {
-        let needed = self.needed as u64;
-        let is_throttled = matches!(
-            self.protocol.inbound_budget(),
-            InboundBudget::Account {
-                is_rate_limited: true,
-                ..
-            }
-        );
-        self.memory().is_none_or(|memory| {
-            let missing = needed.saturating_sub(memory.amount());
-            // A throttled message holds its memory while it waits, so it must leave half of the budget to the account's
-            // other users.
-            let headroom = if is_throttled {
-                memory.share().limit() / 2
-            } else {
-                0
-            };
-            missing == 0 || memory.try_add_whole(missing, headroom)
-        })
-    }
-
-    /// Whether the peer has stopped in the middle of an operation and holds memory that its account is short of.
-    fn is_stalled(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some(memory) = self.memory.as_ref().filter(|_| self.needed > 0) else {
-            self.stall_check = None;
-            return false;
-        };
-        let timer = self
-            .stall_check
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep(STALL_MAX)));
-        while timer.as_mut().poll(cx).is_ready() {
-            let last_in_ms = self.connection.last_in_ms.load(Ordering::Relaxed);
-            let silence =
-                Duration::from_millis(self.connection.age_ms().saturating_sub(last_in_ms));
-            if silence >= STALL_MAX && memory.share().left() < memory.amount() {
-                return true;
-            }
-            timer.as_mut().reset(tokio::time::Instant::now() + WAIT_MAX);
-        }
-        false
     }
 
     /// Suspends reading. That also delays the peer's pongs, which must not count against it.
@@ -540,7 +445,7 @@ impl<P: Protocol> Driver<P> {
             Next::Read { needed } => {
                 self.needed = needed;
                 if done > 0 {
-                    self.memory = None;
+                    self.charges.release_input();
                 }
                 if let Some(pause) =
                     pause(lag, buf.len()).filter(|_| self.protocol.stalls_on_slow_consumers())
@@ -565,12 +470,11 @@ impl<P: Protocol> Driver<P> {
             Next::Close => Step::EndTurn(Turn::End),
         };
         self.unread = !self.leftover.is_empty();
-        self.memory = None;
+        self.charges.release_input();
         let held = self.leftover.len();
-        if held > SMALL_READ_BYTES
-            && let Some(memory) = self.memory()
-        {
-            memory.set(held as u64);
+        if held > SMALL_READ_BYTES {
+            self.charges
+                .hold_input(self.protocol.inbound_budget(), held);
         }
         step
     }
@@ -647,91 +551,6 @@ async fn unless_closed(
             connection.close(CloseReason::ClientClosed);
             Err(Next::Close)
         }
-    }
-}
-
-/// Reads at least one byte. The end of the stream is an error here.
-fn read_some(
-    socket: Option<&Plain>,
-    transport: &mut Option<Transport>,
-    buf: &mut impl BufMut,
-    cx: &mut Context<'_>,
-) -> Poll<io::Result<()>> {
-    if let Some(transport) = transport {
-        let read = ready!(pin!(transport.read_buf(buf)).poll(cx))?;
-        return Poll::Ready(if read == 0 {
-            Err(ErrorKind::UnexpectedEof.into())
-        } else {
-            Ok(())
-        });
-    }
-    loop {
-        let outcome = socket.map(|Plain(socket)| {
-            ready!(socket.poll_read_ready(cx))?;
-            Poll::Ready(read_ready(socket, buf))
-        });
-        match outcome {
-            None | Some(Poll::Ready(Ok(0))) => {
-                return Poll::Ready(Err(ErrorKind::UnexpectedEof.into()));
-            }
-            Some(Poll::Pending) => return Poll::Pending,
-            Some(Poll::Ready(Ok(_))) => return Poll::Ready(Ok(())),
-            Some(Poll::Ready(Err(error)))
-                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
-            Some(Poll::Ready(Err(error))) => return Poll::Ready(Err(error)),
-        }
-    }
-}
-
-/// Reads a socket that may be readable. A short read has drained it, so tokio's readiness is cleared at once, as
-/// tokio's own streams do. That saves a read that would only return `WouldBlock`.
-fn read_ready(socket: &TcpStream, buf: &mut impl BufMut) -> io::Result<usize> {
-    let mut outcome = Ok(0);
-    let short = 1..SHORT_READ_BYTES.min(buf.remaining_mut());
-    // Data that arrives during the read raises a new readiness event, which this does not clear.
-    let _ = socket.try_io(Interest::READABLE, || {
-        outcome = socket.try_read_buf(buf);
-        match &outcome {
-            Ok(read) if short.contains(read) => Err(ErrorKind::WouldBlock.into()),
-            _ => Ok(()),
-        }
-    });
-    outcome
-}
-
-/// Writes pending output through a transport until it would block. The task is woken for the rest.
-fn write_through(
-    connection: &Connection,
-    transport: &mut Transport,
-    cx: &mut Context<'_>,
-) -> io::Result<()> {
-    loop {
-        let Some(mut chunk) = connection.out.lock().take_for(Writer::Writing) else {
-            break;
-        };
-        if chunk.is_untouched() {
-            protocol_log::sent(connection, chunk.rest());
-        }
-        let poll = pin!(&mut *transport).poll_write(cx, chunk.rest());
-        let written = match &poll {
-            Poll::Ready(Ok(written)) => *written,
-            _ => 0,
-        };
-        chunk.advance(written);
-        let state = if poll.is_pending() {
-            Writer::Blocked
-        } else {
-            Writer::Idle
-        };
-        connection.out.lock().put_back(chunk, written, state);
-        match poll {
-            Poll::Ready(result) => drop(result?),
-            Poll::Pending => return Ok(()),
-        }
-    }
-    match pin!(transport).poll_flush(cx) {
-        Poll::Ready(result) => result,
-        Poll::Pending => Ok(()),
     }
 }
 
