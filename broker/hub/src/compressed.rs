@@ -14,7 +14,7 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use wire::route::{block, compression::Level, s2};
 
-use crate::stream::AsyncStream;
+use crate::stream::{AsyncStream, StreamMemory};
 
 /// Buffer space reserved for one read, in bytes.
 const READ_BYTES: usize = 64 * 1024;
@@ -120,6 +120,13 @@ impl Compressed {
         self.output = Vec::new();
         self.written = 0;
         Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncStream for Compressed {
+    fn memory(&self) -> StreamMemory {
+        let bytes = self.input.capacity() + self.content.capacity() + self.output.capacity();
+        self.stream.memory().with_buffered(bytes)
     }
 }
 

@@ -213,7 +213,7 @@ impl<P: Protocol> Driver<P> {
 
     async fn turns(&mut self) {
         loop {
-            let turn = poll_fn(|cx| self.turn(cx)).await;
+            let turn = poll_fn(|cx| self.charged_turn(cx)).await;
             let outcome = match turn {
                 Turn::Login(options) => {
                     let login = self.protocol.login(options);
@@ -231,6 +231,8 @@ impl<P: Protocol> Driver<P> {
             if outcome.is_err() {
                 break;
             }
+            self.charges
+                .assign(self.protocol.inbound_budget(), self.transport.as_ref());
         }
     }
 
@@ -277,6 +279,19 @@ impl<P: Protocol> Driver<P> {
             Poll::Pending
         })
         .await;
+    }
+
+    fn charged_turn(&mut self, cx: &mut Context<'_>) -> Poll<Turn> {
+        let turn = self.turn(cx);
+        if self
+            .transport
+            .as_ref()
+            .is_some_and(|it| !self.charges.hold_transport(it))
+        {
+            self.connection.close(CloseReason::SlowConsumerPendingBytes);
+            return Poll::Ready(Turn::End);
+        }
+        turn
     }
 
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<Turn> {

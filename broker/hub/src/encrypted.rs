@@ -24,7 +24,10 @@ use tokio_rustls::{
     },
 };
 
-use crate::linger;
+use crate::{
+    linger,
+    stream::{AsyncStream, StreamMemory},
+};
 
 /// Bytes read from a socket at once.
 const READ_BYTES: usize = 128 * 1024;
@@ -33,6 +36,9 @@ const WRITE_BYTES: usize = 128 * 1024;
 /// A read from the socket may exceed the caller's buffer by this much, which limits buffering when a message is read in
 /// pieces.
 const RECORD_BYTES: usize = 16 * 1024;
+
+/// The keys, certificates and record buffer of a session.
+const SESSION_BYTES: usize = 6 * 1024;
 
 thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
@@ -152,6 +158,16 @@ impl Encrypted {
             }
         }
         Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncStream for Encrypted {
+    fn memory(&self) -> StreamMemory {
+        StreamMemory {
+            idle: SESSION_BYTES,
+            buffered: self.unread.capacity()
+                + usize::from(self.session.wants_write()) * WRITE_BYTES,
+        }
     }
 }
 

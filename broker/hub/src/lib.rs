@@ -76,5 +76,5 @@ pub use routing::{
     snapshot::{ClosedRecord, ConnectionSnapshot, SubscriptionSnapshot},
 };
 pub use shared::{ByKind, ClientEvent, ClientWatcher, Phase, Shared};
-pub use stream::AsyncStream;
+pub use stream::{AsyncStream, StreamMemory};
 pub use websocket_listener::WebSockets;

@@ -1,8 +1,48 @@
 //! A byte stream of any transport.
 
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
 
-/// A stream between two servers, encrypted or not.
-pub trait AsyncStream: AsyncRead + AsyncWrite + Unpin + Send {}
+/// A socket with any layers above it.
+pub trait AsyncStream: AsyncRead + AsyncWrite + Unpin + Send {
+    fn memory(&self) -> StreamMemory;
+}
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> AsyncStream for S {}
+/// The bytes that the layers of a stream hold.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StreamMemory {
+    /// For as long as the stream is open.
+    pub idle: usize,
+    /// For data that is on its way.
+    pub buffered: usize,
+}
+
+impl StreamMemory {
+    pub(crate) fn with_buffered(self, bytes: usize) -> StreamMemory {
+        StreamMemory {
+            buffered: self.buffered + bytes,
+            ..self
+        }
+    }
+}
+
+impl AsyncStream for TcpStream {
+    fn memory(&self) -> StreamMemory {
+        StreamMemory::default()
+    }
+}
+
+impl<S: AsyncStream> AsyncStream for tokio_rustls::client::TlsStream<S> {
+    fn memory(&self) -> StreamMemory {
+        self.get_ref().0.memory()
+    }
+}
+
+#[cfg(test)]
+impl AsyncStream for tokio::io::DuplexStream {
+    fn memory(&self) -> StreamMemory {
+        StreamMemory::default()
+    }
+}

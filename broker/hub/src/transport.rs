@@ -10,7 +10,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use wire::CloseReason;
 
 use crate::{
-    compressed::Compressed, encrypted::Encrypted, stream::AsyncStream, websocket::WebSocket,
+    compressed::Compressed,
+    encrypted::Encrypted,
+    stream::{AsyncStream, StreamMemory},
+    websocket::WebSocket,
 };
 
 /// A stateful transport, which only the connection's task may access. Plain sockets are in
@@ -31,6 +34,17 @@ impl Transport {
             Transport::Tls(tls) => tls.queue_close(),
             Transport::Compressed(_) | Transport::Tunnelled(_) => {}
             Transport::WebSocket(websocket) => websocket.queue_close(reason),
+        }
+    }
+}
+
+impl AsyncStream for Transport {
+    fn memory(&self) -> StreamMemory {
+        match self {
+            Transport::Tls(tls) => tls.memory(),
+            Transport::WebSocket(websocket) => websocket.memory(),
+            Transport::Compressed(compressed) => compressed.memory(),
+            Transport::Tunnelled(stream) => stream.memory(),
         }
     }
 }

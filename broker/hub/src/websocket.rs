@@ -15,7 +15,7 @@ use wire::CloseReason;
 
 use routing::{claimed::CookieLogin, connection::PeerTls};
 
-use crate::stream::AsyncStream;
+use crate::stream::{AsyncStream, StreamMemory};
 
 /// Bytes read from the socket at once.
 const READ_BYTES: usize = 16 * 1024;
@@ -215,6 +215,13 @@ impl WebSocket {
             self.unread.extend_from_slice(&bytes[done..]);
             Poll::Ready(Ok(()))
         })
+    }
+}
+
+impl AsyncStream for WebSocket {
+    fn memory(&self) -> StreamMemory {
+        let bytes = self.unread.capacity() + self.frames.capacity() + self.reader.memory_bytes();
+        self.stream.memory().with_buffered(bytes)
     }
 }
 

@@ -204,6 +204,11 @@ impl Account {
         leafnodes.store(limits.max_leafnodes, Ordering::Relaxed);
     }
 
+    /// Its share of the memory for connections and subscriptions.
+    pub fn session_memory(&self) -> &Arc<Share> {
+        self.memory.share()
+    }
+
     /// Whether its share of memory allows another connection or subscription.
     pub fn has_memory(&self) -> bool {
         !self.memory.share().is_exhausted()

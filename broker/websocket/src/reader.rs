@@ -168,6 +168,14 @@ impl Reader {
             .is_some_and(|message| message.tail.is_some() || message.is_full)
     }
 
+    /// The memory that it holds until the present message is complete.
+    pub fn memory_bytes(&self) -> usize {
+        /// The window and the tables of a decompressor.
+        const INFLATE_BYTES: usize = 44 * 1024;
+        let is_inflating = self.message.as_ref().is_some_and(|it| it.inflate.is_some());
+        usize::from(is_inflating) * INFLATE_BYTES
+    }
+
     fn read_header(&mut self, input: &[u8]) -> Result<usize, Failure> {
         let mut consumed = 0;
         for byte in input {

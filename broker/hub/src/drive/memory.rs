@@ -11,6 +11,8 @@ use budget::{Holding, Share};
 use routing::{account::Account, connection::Connection, ingress::Throttle, memory::Memory};
 use tokio::time::{Instant, Sleep};
 
+use crate::{stream::AsyncStream, transport::Transport};
+
 /// A peer that is silent for this long in the middle of an operation is closed if its account is short of that memory.
 const STALL_MAX: Duration = Duration::from_secs(10);
 /// Time between further checks of that.
@@ -57,6 +59,8 @@ pub(super) struct Charges {
     input: Option<Box<Holding>>,
     stall_check: Option<Pin<Box<Sleep>>>,
     anonymous: Arc<Share>,
+    /// For TLS, WebSocket and compression, after the login.
+    transport: Option<Box<Holding>>,
 }
 
 impl Charges {
@@ -64,8 +68,25 @@ impl Charges {
         Charges {
             input: None,
             stall_check: None,
+            transport: None,
             anonymous: memory.inbound.share(ANONYMOUS),
         }
+    }
+
+    /// Moves the charges to the account that the peer has just logged in to.
+    pub fn assign(&mut self, budget: InboundBudget<'_>, transport: Option<&Transport>) {
+        if let InboundBudget::Account { account, .. } = budget {
+            self.transport = transport.map(|_| Box::new(Holding::new(account.session_memory())));
+        }
+    }
+
+    /// Charges what a transport holds between two turns. Returns false if its account cannot afford that.
+    pub fn hold_transport(&self, transport: &Transport) -> bool {
+        self.transport.as_ref().is_none_or(|holding| {
+            let memory = transport.memory();
+            holding.set((memory.idle + memory.buffered) as u64);
+            memory.buffered == 0 || !holding.share().is_overdrawn()
+        })
     }
 
     /// `None` if the connection is unmetered.

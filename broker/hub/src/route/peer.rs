@@ -24,7 +24,7 @@ use super::{
     handshake::{self, Io},
 };
 
-use crate::stream::AsyncStream;
+use crate::stream::{AsyncStream, StreamMemory};
 
 /// The verb that opens a peer stream.
 pub(super) const VERB: &[u8] = b"PEER ";
@@ -191,6 +191,12 @@ struct PeerStream {
     early: Vec<u8>,
     read: usize,
     stream: Box<dyn AsyncStream>,
+}
+
+impl AsyncStream for PeerStream {
+    fn memory(&self) -> StreamMemory {
+        self.stream.memory().with_buffered(self.early.capacity())
+    }
 }
 
 impl AsyncRead for PeerStream {
