@@ -231,8 +231,11 @@ impl<P: Protocol> Driver<P> {
             if outcome.is_err() {
                 break;
             }
-            self.charges
-                .assign(self.protocol.inbound_budget(), self.transport.as_ref());
+            self.charges.assign(
+                self.protocol.inbound_budget(),
+                &self.connection,
+                self.transport.as_ref(),
+            );
         }
     }
 

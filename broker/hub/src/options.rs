@@ -130,9 +130,6 @@ pub struct Limits {
     pub max_payload: usize,
     /// Pending bytes for one connection before it is closed as a slow consumer.
     pub max_pending: usize,
-    /// The same for all connections together; beyond it the clients with the largest backlogs are closed. Fixed at
-    /// startup.
-    pub max_pending_total: usize,
     /// Longest protocol line, bytes.
     pub max_control_line: usize,
     /// The same for a client's `CONNECT`, if it differs.
@@ -168,7 +165,6 @@ impl Default for Limits {
             max_connections: 65_536,
             max_payload: 1024 * 1024,
             max_pending: 64 * 1024 * 1024,
-            max_pending_total: usize::MAX,
             max_control_line: 4096,
             max_connect_line: None,
             max_subscriptions: 0,

@@ -41,6 +41,7 @@ pub enum Phase {
 
 pub struct Shared {
     pub(crate) router: Arc<Router>,
+    /// For the unsent bytes of trusted servers, and of peers that have not logged in.
     pub(crate) outbound: Arc<Pool>,
     options: Options,
     pub(crate) limits: ArcSwap<Limits>,
@@ -74,7 +75,7 @@ impl Shared {
             .map_or(0, |websocket| websocket.port);
         Shared {
             router,
-            outbound: Pool::new(options.limits.max_pending_total),
+            outbound: Pool::new(&options.memory.outbound, ""),
             limits: ArcSwap::from_pointee(options.limits.clone()),
             advertised: ArcSwap::from_pointee(options.advertised.clone()),
             jetstream: ArcSwap::default(),

@@ -22,6 +22,7 @@ use crate::{
     mappings::Mappings,
     memory::{CONNECTION_BYTES, Memory},
     mesh::Mesh,
+    outbound::Pool,
     policy::LinkKind,
     rate_limits::RateLimits,
     remote_counts::RemoteCounts,
@@ -94,6 +95,7 @@ pub struct Account {
     pub(crate) memory: Holding,
     /// Its memory share for operations that are still arriving.
     pub inbound: Arc<Share>,
+    pub outbound: Arc<Pool>,
     pub rate_limits: Arc<RateLimits>,
     pub remote_clients: RemoteCounts,
     /// Its leafnode links on other servers.
@@ -149,6 +151,7 @@ impl Account {
             connections: AtomicUsize::new(0),
             memory: memory.sessions.holding(name),
             inbound: memory.inbound.share(name),
+            outbound: Pool::new(&memory.outbound, name),
             rate_limits: Arc::default(),
             remote_clients: RemoteCounts::default(),
             remote_leaves: RemoteCounts::default(),

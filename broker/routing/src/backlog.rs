@@ -103,7 +103,7 @@ fn apply_backpressure(out: &mut Outbound, target: &Connection) -> Option<bool> {
     }
     // A link that all accounts share is closed only when it alone has used up the pool.
     let is_to_blame = !matches!(target.kind, OriginKind::Route | OriginKind::Gateway)
-        || out.charge.exceeds_pool();
+        || out.charge.exceeds_budget();
     out.exhausted_pool |= is_blocked && pressure == Pressure::Exhausted && is_to_blame;
     if pending > target.max_pending || out.exhausted_pool {
         out.clear();

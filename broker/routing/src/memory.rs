@@ -1,4 +1,4 @@
-//! Memory that the connections of all accounts share, besides their [outbound buffers](crate::outbound).
+//! Memory that the connections of all accounts share.
 
 use std::sync::Arc;
 
@@ -16,20 +16,23 @@ pub struct Memory {
     pub sessions: Arc<Budget>,
     /// Operations that are still arriving, or wait to be processed.
     pub inbound: Arc<Budget>,
+    /// Bytes that have not been sent yet.
+    pub outbound: Arc<Budget>,
 }
 
 impl Memory {
-    pub fn new(session_bytes: u64, inbound_bytes: u64) -> Memory {
+    pub fn new(session_bytes: u64, inbound_bytes: u64, outbound_bytes: u64) -> Memory {
         Memory {
             sessions: Budget::new(session_bytes),
             inbound: Budget::new(inbound_bytes),
+            outbound: Budget::new(outbound_bytes),
         }
     }
 }
 
 impl Default for Memory {
     fn default() -> Memory {
-        Memory::new(u64::MAX, u64::MAX)
+        Memory::new(u64::MAX, u64::MAX, u64::MAX)
     }
 }
 

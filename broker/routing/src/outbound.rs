@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn bytes_leave_in_order_however_little_the_socket_takes() {
         for step in [1000, CHUNK_BYTES, usize::MAX] {
-            let mut out = Outbound::new(Pool::new(usize::MAX));
+            let mut out = Outbound::new(Pool::new(&budget::Budget::new(u64::MAX), ""));
             let mut expected = Vec::new();
             for n in 0..500usize {
                 let message = vec![n as u8; 1 + n * 7 % 3000];
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn what_is_prepended_overtakes_all_but_the_chunk_in_progress() {
-        let mut out = Outbound::new(Pool::new(usize::MAX));
+        let mut out = Outbound::new(Pool::new(&budget::Budget::new(u64::MAX), ""));
         out.append(5, |buf| buf.extend_from_slice(b"begun"));
         let mut chunk = out.take_for(Writer::Writing).unwrap();
         chunk.advance(2);
@@ -300,7 +300,7 @@ mod tests {
 
     #[test]
     fn a_drained_queue_owns_no_memory() {
-        let mut out = Outbound::new(Pool::new(usize::MAX));
+        let mut out = Outbound::new(Pool::new(&budget::Budget::new(u64::MAX), ""));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         assert_eq!(drain(&mut out, usize::MAX), b"hello");
         assert_eq!((out.tail.capacity(), out.full.capacity()), (0, 0));
@@ -309,7 +309,7 @@ mod tests {
     #[test]
     fn the_write_deadline_restarts_with_progress_or_with_a_whole_chunk() {
         use WriteTimeout::{Close, Retry};
-        let mut out = Outbound::new(Pool::new(usize::MAX));
+        let mut out = Outbound::new(Pool::new(&budget::Budget::new(u64::MAX), ""));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         let chunk = out.take_for(Writer::Writing).unwrap();
         out.put_back(chunk, 0, Writer::Blocked);
@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn a_cleared_queue_survives_a_writer_that_returns_late() {
-        let mut out = Outbound::new(Pool::new(usize::MAX));
+        let mut out = Outbound::new(Pool::new(&budget::Budget::new(u64::MAX), ""));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         let mut chunk = out.take_for(Writer::Writing).unwrap();
         out.clear();

@@ -71,7 +71,6 @@ pub fn limits(options: &Options) -> Limits {
         max_connections: usize::try_from(configured.max_connections).unwrap_or(usize::MAX),
         max_payload: configured.max_payload_bytes as usize,
         max_pending: usize::try_from(configured.max_pending_bytes).unwrap_or(usize::MAX),
-        max_pending_total: crate::sizing::outbound_bytes(crate::memory::limit_bytes()),
         max_control_line: configured.max_control_line_bytes as usize,
         max_connect_line: max_connect_line(options),
         max_subscriptions: configured

@@ -15,14 +15,9 @@ pub struct Sizing {
     pub max_file_store: Option<u64>,
 }
 
-/// The limit on the unsent bytes of all connections together.
-pub fn outbound_bytes(memory_bytes: u64) -> usize {
-    (memory_bytes / 6) as usize
-}
-
-/// For connections and subscriptions, and for operations that are still arriving.
+/// For connections and subscriptions, operations that are still arriving, and unsent bytes.
 pub fn connections(memory_bytes: u64) -> hub::Memory {
-    hub::Memory::new(memory_bytes / 8, memory_bytes / 16)
+    hub::Memory::new(memory_bytes / 8, memory_bytes / 16, memory_bytes / 6)
 }
 
 impl Sizing {

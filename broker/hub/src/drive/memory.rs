@@ -74,8 +74,14 @@ impl Charges {
     }
 
     /// Moves the charges to the account that the peer has just logged in to.
-    pub fn assign(&mut self, budget: InboundBudget<'_>, transport: Option<&Transport>) {
+    pub fn assign(
+        &mut self,
+        budget: InboundBudget<'_>,
+        connection: &Connection,
+        transport: Option<&Transport>,
+    ) {
         if let InboundBudget::Account { account, .. } = budget {
+            connection.out.lock().charge.move_to(&account.outbound);
             self.transport = transport.map(|_| Box::new(Holding::new(account.session_memory())));
         }
     }

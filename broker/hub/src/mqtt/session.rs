@@ -256,7 +256,7 @@ impl Session {
             downgrade_qos2_subscribe: options.downgrade_qos2_subscribe,
             clock: unix_ms,
         };
-        let charge = connection.out.lock().charge.sibling();
+        let charge = Charge::new(mqtt.shared.outbound.clone());
         Session {
             charge,
             machine: Machine::new(settings),
@@ -309,6 +309,7 @@ impl Session {
             return Err(self.close(CloseReason::SessionStoreUnavailable));
         }
         account.join().map_err(|error| self.refuse(&error))?;
+        self.charge.move_to(&account.outbound);
         let relay = RelayOptions {
             domain,
             is_remote,
