@@ -15,7 +15,6 @@ pub mod consumer;
 pub mod copier;
 pub mod dead_letter;
 pub mod decimal;
-pub mod destination;
 pub mod error;
 pub mod fast;
 pub mod invariant;

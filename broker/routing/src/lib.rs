@@ -30,7 +30,6 @@ pub mod rate;
 pub mod rate_limits;
 pub mod remote_counts;
 pub mod reply_routes;
-pub mod reserved;
 mod router;
 pub mod sharing;
 pub mod snapshot;
@@ -38,5 +37,7 @@ pub mod subs;
 pub mod subscription;
 pub mod trace;
 pub mod traffic;
+
+pub use wire::reserved;
 
 pub use router::{Router, RouterOptions};

@@ -36,6 +36,7 @@ pub mod leaf;
 mod lexer;
 pub mod mqtt;
 pub mod proxy;
+pub mod reserved;
 pub mod route;
 
 pub use connect::{ConnectOptions, SubjectPermission};

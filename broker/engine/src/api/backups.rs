@@ -26,7 +26,7 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome 
         Err(error) => return error.into(),
     };
     let deliver = request.deliver_subject.as_bytes();
-    if !subject::is_valid_publish(deliver) || jetstream::destination::is_reserved(deliver) {
+    if !subject::is_valid_publish(deliver) || wire::reserved::is_destination(deliver) {
         return ApiError::SNAPSHOT_DELIVER_SUBJECT_INVALID.into();
     }
     let slot = api.backups.holding(&job.account);

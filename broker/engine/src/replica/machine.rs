@@ -389,7 +389,7 @@ impl Outcome {
                     subject,
                     headers,
                     payload,
-                } if republishes && !jetstream::destination::is_reserved(&subject) => {
+                } if republishes && !wire::reserved::is_destination(&subject) => {
                     self.republished.push(Outgoing {
                         subject,
                         shown: None,

@@ -28,7 +28,7 @@ fn check_push(config: &ConsumerConfig, stream: &StreamConfig) -> Result<(), ApiE
     if subject::tokens(deliver).any(|token| token == b"*" || token == b">") {
         return Err(ApiError::CONSUMER_DELIVER_TO_WILDCARDS);
     }
-    if !subject::is_valid_subscribe(deliver) || crate::destination::is_reserved(deliver) {
+    if !subject::is_valid_subscribe(deliver) || wire::reserved::is_destination(deliver) {
         return Err(ApiError::CONSUMER_INVALID_DELIVER_SUBJECT);
     }
     if stream

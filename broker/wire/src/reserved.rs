@@ -1,7 +1,7 @@
 //! Subjects that carry server metadata. Clients can neither publish to the first kind nor name the second as a reply
 //! subject, which is why servers may trust them. `docs/security.md` lists every such marker.
 
-use wire::{headers::SERVICE_REPLY, mqtt};
+use crate::{headers::SERVICE_REPLY, mqtt};
 
 /// Appended to the reply subject of an imported service by the server that reports a latency measurement.
 pub const MEASUREMENT: &[u8] = b".T.M";
@@ -12,7 +12,7 @@ pub const ACK: &[u8] = b"$JS.ACK.";
 const FLOW_CONTROL: &[u8] = b"$JS.FC.";
 /// API requests that a follower relays to its leader, after permissions were checked on the public subject.
 const RELAYED: &[u8] = b"$JS.LEADER.";
-/// What the clusters of a JetStream super-cluster tell each other.
+/// Messages between the clusters of a JetStream super-cluster.
 const FEDERATION: &[u8] = b"$JS.FED.";
 /// Replies from other clusters.
 pub const GATEWAY_REPLY: &[u8] = b"_GR_.";
@@ -23,7 +23,7 @@ pub const LOOP_MARKER: &[u8] = b"$LDS.";
 pub const SYSTEM_QUEUE: &[u8] = b"_sys_";
 /// nats-server's Raft subjects, which are open to the system account.
 pub const CONSENSUS: &[u8] = b"$NRG.";
-/// What nearly all reply subjects begin with.
+/// The prefix of nearly all reply subjects.
 const INBOX: &[u8] = b"_INBOX.";
 
 /// Whether only servers publish to this subject.
@@ -42,6 +42,21 @@ pub fn is_subject(subject: &[u8]) -> bool {
 pub fn is_closed_to_clients(subject: &[u8]) -> bool {
     matches!(subject.first(), Some(b'$' | b'_'))
         && (is_subject(subject) || mqtt::is_internal(subject))
+}
+
+/// Whether a client must not choose this subject for the server to publish to, as a deliver or republish subject. The message
+/// would be an instruction to a server, which the client may not be allowed to give.
+pub fn is_destination(subject: &[u8]) -> bool {
+    let prefixes = [
+        ACK,
+        FLOW_CONTROL,
+        b"$JS.SNAPSHOT.",
+        b"$JS.EVENT.",
+        SERVICE_REPLY.as_bytes(),
+    ];
+    is_closed_to_clients(subject)
+        || is_api_request(subject)
+        || prefixes.iter().any(|prefix| subject.starts_with(prefix))
 }
 
 /// Whether only servers may join this queue group.
@@ -70,7 +85,7 @@ pub fn is_link_control(subject: &[u8]) -> bool {
     subject.starts_with(LOOP_MARKER) && subject::is_literal(subject) || is_gateway_reply(subject)
 }
 
-/// What follows `$JS.API.` or `$JS.<domain>.API.`.
+/// The part after `$JS.API.` or `$JS.<domain>.API.`.
 fn api_call(subject: &[u8]) -> Option<&[u8]> {
     let rest = subject.strip_prefix(JETSTREAM)?;
     let in_domain = || {
@@ -107,4 +122,27 @@ fn is_gateway_reply(subject: &[u8]) -> bool {
     GATEWAY_REPLIES
         .iter()
         .any(|prefix| subject.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_deliver_subjects_of_mirrors_and_inboxes_stay_open() {
+        for open in ["_INBOX.a", "$JS.M.a", "$JS.S.a", "$KV.a.b", "API.$JS"] {
+            assert!(!is_destination(open.as_bytes()), "{open}");
+        }
+        for reserved in [
+            "$JS.API.INFO",
+            "$JS.hub.API.INFO",
+            "$JS.ACK.s.c",
+            "$JS.FED.a",
+            "_R_.a",
+            "_GR_.a",
+            "$MQTT.state",
+        ] {
+            assert!(is_destination(reserved.as_bytes()), "{reserved}");
+        }
+    }
 }
