@@ -34,7 +34,7 @@ use crate::stream::Position;
 use subject::Transform;
 
 use message::Kind;
-use origin::{Earlier, Knowledge};
+use origin::{Earlier, History, Knowledge};
 use patience::Patience;
 use stall::Stall;
 
@@ -199,6 +199,7 @@ pub struct Copier {
     has_restarted: bool,
     /// What a source had copied before it began again.
     earlier: Option<Earlier>,
+    history: History,
     lag: u64,
     last_heard_ns: Option<i64>,
     error: Option<ApiError>,
@@ -212,6 +213,10 @@ impl Copier {
             key: setup.source.key(),
             transforms: setup.source.transforms().unwrap_or_default(),
             patience: Patience::new(setup.is_external()),
+            history: match setup.is_mirror && position.seq > 0 && position.identity.is_empty() {
+                true => History::Unknown,
+                false => History::Same,
+            },
             setup,
             phase: Phase::Waiting { until_ns: 0 },
             is_acknowledging: false,
@@ -257,6 +262,17 @@ impl Copier {
     /// Whether the source began again with a recreated origin since this was last asked.
     pub fn take_restarted(&mut self) -> bool {
         std::mem::take(&mut self.has_restarted)
+    }
+
+    /// Tells a mirror the sequence and time of the last message that it holds, if it needs them. Call it before
+    /// [`Copier::run`].
+    pub fn note_last_message(&mut self, last: impl FnOnce() -> Option<(u64, i64)>) {
+        if self.history == History::Unknown {
+            self.history = last().map_or(History::Same, |(seq, time_ns)| History::Comparing {
+                seq,
+                time_ns,
+            });
+        }
     }
 
     /// How much of the stream that is read now the log has, if its position is `logged`.
@@ -376,11 +392,27 @@ impl Copier {
         if !is_next {
             return self.retry(now_ns);
         }
-        self.retry_ns = RETRY_NS.0;
+        if let Some((token, _)) = &copy
+            && self
+                .history
+                .is_contradicted_by(token.stream_seq, token.time_ns)
+        {
+            self.error = Some(self.diverged());
+            return self.retry(now_ns);
+        }
+        // A diverged origin repeats the mirror's last message at every attempt.
+        if self.error.as_ref().is_none_or(|it| *it != self.diverged()) {
+            self.retry_ns = RETRY_NS.0;
+        }
         if let Some((token, delivered)) = copy
             && token.stream_seq > self.seen_seq
         {
             self.take(token.stream_seq, token.time_ns, delivered);
+        }
+        if self.seen_seq > self.handed.seq && self.history.start_ns().is_some() {
+            // Only a start by sequence is sure to skip nothing.
+            (self.history, self.error, self.retry_ns) = (History::Same, None, RETRY_NS.0);
+            self.retry(now_ns);
         }
     }
 

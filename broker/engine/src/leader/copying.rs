@@ -265,6 +265,14 @@ impl Running {
         let mut sends = Vec::new();
         let logged = replica.read(|machine| machine.position(self.copier.key()));
         let copied = self.copier.copied_seq(&logged);
+        self.copier.note_last_message(|| {
+            replica.read(|machine| {
+                let store = machine.store();
+                let seq =
+                    store.last_matching(&messages::Filters::everything(), store.last_seq())?;
+                Some((seq, store.get(seq).ok()??.time_ns))
+            })
+        });
         self.copier.run(replica.now_ns(), copied, token, &mut sends);
         let account = replica.account();
         for send in sends {

@@ -1,6 +1,6 @@
 //! From asking the origin to following it, and the reasons for which that fails.
 
-use super::origin::Info;
+use super::origin::{History, Info};
 use super::request::{self, Terms};
 use super::{Copier, INACTIVE_NS, Phase, RETRY_NS, Send};
 use crate::error::ApiError;
@@ -8,6 +8,8 @@ use crate::stream::Position;
 
 const RECREATED: &str = "the origin stream was recreated and reuses sequences that this mirror already has; \
                          recreate the mirror, or give the origin a higher first sequence";
+const DIVERGED: &str = "the origin stream was restored or recreated, and has other messages under sequences that this \
+                        mirror already has; recreate the mirror";
 const UNSAFE: &str = "the origin has workqueue or interest retention, and its server would remove messages before \
                       they are stored here; upgrade it to nats-server 2.14 or later, or use limits retention";
 
@@ -28,6 +30,7 @@ impl Copier {
             };
             let terms = Terms {
                 position: &self.handed,
+                start_ns: self.history.start_ns(),
                 deliver: &deliver,
                 is_legacy: self.origin.is_legacy,
                 // The consumer has to outlast its answer's way here.
@@ -118,6 +121,10 @@ impl Copier {
         self.retry(now_ns);
     }
 
+    pub(super) fn diverged(&self) -> ApiError {
+        self.failure(DIVERGED)
+    }
+
     fn failure(&self, reason: &str) -> ApiError {
         match self.setup.is_mirror {
             true => ApiError::mirror_consumer_setup_failed(reason),
@@ -176,7 +183,10 @@ impl Copier {
             silent_at_ns: now_ns.saturating_add(self.patience.silence_ns),
         };
         self.lag = agreement.num_pending;
-        self.error = None;
+        // Only its messages show whether the origin still diverges.
+        let diverged = self.diverged();
+        self.error
+            .take_if(|error| *error != diverged || agreement.num_pending == 0);
         self.last_heard_ns = Some(now_ns);
         Ok(())
     }
@@ -236,6 +246,9 @@ impl Copier {
             return Err(self.failure(&format!(
                 "the origin ends before sequence {seq}, which was already copied"
             )));
+        }
+        if is_replaced && self.setup.is_mirror {
+            (self.history, self.error) = (History::Unknown, None);
         }
         if std::mem::take(&mut self.origin.is_replaced) {
             // The next answer names it.

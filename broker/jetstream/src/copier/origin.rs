@@ -29,6 +29,31 @@ pub(super) struct Knowledge {
     pub is_replaced: bool,
 }
 
+/// Whether a mirror's origin has the history that the mirror copied. That is in doubt when either was restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum History {
+    Same,
+    Unknown,
+    /// The origin is read from the time of the mirror's last message, and must have nothing newer up to its sequence.
+    Comparing {
+        seq: u64,
+        time_ns: i64,
+    },
+}
+
+impl History {
+    pub(super) fn start_ns(self) -> Option<i64> {
+        match self {
+            History::Comparing { time_ns, .. } => Some(time_ns),
+            History::Same | History::Unknown => None,
+        }
+    }
+
+    pub(super) fn is_contradicted_by(self, their_seq: u64, their_time_ns: i64) -> bool {
+        matches!(self, History::Comparing { seq, time_ns } if their_seq <= seq && their_time_ns > time_ns)
+    }
+}
+
 /// The messages that were copied from the origin's predecessor, and that a restore may have brought back.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Earlier {

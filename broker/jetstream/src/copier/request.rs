@@ -13,6 +13,7 @@ use crate::consumer::config::DeliverPolicy;
 use crate::consumer::{AckPolicy, ConsumerConfig};
 use crate::error::ApiError;
 use crate::stream::Position;
+use crate::timestamp::Timestamp;
 
 /// An origin never acknowledges, so this only has to be long. Nanoseconds.
 const ACK_WAIT_NS: i64 = 22 * 3600 * 1_000_000_000;
@@ -69,6 +70,8 @@ pub(super) struct Agreement {
 /// What a request for a consumer depends on besides the source's configuration.
 pub(super) struct Terms<'a> {
     pub position: &'a Position,
+    /// Replaces the position's sequence as the start.
+    pub start_ns: Option<i64>,
     pub deliver: &'a str,
     /// The origin does not know sourcing consumers.
     pub is_legacy: bool,
@@ -166,7 +169,10 @@ fn consumer(setup: &Setup, terms: &Terms<'_>, name: &str) -> ConsumerConfig {
             config.filter_subjects = filters.iter().map(|filter| (*filter).to_owned()).collect();
         }
     }
-    if position.seq > 0 {
+    if let Some(start_ns) = terms.start_ns {
+        config.deliver_policy = DeliverPolicy::ByStartTime;
+        config.opt_start_time = Some(Timestamp(start_ns));
+    } else if position.seq > 0 {
         config.deliver_policy = DeliverPolicy::ByStartSequence;
         config.opt_start_seq = position.seq + 1;
     } else if source.opt_start_seq > 0 {

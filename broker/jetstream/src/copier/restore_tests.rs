@@ -1,4 +1,4 @@
-//! A source whose origin, in the same account, is recreated or restored after 7 messages were copied.
+//! A source or mirror whose origin, in the same account, is recreated or restored after 7 messages were copied.
 
 use serde_json::json;
 
@@ -110,4 +110,74 @@ fn a_restored_work_queue_is_acknowledged_while_it_is_skipped() {
     };
     assert_eq!(out, [answer]);
     assert!(!copier.has_stretch());
+}
+
+/// A mirror whose last message is from the time `COPIED`, and whose new origin has sent its messages from then on.
+fn mirror_of(identity: &str, restored: u64, last_seq: u64) -> Copier {
+    let mut setup = Setup {
+        is_mirror: true,
+        ..Setup::default()
+    };
+    "O".clone_into(&mut setup.source.name);
+    let position = Position {
+        seq: COPIED,
+        identity: identity.to_owned(),
+    };
+    let mut copier = Copier::new(setup, position);
+    if !identity.is_empty() {
+        request(&mut copier);
+        let refusal = json!({"error": ApiError::consumer_stream_identity_mismatch("two")});
+        copier.answer(0, b"", refusal.to_string().as_bytes());
+        request(&mut copier);
+        let info = json!({
+            "config": {"retention": "limits"},
+            "created": Timestamp(CREATED_NS),
+            "state": {"first_seq": 1, "first_ts": Timestamp(1), "last_seq": last_seq},
+        });
+        copier.answer(0, b"", info.to_string().as_bytes());
+    }
+    agree_by_time(&mut copier);
+    for (number, seq) in (1..).zip((restored + 1).min(COPIED)..=last_seq) {
+        let time_ns = if seq <= restored {
+            seq as i64
+        } else {
+            CREATED_NS
+        };
+        let delivered = Delivered {
+            reply: format!("$JS.ACK.O.C.1.{seq}.{number}.{time_ns}.0").into(),
+            ..Delivered::default()
+        };
+        copier.message(0, delivered);
+    }
+    copier
+}
+
+fn agree_by_time(copier: &mut Copier) {
+    copier.note_last_message(|| Some((COPIED, COPIED as i64)));
+    let (_, body) = request(copier);
+    assert!(body.contains("by_start_time"), "{body}");
+    let headers = b"NATS/1.0\r\nNats-Stream-Identity: two\r\n\r\n";
+    copier.answer(0, headers, br#"{"num_pending":1}"#);
+}
+
+#[test]
+fn a_mirror_never_continues_on_another_history() {
+    // A mirror that was itself restored knows no identity.
+    for (identity, last_seq) in [("one", 7), ("one", 10), ("", 5), ("", 10)] {
+        let mut copier = mirror_of(identity, 4, last_seq);
+        assert_eq!(copier.error(), Some(&copier.diverged()));
+        assert!(!copier.has_stretch());
+        agree_by_time(&mut copier);
+        assert_eq!(copier.error(), Some(&copier.diverged()));
+    }
+}
+
+#[test]
+fn a_mirror_follows_an_origin_that_was_restored_with_all_it_has() {
+    for (identity, restored) in [("one", 7), ("one", 8), ("", 7)] {
+        let mut copier = mirror_of(identity, restored, 9);
+        assert_eq!(copier.error(), None);
+        let (_, body) = request(&mut copier);
+        assert!(body.contains(r#""opt_start_seq":8"#), "{body}");
+    }
 }
