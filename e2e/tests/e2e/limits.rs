@@ -240,3 +240,17 @@ async fn replicated_streams_are_refused_before_they_exhaust_the_memory() {
     assert!((40..=50).contains(&created), "{created}: {refusal}");
     assert_eq!(fill(&context, MIB).await, (MIB, String::new()));
 }
+
+#[tokio::test]
+async fn a_stream_needs_a_quota_for_its_storage() {
+    let files = tempfile::TempDir::new().unwrap();
+    let mut setup = e2e::Setup::alone("broker", files.path());
+    "accounts { A { jetstream: {max_file: 4MB, max_mem: 0}, users: [{user: a, password: p}] } }"
+        .clone_into(&mut setup.extra);
+    let broker = e2e::Broker::start(setup).await;
+    let client = e2e::raw::Client::connect(broker.setup.client_port, "a").await;
+    let config = |storage| serde_json::json!({"name": "S", "storage": storage});
+    let refusal = client.try_api("STREAM.CREATE.S", config("memory")).await;
+    assert_eq!(refusal["error"]["err_code"], 10028);
+    client.create_stream(config("file")).await;
+}

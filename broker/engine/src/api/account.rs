@@ -182,9 +182,6 @@ pub fn check_room_for_stream(
         return Err(ApiError::MAXIMUM_CONSUMERS_LIMIT);
     }
     let wanted = allowance.reservation(config);
-    if wanted <= old.map_or(0, |old| allowance.reservation(old)) {
-        return Ok(());
-    }
     let (others, limit, server_limit, full) = match config.storage {
         Storage::File => (
             others.file_bytes,
@@ -199,6 +196,13 @@ pub fn check_room_for_stream(
             ApiError::MEMORY_RESOURCES_EXCEEDED,
         ),
     };
+    // A stream without `max_bytes` reserves nothing, but needs some room.
+    if old.is_none() && limit == 0 {
+        return Err(full);
+    }
+    if wanted <= old.map_or(0, |old| allowance.reservation(old)) {
+        return Ok(());
+    }
     let all = others + u128::from(wanted);
     if exceeds(all, limit) {
         return Err(full);
