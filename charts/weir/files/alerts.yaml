@@ -113,6 +113,22 @@ groups:
           summary: MQTT requests of account {{ $labels.account }} were refused, or its messages dropped
           description: The account reached an MQTT limit. weir_mqtt_refused_total and weir_mqtt_dropped_messages_total show which.
           runbook_url: docs/troubleshooting.md#weirmqttlimitreached
+      - alert: WeirOriginFailing
+        expr: max by (namespace, cluster, account, stream, origin) (weir_stream_origin_failing) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Stream {{ $labels.stream }} cannot copy {{ $labels.origin }}
+          description: The mirror or source copies nothing. The Stream's status.mirror.error or status.sources has the cause.
+          runbook_url: docs/troubleshooting.md#weiroriginfailing
+      - alert: WeirOriginLagging
+        expr: max by (namespace, cluster, account, stream, origin) (weir_stream_origin_lag) > 10000
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Stream {{ $labels.stream }} is far behind {{ $labels.origin }}
+          description: More than 10,000 messages have not been copied. A standby would lack them.
+          runbook_url: docs/troubleshooting.md#weiroriginlagging
       - alert: WeirDeadLettersBlocked
         expr: |
           max by (namespace, cluster, account, stream, consumer) (

@@ -44,6 +44,14 @@ impl Engine {
         api::consumer_info(&self.cluster, replica, name)
     }
 
+    /// The state of a stream's mirror or sources; empty unless this server leads it.
+    pub fn origins(&self, local: &LocalStream) -> Vec<jetstream::api::source::SourceInfo> {
+        let infos = local
+            .leadership()
+            .map(|it| it.copying.lock().infos(&local.replica));
+        infos.unwrap_or_default()
+    }
+
     /// What the consumers of a stream have to do; empty unless this server leads the stream. Much
     /// cheaper than their infos.
     pub fn consumer_numbers(&self, local: &LocalStream) -> Vec<ConsumerNumbers> {

@@ -196,6 +196,10 @@ definitions! {
         "Last sequence number assigned in the stream.";
     STREAM_CONSUMERS: GAUGE "weir_stream_consumers" ["account", "stream"]
         "Consumers of the stream.";
+    ORIGIN_LAG: GAUGE "weir_stream_origin_lag" ["account", "stream", "origin"]
+        "Messages that a mirror or source has yet to copy, as of its last contact with the origin. Reported by the stream leader.";
+    ORIGIN_FAILING: GAUGE "weir_stream_origin_failing" ["account", "stream", "origin"]
+        "1 if a mirror or source has an error, which the stream's info shows. Reported by the stream leader.";
     CONSUMER_PENDING: GAUGE "weir_consumer_pending_messages" ["account", "stream", "consumer"]
         "Messages not yet delivered. Reported by the stream leader.";
     CONSUMER_ACK_PENDING: GAUGE "weir_consumer_ack_pending_messages" ["account", "stream", "consumer"]

@@ -1,5 +1,6 @@
 //! Streams, consumers and the groups that replicate them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use consensus::Group;
@@ -51,6 +52,7 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
         sheet.count(&ARCHIVE_FAILURES, &[], numbers.failures);
     }
     fill_streams(&assets, sheet);
+    fill_origins(engine, &assets, sheet);
     fill_consumers(engine, &assets, sheet);
     if let Some(group) = engine
         .meta()
@@ -111,6 +113,28 @@ fn fill_streams(assets: &[Arc<LocalStream>], sheet: &mut Sheet) {
     }
     sheet.count(&STORED, &["file"], file);
     sheet.count(&STORED, &["memory"], memory);
+}
+
+/// Origins of the same name count together, as do all beyond the limit on series.
+fn fill_origins(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Sheet) {
+    let mut series = BTreeMap::<[String; 3], (u64, bool)>::new();
+    for asset in assets {
+        for origin in engine.origins(asset) {
+            let (account, stream) = asset.replica.key();
+            let names = match series.len() < MAX_STREAMS {
+                true => [account, stream, origin.name],
+                false => [OTHER; 3].map(str::to_owned),
+            };
+            let (lag, is_failing) = series.entry(names).or_default();
+            *lag += origin.lag;
+            *is_failing |= origin.error.is_some();
+        }
+    }
+    for (names, (lag, is_failing)) in &series {
+        let names = names.each_ref().map(String::as_str);
+        sheet.count(&ORIGIN_LAG, &names, *lag);
+        sheet.count(&ORIGIN_FAILING, &names, u64::from(*is_failing));
+    }
 }
 
 fn fill_consumers(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Sheet) {
