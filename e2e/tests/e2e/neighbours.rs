@@ -9,7 +9,7 @@ use e2e::raw::{Client, unique};
 use e2e::{Broker, Setup, free_port};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
 use crate::limits::memory_bytes;
@@ -26,13 +26,16 @@ enum Overuse {
     StalledSubscribers,
     OfflineSessions,
     Streams,
+    Consumers,
+    Subjects,
     MemoryStream,
     UnfinishedMessages,
+    Decompressors,
     Subscriptions,
 }
 
 /// Each leaves what the later ones need.
-const ALL: [Overuse; 8] = {
+const ALL: [Overuse; 11] = {
     use Overuse::*;
     [
         Backups,
@@ -40,9 +43,12 @@ const ALL: [Overuse; 8] = {
         StalledSubscribers,
         OfflineSessions,
         Streams,
+        Consumers,
+        Subjects,
         MemoryStream,
         UnfinishedMessages,
         Subscriptions,
+        Decompressors,
     ]
 };
 
@@ -73,10 +79,15 @@ impl Drop for Cgroup {
     }
 }
 
+fn keys() -> Value {
+    json!({"name": "KEYS", "subjects": ["key.>"], "max_consumers": 100_000})
+}
+
 struct Site {
     broker: Broker,
     cgroup: Option<Cgroup>,
     mqtt_port: u16,
+    websocket_port: u16,
     hog: Client,
     /// Connections that hold what was taken.
     held: Vec<Box<dyn Any>>,
@@ -85,11 +96,13 @@ struct Site {
 
 impl Site {
     async fn start() -> Site {
-        let (files, mqtt_port) = (TempDir::new().unwrap(), free_port());
+        let (files, mqtt_port, websocket_port) =
+            (TempDir::new().unwrap(), free_port(), free_port());
         let mut setup = Setup::alone("broker", files.path());
         setup.memory_bytes = Some(LIMIT_BYTES);
         setup.extra = format!(
             "mqtt {{ listen: '127.0.0.1:{mqtt_port}', js_api_timeout: 60s }}\nno_fast_producer_stall: true\n\
+             websocket {{ listen: '127.0.0.1:{websocket_port}', no_tls: true, compression: true }}\n\
              accounts {{ A {{ jetstream: on, users: [{{user: hog, password: p}}] }}\n\
              B {{ jetstream: on, users: [{{user: neighbour, password: p}}] }} }}\n"
         );
@@ -99,6 +112,7 @@ impl Site {
             hog: Client::connect(broker.setup.client_port, "hog").await,
             broker,
             mqtt_port,
+            websocket_port,
             held: Vec::new(),
             _files: files,
         }
@@ -117,6 +131,35 @@ impl Site {
         let mut lines = BufReader::new(&mut socket).lines();
         while lines.next_line().await.unwrap().unwrap() != "PONG" {}
         socket
+    }
+
+    /// A WebSocket connection of the hog that has begun a compressed message; `None` if it is refused.
+    async fn decompressing_socket(&self) -> Option<TcpStream> {
+        let mut socket = TcpStream::connect(("127.0.0.1", self.websocket_port))
+            .await
+            .unwrap();
+        let upgrade = "GET / HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\
+            Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Version: 13\r\n\
+            Sec-WebSocket-Extensions: permessage-deflate; client_no_context_takeover; server_no_context_takeover\r\n\r\n";
+        let login = b"CONNECT {\"user\":\"hog\",\"pass\":\"p\"}\r\nPING\r\n";
+        // Binary frames with a mask of zeros: a whole one, and the start of a compressed one.
+        let whole = [0x82, 0x80 | login.len() as u8, 0, 0, 0, 0];
+        let begun = [0xc2, 0x80 | 100, 0, 0, 0, 0, 0];
+        socket.write_all(upgrade.as_bytes()).await.unwrap();
+        socket.readable().await.unwrap();
+        socket
+            .write_all(&[&whole[..], login, &begun].concat())
+            .await
+            .unwrap();
+        let mut received = Vec::new();
+        while !received.windows(4).any(|it| it == b"PONG") {
+            socket
+                .read_buf(&mut received)
+                .await
+                .ok()
+                .filter(|count| *count > 0)?;
+        }
+        Some(socket)
     }
 
     /// Repeats a request of the API until it is refused.
@@ -193,7 +236,38 @@ impl Site {
                     == 0
                 {}
             }
+            Overuse::Consumers => {
+                self.hog.try_api("STREAM.CREATE.KEYS", keys()).await;
+                let filters =
+                    Vec::from_iter((0..100).map(|it| format!("key.{it}.{}", "f".repeat(1000))));
+                self.exhaust(|name| {
+                    let config = json!({"durable_name": name, "filter_subjects": filters, "ack_policy": "explicit"});
+                    (format!("CONSUMER.CREATE.KEYS.{name}"), json!({"stream_name": "KEYS", "config": config}))
+                })
+                .await;
+            }
+            Overuse::Subjects => {
+                self.hog.try_api("STREAM.CREATE.KEYS", keys()).await;
+                let (name, mut batches) = ("k".repeat(3000), 0..1000);
+                loop {
+                    let batch = batches.next().expect("a refusal");
+                    let lines = (0..100).map(|it| format!("PUB key.{batch}.{it}.{name} 0\r\n\r\n"));
+                    self.hog.send(lines.collect::<String>()).await;
+                    let answer = self.hog.request(&format!("key.{batch}"), "", "").await;
+                    if !answer.json()["error"].is_null() {
+                        break;
+                    }
+                }
+            }
+            Overuse::Decompressors => {
+                let mut left = 0..900;
+                while let Some(socket) = self.decompressing_socket().await {
+                    left.next().expect("a refusal");
+                    self.held.push(Box::new(socket));
+                }
+            }
             Overuse::Streams => {
+                self.hog.create_stream(keys()).await;
                 self.hog
                     .create_stream(
                         json!({"name": "MEMORY", "subjects": ["memory"], "storage": "memory"}),
