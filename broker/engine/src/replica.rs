@@ -169,6 +169,8 @@ impl Replica {
         let directory = Directory::new(&env.options.store_dir, assignment.group_id());
         let state = directory.load(&*env.fs, &env, &assignment)?;
         let node = env.node();
+        let memory = env.memory.state.holding(&assignment.account);
+        memory.set(state.machine.memory_bytes());
         Ok(Arc::new_cyclic(|this| Replica {
             this: this.clone(),
             unproposed: Unproposed::default(),
@@ -180,7 +182,7 @@ impl Replica {
             batches: env.batches.fast(),
             acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
             proposals: Mutex::new(Proposals::new(node.0 ^ env.options.start_id)),
-            memory: env.memory.state.holding(&assignment.account),
+            memory,
             assignment: RwLock::new(assignment),
             assigned_at: Mutex::new(Instant::now()),
             state: RwLock::new(state),

@@ -12,6 +12,7 @@
 
 mod ahead;
 mod batch;
+pub mod config_memory;
 mod consumer_set;
 mod consumers;
 mod copy;
@@ -75,6 +76,7 @@ pub enum ApplyError {
 /// A stream: configuration, messages, consumers, and the rules that change them.
 pub struct StreamMachine {
     config: StreamConfig,
+    config_bytes: u64,
     assignment_version: u64,
     created_ns: i64,
     store: Box<dyn MessageStore>,
@@ -113,6 +115,7 @@ impl StreamMachine {
         store.skip_to(config.first_seq);
         let mut machine = StreamMachine {
             begins_at_one: config.first_seq > 0,
+            config_bytes: config_memory::of(&config),
             config,
             assignment_version: 0,
             created_ns,
@@ -291,7 +294,9 @@ impl StreamMachine {
         self.store.memory_bytes()
             + self.dedupe.memory_bytes()
             + self.ttls.len() as u64 * TTL_BYTES
+            + self.config_bytes
             + self.consumers.len() as u64 * CONSUMER_BYTES
+            + self.consumers.config_bytes()
             + self.consumers.pending() as u64 * crate::consumer::State::PENDING_BYTES
     }
 

@@ -26,6 +26,7 @@ enum Overuse {
     StalledSubscribers,
     OfflineSessions,
     Streams,
+    LargeStreams,
     Consumers,
     Subjects,
     MemoryStream,
@@ -35,7 +36,7 @@ enum Overuse {
 }
 
 /// Each leaves what the later ones need.
-const ALL: [Overuse; 11] = {
+const ALL: [Overuse; 12] = {
     use Overuse::*;
     [
         Backups,
@@ -43,6 +44,7 @@ const ALL: [Overuse; 11] = {
         StalledSubscribers,
         OfflineSessions,
         Streams,
+        LargeStreams,
         Consumers,
         Subjects,
         MemoryStream,
@@ -235,6 +237,18 @@ impl Site {
                     .await
                     == 0
                 {}
+            }
+            Overuse::LargeStreams => {
+                self.exhaust(|name| {
+                    let subjects = Vec::from_iter(
+                        (0..100).map(|it| format!("{name}.{it}.{}", "s".repeat(3000))),
+                    );
+                    (
+                        format!("STREAM.CREATE.{name}"),
+                        json!({"name": name, "subjects": subjects}),
+                    )
+                })
+                .await;
             }
             Overuse::Consumers => {
                 self.hog.try_api("STREAM.CREATE.KEYS", keys()).await;

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::Budget;
+use budget::{Budget, Share};
 use jetstream::api::Verb;
 use jetstream::api::account::{AccountInfo, AccountLimits, ApiStats, Tier};
 use jetstream::config::{Limits, Storage};
 use jetstream::level::API_LEVEL;
+use jetstream::stream::config_memory;
 use jetstream::{ApiError, StreamConfig};
 
 use super::{Job, Outcome};
@@ -174,7 +175,9 @@ pub fn check_room_for_stream(
     if old.is_none() && exceeds(others.streams as u128 + 1, limits.max_streams) {
         return Err(ApiError::MAXIMUM_STREAMS_LIMIT);
     }
-    if old.is_none() && !has_memory_for_stream(&api.cluster, plan, account) {
+    if !config_fits(&api.cluster.env.memory.state.share(account), config, old)
+        || old.is_none() && !has_memory_for_stream(&api.cluster, plan, account)
+    {
         return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
     }
     let old = old.filter(|old| allowance.counts_together(replicas_of(old), replicas));
@@ -212,6 +215,14 @@ pub fn check_room_for_stream(
         return Err(full);
     }
     Ok(())
+}
+
+/// Whether the account has the memory for a configuration, new or in place of `old`.
+pub(super) fn config_fits<T: serde::Serialize>(share: &Share, new: &T, old: Option<&T>) -> bool {
+    config_memory::of(new)
+        <= old
+            .map_or(0, config_memory::of)
+            .saturating_add(share.left())
 }
 
 fn exceeds(value: u128, limit: i64) -> bool {

@@ -18,6 +18,7 @@ use jetstream::level;
 use jetstream::timestamp::Timestamp;
 use wire::headers::Builder;
 
+use super::account::config_fits;
 use super::{Job, Outcome, account, dead_letters};
 use crate::api::Api;
 use crate::bus::Outgoing;
@@ -192,7 +193,8 @@ fn prepare(
                 return Err(ApiError::CONSUMER_DOES_NOT_EXIST);
             }
             let config = rules::validate_create(config, &facts, &limits)?;
-            if replica.memory_share().is_overdrawn() {
+            let memory = replica.memory_share();
+            if memory.is_overdrawn() || !config_fits(memory, &config, None) {
                 return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
             }
             let action = Action::CreateConsumer {
@@ -201,6 +203,9 @@ fn prepare(
             };
             return Ok(Prepared::Change { name, action });
         };
+        if !config_fits(replica.memory_share(), &config, Some(&existing.config)) {
+            return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
+        }
         // Only a request of its own changes a pause.
         config.pause_until = existing.config.pause_until;
         if existing.config.is_kept_for_copying() && config.is_kept_for_copying() {

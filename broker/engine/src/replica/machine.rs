@@ -212,6 +212,9 @@ impl Replica {
             let mut state = crate::blocking::write(&self.state);
             let seq_before = state.machine.store().last_seq();
             let bytes_before = state.machine.store().bytes();
+            let configs =
+                |it: &StreamMachine| (it.assignment_version(), it.consumers().config_bytes());
+            let configs_before = configs(&state.machine);
             let mut effects = Vec::new();
             for (index, command) in commands {
                 // A snapshot may have brought the machine beyond the position of the log.
@@ -289,6 +292,7 @@ impl Replica {
                 != seq_before / MEMORY_REPORT_MESSAGES
                 || state.machine.store().bytes() / MEMORY_REPORT_BYTES
                     > bytes_before / MEMORY_REPORT_BYTES
+                || configs(&state.machine) != configs_before
             {
                 self.memory.set(state.machine.memory_bytes());
             }

@@ -56,6 +56,7 @@ pub struct ConsumerSet {
     slowest: u32,
     /// Unacknowledged messages of all consumers.
     pending: usize,
+    config_bytes: u64,
     /// The first invariant that a consumer broke.
     pub(super) violation: Option<Violation>,
 }
@@ -71,6 +72,11 @@ impl ConsumerSet {
 
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
+    }
+
+    /// An estimate of the memory that unusually large configurations take.
+    pub fn config_bytes(&self) -> u64 {
+        self.config_bytes
     }
 
     /// How many the API shows.
@@ -188,6 +194,7 @@ impl ConsumerSet {
             .for_each(|filter| self.by_filter.insert(filter, id));
         self.copying.extend(config.is_copying().then_some(id));
         self.direct += usize::from(config.direct);
+        self.config_bytes += super::config_memory::of(config);
         self.by_replicas
             .entry(replica_class(config))
             .or_default()
@@ -204,6 +211,7 @@ impl ConsumerSet {
         self.pending -= consumer.state.pending().len();
         self.copying.remove(&id);
         self.direct -= usize::from(consumer.config.direct);
+        self.config_bytes -= super::config_memory::of(&consumer.config);
         self.by_replicas
             .entry(replica_class(&consumer.config))
             .or_default()

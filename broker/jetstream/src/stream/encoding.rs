@@ -158,8 +158,10 @@ impl StreamMachine {
         if !is_known || (is_paged && pages.is_none()) {
             return Err(input.newer("stream state"));
         }
+        let config: crate::StreamConfig = read_json(&mut input)?;
         let mut machine = StreamMachine {
-            config: read_json(&mut input)?,
+            config_bytes: super::config_memory::of(&config),
+            config,
             assignment_version: 0,
             created_ns: input.i64("creation time")?,
             store,

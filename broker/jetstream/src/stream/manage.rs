@@ -172,6 +172,7 @@ impl StreamMachine {
             self.ids_recorded_after = None;
         }
         self.config = config.clone();
+        self.config_bytes = super::config_memory::of(config);
         self.prepare_transforms();
         if !self.config.allow_batched {
             self.batches.clear();
