@@ -41,7 +41,7 @@ pub enum Phase {
 
 pub struct Shared {
     pub(crate) router: Arc<Router>,
-    /// For the unsent bytes of trusted servers, and of peers that have not logged in.
+    /// For the unsent bytes of routes and gateways, and of peers that have not logged in.
     pub(crate) outbound: Arc<Pool>,
     options: Options,
     pub(crate) limits: ArcSwap<Limits>,
@@ -75,7 +75,7 @@ impl Shared {
             .map_or(0, |websocket| websocket.port);
         Shared {
             router,
-            outbound: Pool::new(&options.memory.outbound, ""),
+            outbound: options.memory.outbound.of(""),
             limits: ArcSwap::from_pointee(options.limits.clone()),
             advertised: ArcSwap::from_pointee(options.advertised.clone()),
             jetstream: ArcSwap::default(),

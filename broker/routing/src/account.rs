@@ -151,7 +151,7 @@ impl Account {
             connections: AtomicUsize::new(0),
             memory: memory.sessions.holding(name),
             inbound: memory.inbound.share(name),
-            outbound: Pool::new(&memory.outbound, name),
+            outbound: memory.outbound.of(name),
             rate_limits: Arc::default(),
             remote_clients: RemoteCounts::default(),
             remote_leaves: RemoteCounts::default(),

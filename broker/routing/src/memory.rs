@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use budget::Budget;
 
+use crate::outbound::Pools;
+
 /// An idle client: its task, session and socket.
 pub(crate) const CONNECTION_BYTES: u64 = 2048;
 /// A subscription and its entry in the index, and each level of the index that it may add.
@@ -17,7 +19,7 @@ pub struct Memory {
     /// Operations that are still arriving, or wait to be processed.
     pub inbound: Arc<Budget>,
     /// Bytes that have not been sent yet.
-    pub outbound: Arc<Budget>,
+    pub outbound: Arc<Pools>,
 }
 
 impl Memory {
@@ -25,7 +27,7 @@ impl Memory {
         Memory {
             sessions: Budget::new(session_bytes),
             inbound: Budget::new(inbound_bytes),
-            outbound: Budget::new(outbound_bytes),
+            outbound: Pools::new(outbound_bytes),
         }
     }
 }

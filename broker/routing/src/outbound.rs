@@ -8,7 +8,7 @@ mod pool;
 
 use std::{cell::RefCell, collections::VecDeque, sync::Arc, time::Instant};
 
-pub use pool::{Charge, Pool, Pressure};
+pub use pool::{Charge, Pool, Pools, Pressure};
 
 /// A chunk is closed when it has this many bytes; the next message starts another. Somewhat more than
 /// one read brings in, so that what one read sends to one target is one write.
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn bytes_leave_in_order_however_little_the_socket_takes() {
         for step in [1000, CHUNK_BYTES, usize::MAX] {
-            let mut out = Outbound::new(Pool::new(&budget::Budget::new(u64::MAX), ""));
+            let mut out = Outbound::new(Pools::new(u64::MAX).of(""));
             let mut expected = Vec::new();
             for n in 0..500usize {
                 let message = vec![n as u8; 1 + n * 7 % 3000];
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn what_is_prepended_overtakes_all_but_the_chunk_in_progress() {
-        let mut out = Outbound::new(Pool::new(&budget::Budget::new(u64::MAX), ""));
+        let mut out = Outbound::new(Pools::new(u64::MAX).of(""));
         out.append(5, |buf| buf.extend_from_slice(b"begun"));
         let mut chunk = out.take_for(Writer::Writing).unwrap();
         chunk.advance(2);
@@ -300,7 +300,7 @@ mod tests {
 
     #[test]
     fn a_drained_queue_owns_no_memory() {
-        let mut out = Outbound::new(Pool::new(&budget::Budget::new(u64::MAX), ""));
+        let mut out = Outbound::new(Pools::new(u64::MAX).of(""));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         assert_eq!(drain(&mut out, usize::MAX), b"hello");
         assert_eq!((out.tail.capacity(), out.full.capacity()), (0, 0));
@@ -309,7 +309,7 @@ mod tests {
     #[test]
     fn the_write_deadline_restarts_with_progress_or_with_a_whole_chunk() {
         use WriteTimeout::{Close, Retry};
-        let mut out = Outbound::new(Pool::new(&budget::Budget::new(u64::MAX), ""));
+        let mut out = Outbound::new(Pools::new(u64::MAX).of(""));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         let chunk = out.take_for(Writer::Writing).unwrap();
         out.put_back(chunk, 0, Writer::Blocked);
@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn a_cleared_queue_survives_a_writer_that_returns_late() {
-        let mut out = Outbound::new(Pool::new(&budget::Budget::new(u64::MAX), ""));
+        let mut out = Outbound::new(Pools::new(u64::MAX).of(""));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         let mut chunk = out.take_for(Writer::Writing).unwrap();
         out.clear();

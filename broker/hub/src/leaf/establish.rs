@@ -347,6 +347,8 @@ impl LeafSession {
         };
         leaves.table.lock().links.insert(connection.id, established);
         let login = connection.facts.lock().login.clone();
+        // The driver does this at a login, which a dialled link does not have.
+        connection.out.lock().charge.move_to(&account.outbound);
         self.bound = Some(Box::new(Bound {
             throttle: login.map(|login| Throttle::new(&account, &login)),
             subscriptions: RemoteSubscriptions::new(link.clone()),

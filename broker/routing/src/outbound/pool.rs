@@ -10,30 +10,46 @@ use budget::{Budget, Holding};
 /// Backlogs are counted in steps of this, so that the shared counters stay off the path of a single message.
 const STEP_BYTES: usize = 16 * 1024;
 
+/// The pools of all accounts.
+#[derive(Debug)]
+pub struct Pools {
+    budget: Arc<Budget>,
+    /// The number of pools that hold anything.
+    in_use: AtomicUsize,
+}
+
+impl Pools {
+    pub fn new(limit: u64) -> Arc<Pools> {
+        Arc::new(Pools {
+            budget: Budget::new(limit),
+            in_use: AtomicUsize::new(0),
+        })
+    }
+
+    pub fn of(self: &Arc<Self>, account: &str) -> Arc<Pool> {
+        Arc::new(Pool {
+            all: self.clone(),
+            used: self.budget.holding(account),
+            users: AtomicUsize::new(0),
+        })
+    }
+}
+
 #[derive(Debug)]
 pub struct Pool {
+    all: Arc<Pools>,
     used: Holding,
-    /// The limit of all pools together.
-    total: u64,
     /// The number of connections that use any.
     users: AtomicUsize,
 }
 
-impl Pool {
-    pub fn new(budget: &Arc<Budget>, account: &str) -> Arc<Pool> {
-        Arc::new(Pool {
-            used: budget.holding(account),
-            total: budget.limit(),
-            users: AtomicUsize::new(0),
-        })
-    }
-
-    fn limit(&self) -> usize {
-        usize::try_from(self.used.share().limit()).unwrap_or(usize::MAX)
-    }
+/// Whether a part is at most half of the average.
+fn is_small(part: u64, sum: u64, count: &AtomicUsize) -> bool {
+    part <= sum / count.load(Relaxed).max(1) as u64 / 2
 }
 
-/// The pressure on one connection. There is none on those with a small part of their pool.
+/// The pressure on one connection. There is none on those with a small part of their pool, nor on a small pool: the
+/// larger ones have to give way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pressure {
     None,
@@ -74,22 +90,26 @@ impl Charge {
             .used
             .add((bytes as u64).wrapping_sub(before as u64));
         if before == 0 {
-            self.pool.users.fetch_add(1, Relaxed);
+            let is_first = self.pool.users.fetch_add(1, Relaxed) == 0;
+            self.pool.all.in_use.fetch_add(is_first.into(), Relaxed);
         } else if bytes == 0 {
-            self.pool.users.fetch_sub(1, Relaxed);
+            let is_last = self.pool.users.fetch_sub(1, Relaxed) == 1;
+            self.pool.all.in_use.fetch_sub(is_last.into(), Relaxed);
         }
     }
 
     /// Whether this connection alone holds more than all accounts may.
     pub fn exceeds_budget(&self) -> bool {
-        self.bytes as u64 > self.pool.total
+        self.bytes as u64 > self.pool.all.budget.limit()
     }
 
     pub fn pressure(&self) -> Pressure {
-        let used = self.pool.used.amount() as usize;
-        match self.pool.limit() {
+        let Pool { all, used, users } = &*self.pool;
+        let (limit, used) = (used.share().limit(), used.amount());
+        match limit {
             limit if used <= limit / 2 => Pressure::None,
-            _ if self.bytes <= used / self.pool.users.load(Relaxed).max(1) / 2 => Pressure::None,
+            _ if is_small(self.bytes as u64, used, users) => Pressure::None,
+            _ if is_small(used, all.budget.used(), &all.in_use) => Pressure::None,
             limit if used <= limit => Pressure::High,
             _ => Pressure::Exhausted,
         }
@@ -108,7 +128,7 @@ mod tests {
 
     #[test]
     fn only_large_backlogs_feel_an_exhausted_pool() {
-        let pool = Pool::new(&Budget::new(114 * STEP_BYTES as u64), "A");
+        let pool = Pools::new(114 * STEP_BYTES as u64).of("A");
         let mut charges = Vec::from([1, 60, 60].map(|steps| {
             let mut charge = Charge::new(pool.clone());
             charge.set(steps * STEP_BYTES);
@@ -125,15 +145,16 @@ mod tests {
 
     #[test]
     fn many_small_backlogs_of_one_account_spare_another() {
-        let budget = Budget::new(800 * STEP_BYTES as u64);
+        let pools = Pools::new(800 * STEP_BYTES as u64);
         let charged = |pool: &Arc<Pool>, steps| {
             let mut charge = Charge::new(pool.clone());
             charge.set(steps * STEP_BYTES);
             charge
         };
-        let (hog, neighbour) = (Pool::new(&budget, "A"), Pool::new(&budget, "B"));
+        let (hog, neighbour) = (pools.of("A"), pools.of("B"));
         let many = Vec::from_iter((0..701).map(|_| charged(&hog, 1)));
         assert_eq!(many[0].pressure(), Pressure::Exhausted);
-        assert_eq!(charged(&neighbour, 40).pressure(), Pressure::None);
+        assert_eq!(charged(&neighbour, 200).pressure(), Pressure::None);
+        assert_eq!(charged(&neighbour, 400).pressure(), Pressure::Exhausted);
     }
 }
