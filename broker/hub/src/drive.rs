@@ -231,11 +231,9 @@ impl<P: Protocol> Driver<P> {
             if outcome.is_err() {
                 break;
             }
-            self.charges.assign(
-                self.protocol.inbound_budget(),
-                &self.connection,
-                self.transport.as_ref(),
-            );
+            if let InboundBudget::Account { account, .. } = self.protocol.inbound_budget() {
+                self.connection.out.lock().charge.move_to(&account.outbound);
+            }
         }
     }
 
@@ -286,11 +284,11 @@ impl<P: Protocol> Driver<P> {
 
     fn charged_turn(&mut self, cx: &mut Context<'_>) -> Poll<Turn> {
         let turn = self.turn(cx);
-        if self
-            .transport
-            .as_ref()
-            .is_some_and(|it| !self.charges.hold_transport(it))
-        {
+        if self.transport.as_ref().is_some_and(|it| {
+            !self
+                .charges
+                .hold_transport(self.protocol.inbound_budget(), it)
+        }) {
             self.connection.close(CloseReason::SlowConsumerPendingBytes);
             return Poll::Ready(Turn::End);
         }

@@ -50,6 +50,8 @@ pub(crate) struct Encrypted {
     session: Connection,
     /// Received ciphertext whose plaintext did not fit into the caller's buffer.
     unread: Vec<u8>,
+    /// About as many bytes as the session has yet to write.
+    unwritten: usize,
 }
 
 impl Encrypted {
@@ -86,6 +88,7 @@ impl Encrypted {
             socket,
             session,
             unread: Vec::new(),
+            unwritten: 0,
         }
     }
 
@@ -151,7 +154,7 @@ impl Encrypted {
             ready!(self.socket.poll_write_ready(cx))?;
             match self.session.write_tls(&mut Sink(&self.socket)) {
                 Ok(0) => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
-                Ok(_) => {}
+                Ok(written) => self.unwritten = self.unwritten.saturating_sub(written),
                 Err(error)
                     if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
                 Err(error) => return Poll::Ready(Err(error)),
@@ -165,8 +168,7 @@ impl AsyncStream for Encrypted {
     fn memory(&self) -> StreamMemory {
         StreamMemory {
             idle: SESSION_BYTES,
-            buffered: self.unread.capacity()
-                + usize::from(self.session.wants_write()) * WRITE_BYTES,
+            buffered: self.unread.capacity() + self.unwritten,
         }
     }
 }
@@ -203,6 +205,7 @@ impl AsyncWrite for Encrypted {
         let this = self.get_mut();
         ready!(this.poll_drain(cx))?;
         let taken = this.session.writer().write(bytes)?;
+        this.unwritten = taken;
         // Write as much as possible now; the rest is written before the next bytes or on flush.
         match this.poll_drain(cx) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),

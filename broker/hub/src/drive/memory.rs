@@ -59,7 +59,7 @@ pub(super) struct Charges {
     input: Option<Box<Holding>>,
     stall_check: Option<Pin<Box<Sleep>>>,
     anonymous: Arc<Share>,
-    /// For TLS, WebSocket and compression, after the login.
+    /// For TLS, WebSocket and compression.
     transport: Option<Box<Holding>>,
 }
 
@@ -73,26 +73,26 @@ impl Charges {
         }
     }
 
-    /// Moves the charges to the account that the peer has just logged in to.
-    pub fn assign(
-        &mut self,
-        budget: InboundBudget<'_>,
-        connection: &Connection,
-        transport: Option<&Transport>,
-    ) {
-        if let InboundBudget::Account { account, .. } = budget {
-            connection.out.lock().charge.move_to(&account.outbound);
-            self.transport = transport.map(|_| Box::new(Holding::new(account.session_memory())));
-        }
-    }
-
     /// Charges what a transport holds between two turns. Returns false if its account cannot afford that.
-    pub fn hold_transport(&self, transport: &Transport) -> bool {
-        self.transport.as_ref().is_none_or(|holding| {
-            let memory = transport.memory();
-            holding.set((memory.idle + memory.buffered) as u64);
-            memory.buffered == 0 || !holding.share().is_overdrawn()
-        })
+    pub fn hold_transport(&mut self, budget: InboundBudget<'_>, transport: &Transport) -> bool {
+        let memory = transport.memory();
+        let (share, bytes) = match budget {
+            InboundBudget::Account { account, .. } => {
+                (account.session_memory(), memory.idle + memory.buffered)
+            }
+            // Strangers must not use up the memory that logins need.
+            InboundBudget::Anonymous => (&self.anonymous, memory.buffered),
+            InboundBudget::Unmetered => {
+                self.transport = None;
+                return true;
+            }
+        };
+        self.transport.take_if(|it| !Arc::ptr_eq(it.share(), share));
+        let holding = self
+            .transport
+            .get_or_insert_with(|| Box::new(Holding::new(share)));
+        holding.set(bytes as u64);
+        memory.buffered == 0 || !share.is_overdrawn()
     }
 
     /// `None` if the connection is unmetered.
