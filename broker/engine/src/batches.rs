@@ -1,9 +1,9 @@
 //! How many batches publishers may leave open, on one stream and on this server.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use budget::{Budget, Holding};
 use jetstream::command::{BatchBounds, MAX_ATOMIC_MESSAGES};
 use parking_lot::RwLock;
 
@@ -28,18 +28,26 @@ const FAST_PER_STREAM: u64 = 1000;
 const FAST_TOTAL: u64 = 50_000;
 
 /// The open batches on this server.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Batches {
     limits: Arc<RwLock<BatchLimits>>,
-    atomic: Arc<AtomicU64>,
-    fast: Arc<AtomicU64>,
+    /// These only count, because the limits can change.
+    atomic: Arc<Budget>,
+    fast: Arc<Budget>,
+}
+
+impl Default for Batches {
+    fn default() -> Self {
+        Batches::new(BatchLimits::default())
+    }
 }
 
 impl Batches {
     pub fn new(limits: BatchLimits) -> Self {
         Batches {
             limits: Arc::new(RwLock::new(limits)),
-            ..Batches::default()
+            atomic: Budget::new(u64::MAX),
+            fast: Budget::new(u64::MAX),
         }
     }
 
@@ -49,13 +57,13 @@ impl Batches {
     }
 
     /// For the atomic batches of one more stream.
-    pub(crate) fn atomic(&self) -> OpenBatches {
-        self.open(&self.atomic, ATOMIC_PER_STREAM, ATOMIC_TOTAL)
+    pub(crate) fn atomic(&self, account: &str) -> OpenBatches {
+        self.open(&self.atomic, account, ATOMIC_PER_STREAM, ATOMIC_TOTAL)
     }
 
     /// For the fast batches of one more stream.
-    pub(crate) fn fast(&self) -> OpenBatches {
-        self.open(&self.fast, FAST_PER_STREAM, FAST_TOTAL)
+    pub(crate) fn fast(&self, account: &str) -> OpenBatches {
+        self.open(&self.fast, account, FAST_PER_STREAM, FAST_TOTAL)
     }
 
     /// Most messages of an atomic batch.
@@ -66,11 +74,11 @@ impl Batches {
         })
     }
 
-    fn open(&self, all: &Arc<AtomicU64>, per_stream: u64, total: u64) -> OpenBatches {
+    fn open(&self, all: &Arc<Budget>, account: &str, per_stream: u64, total: u64) -> OpenBatches {
         OpenBatches {
             limits: self.limits.clone(),
             all: all.clone(),
-            own: AtomicU64::new(0),
+            own: all.holding(account),
             per_stream,
             total,
         }
@@ -78,11 +86,11 @@ impl Batches {
 }
 
 /// One stream's part of the open batches on this server, which ends when it is dropped.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct OpenBatches {
     limits: Arc<RwLock<BatchLimits>>,
-    all: Arc<AtomicU64>,
-    own: AtomicU64,
+    all: Arc<Budget>,
+    own: Holding,
     /// The limits unless others are set.
     per_stream: u64,
     total: u64,
@@ -91,33 +99,25 @@ pub(crate) struct OpenBatches {
 impl OpenBatches {
     /// The stream has so many now.
     pub(crate) fn set(&self, count: usize) {
-        let count = count as u64;
-        let before = self.own.swap(count, Ordering::Relaxed);
-        // Also right when it wraps: the sum of all changes is never negative.
-        self.all
-            .fetch_add(count.wrapping_sub(before), Ordering::Relaxed);
+        self.own.set(count as u64);
     }
 
     /// What the stream's batches may take up now.
     pub(crate) fn bounds(&self) -> BatchBounds {
-        let all = self.all.load(Ordering::Relaxed);
-        let others = all.saturating_sub(self.own.load(Ordering::Relaxed));
+        let of_account = self.own.share().used();
+        let siblings = of_account.saturating_sub(self.own.amount());
         let limits = self.limits.read();
         let total = limits.total.unwrap_or(self.total);
+        // As in the memory budgets, an account leaves an eighth to the others.
+        let free = total.saturating_sub(self.all.used().saturating_sub(of_account));
         let idle = limits.idle.unwrap_or(IDLE);
         BatchBounds {
             count: limits
                 .per_stream
                 .unwrap_or(self.per_stream)
-                .min(total.saturating_sub(others)),
+                .min((free - free / 8).saturating_sub(siblings)),
             idle_ns: i64::try_from(idle.as_nanos()).unwrap_or(i64::MAX),
         }
-    }
-}
-
-impl Drop for OpenBatches {
-    fn drop(&mut self) {
-        self.set(0);
     }
 }
 
@@ -132,17 +132,28 @@ mod tests {
             total: Some(8),
             ..BatchLimits::default()
         });
-        let (one, other) = (batches.fast(), batches.fast());
+        let (one, other) = (batches.fast("A"), batches.fast("A"));
         assert_eq!(one.bounds().count, 5);
         other.set(4);
         other.set(5);
         one.set(2);
-        assert_eq!((one.bounds().count, other.bounds().count), (3, 5));
+        assert_eq!((one.bounds().count, other.bounds().count), (2, 5));
         drop(other);
         assert_eq!(one.bounds().count, 5);
-        assert_eq!(Batches::default().atomic().bounds().count, 50);
+        assert_eq!(Batches::default().atomic("A").bounds().count, 50);
         assert_eq!(one.bounds().idle_ns, 10_000_000_000);
         batches.set_limits(BatchLimits::default());
         assert_eq!(one.bounds().count, 1000);
+    }
+
+    #[test]
+    fn an_account_leaves_batches_to_the_others() {
+        let batches = Batches::default();
+        let streams = Vec::from_iter((0..30).map(|_| batches.atomic("A")));
+        for stream in &streams {
+            stream.set(stream.bounds().count as usize);
+        }
+        assert_eq!(batches.atomic("A").bounds().count, 0);
+        assert_eq!(batches.atomic("B").bounds().count, 50);
     }
 }

@@ -179,7 +179,7 @@ impl Replica {
             repairing: tokio::sync::Mutex::default(),
             archiving: archive::Archiving::default(),
             share: RwLock::default(),
-            batches: env.batches.fast(),
+            batches: env.batches.fast(&assignment.account),
             acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
             proposals: Mutex::new(Proposals::new(node.0 ^ env.options.start_id)),
             memory,

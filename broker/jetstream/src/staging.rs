@@ -143,6 +143,11 @@ impl Staging {
         self.batches.contains_key(id)
     }
 
+    /// The size of all waiting messages.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// How many batches wait.
     pub fn len(&self) -> usize {
         self.batches.len()

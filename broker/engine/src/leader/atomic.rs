@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use budget::Holding;
 use bytes::Bytes;
-use jetstream::Publish;
 use jetstream::staging::{Outcome, Place, Staging};
+use jetstream::{ApiError, Publish};
 
 use super::outbox::refusal;
 use crate::batches::OpenBatches;
@@ -14,11 +15,11 @@ use crate::replica::Replica;
 use crate::replica::advisory::batch_abandoned;
 use crate::replica::traces::Traces;
 
-#[derive(Default)]
 pub struct AtomicBatches {
     staging: Staging,
     /// Their number among those on this server.
     open: OpenBatches,
+    memory: Holding,
     /// Followers of their messages, by batch.
     followers: HashMap<String, Traces>,
 }
@@ -35,8 +36,10 @@ pub struct Complete {
 impl AtomicBatches {
     pub fn new(replica: &Replica) -> Self {
         AtomicBatches {
-            open: replica.env.batches.atomic(),
-            ..AtomicBatches::default()
+            staging: Staging::default(),
+            open: replica.env.batches.atomic(&replica.account()),
+            memory: Holding::new(replica.memory_share()),
+            followers: HashMap::new(),
         }
     }
 
@@ -88,7 +91,11 @@ impl AtomicBatches {
     }
 
     fn stage(&mut self, replica: &Replica, message: Publish) -> Outcome {
-        if let Err(error) = replica.read(|machine| machine.check_stream(&message)) {
+        let checked = match self.memory.share().is_overdrawn() {
+            true => Err(ApiError::MEMORY_RESOURCES_EXCEEDED),
+            false => replica.read(|machine| machine.check_stream(&message)),
+        };
+        if let Err(error) = checked {
             return Outcome::Refused {
                 error,
                 abandoned: None,
@@ -96,9 +103,16 @@ impl AtomicBatches {
         }
         let (bounds, messages_max) = (self.open.bounds(), replica.env.batches.messages_max());
         let now_ns = replica.now_ns();
-        let outcome = self.staging.accept(now_ns, &bounds, messages_max, message);
-        self.open.set(self.staging.len());
+        let outcome = self
+            .staging
+            .accept(now_ns, &bounds, messages_max, detached(&message));
+        self.report();
         outcome
+    }
+
+    fn report(&self) {
+        self.open.set(self.staging.len());
+        self.memory.set(self.staging.bytes() as u64);
     }
 
     /// When there is work even if nothing arrives.
@@ -113,7 +127,7 @@ impl AtomicBatches {
             return;
         }
         let abandoned = self.staging.expire(now_ns);
-        self.open.set(self.staging.len());
+        self.report();
         for batch in abandoned {
             self.refuse_followers(
                 &batch.id,
@@ -126,7 +140,7 @@ impl AtomicBatches {
     /// Forgets all batches: the stream does not allow them any more.
     pub fn clear(&mut self) {
         self.staging.clear();
-        self.open.set(0);
+        self.report();
         self.followers.clear();
     }
 
@@ -135,5 +149,16 @@ impl AtomicBatches {
         if let Some(followers) = self.followers.remove(id) {
             followers.refuse(reason);
         }
+    }
+}
+
+/// A copy that does not keep alive the buffer which the message shares with all that arrived with it.
+fn detached(message: &Publish) -> Publish {
+    let parts = [&message.subject[..], &message.headers, &message.payload];
+    let mut whole = Bytes::from(parts.concat());
+    Publish {
+        subject: whole.split_to(message.subject.len()),
+        headers: whole.split_to(message.headers.len()),
+        payload: whole,
     }
 }

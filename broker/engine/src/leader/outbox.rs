@@ -26,7 +26,6 @@ const MAX_COMMAND_FACTS: usize = 16_384;
 const NAME_FACTS: usize = 8;
 
 /// What a round found out and the log has not taken yet.
-#[derive(Default)]
 pub struct Outbox {
     /// The leadership it is for.
     role_count: u64,
@@ -175,7 +174,11 @@ impl Outbox {
         Outbox {
             role_count,
             atomic: AtomicBatches::new(replica),
-            ..Outbox::default()
+            publishes: VecDeque::new(),
+            was_single: false,
+            next_tick_ns: 0,
+            progress: Collected::default(),
+            waiting: VecDeque::new(),
         }
     }
 
