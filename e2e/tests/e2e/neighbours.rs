@@ -26,6 +26,8 @@ enum Overuse {
     StalledSubscribers,
     OfflineSessions,
     Streams,
+    Pulls,
+    Batches,
     LargeStreams,
     Consumers,
     Subjects,
@@ -36,7 +38,7 @@ enum Overuse {
 }
 
 /// Each leaves what the later ones need.
-const ALL: [Overuse; 12] = {
+const ALL: [Overuse; 14] = {
     use Overuse::*;
     [
         Backups,
@@ -44,6 +46,8 @@ const ALL: [Overuse; 12] = {
         StalledSubscribers,
         OfflineSessions,
         Streams,
+        Pulls,
+        Batches,
         LargeStreams,
         Consumers,
         Subjects,
@@ -82,7 +86,7 @@ impl Drop for Cgroup {
 }
 
 fn keys() -> Value {
-    json!({"name": "KEYS", "subjects": ["key.>"], "max_consumers": 100_000})
+    json!({"name": "KEYS", "subjects": ["key.>"], "max_consumers": 100_000, "allow_atomic": true})
 }
 
 struct Site {
@@ -237,6 +241,45 @@ impl Site {
                     .await
                     == 0
                 {}
+            }
+            Overuse::Pulls => {
+                self.hog.try_api("STREAM.CREATE.KEYS", keys()).await;
+                let config = json!({"durable_name": "C", "ack_policy": "explicit", "max_waiting": 100_000, "filter_subject": "key.none"});
+                let body = json!({"stream_name": "KEYS", "config": config});
+                self.hog.api("CONSUMER.CREATE.KEYS.C", body).await;
+                let puller = Client::connect(self.broker.setup.client_port, "hog").await;
+                puller.send("SUB pulled.> 1\r\n").await;
+                let pull = format!(
+                    "PUB $JS.API.CONSUMER.MSG.NEXT.KEYS.C pulled.{} 0\r\n\r\n",
+                    "r".repeat(3800)
+                );
+                let mut batches = 0..1000;
+                let is_refusal = |it: &e2e::raw::Message| it.headers.starts_with(b"NATS/1.0 409");
+                while !puller.messages().iter().any(is_refusal) {
+                    batches.next().expect("a refusal");
+                    puller.send(pull.repeat(50)).await;
+                }
+                self.held.push(Box::new(puller));
+            }
+            Overuse::Batches => {
+                self.hog.try_api("STREAM.CREATE.KEYS", keys()).await;
+                // Fewer bytes than a stream's own limit, but more than the account's share.
+                let mut places = (0..5).flat_map(|batch| (1..=50).map(move |it| (batch, it)));
+                loop {
+                    let (batch, sequence) = places.next().expect("a refusal");
+                    let headers = format!(
+                        "NATS/1.0\r\nNats-Batch-Id: {batch}\r\nNats-Batch-Sequence: {sequence}\r\n\r\n"
+                    );
+                    if !self
+                        .hog
+                        .request("key.a", &headers, &payload)
+                        .await
+                        .payload
+                        .is_empty()
+                    {
+                        break;
+                    }
+                }
             }
             Overuse::LargeStreams => {
                 self.exhaust(|name| {

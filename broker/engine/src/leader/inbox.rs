@@ -26,6 +26,8 @@ use jetstream::consumer::status;
 const MAX_WAITING_REQUESTS: usize = 200_000;
 /// Most bytes of them, and of the messages that are only followed.
 const MAX_REQUEST_BYTES: usize = 64 * 1024 * 1024;
+/// So many of those bytes are not charged, so that acknowledgements pass while publishes hold all of the memory.
+const FREE_REQUEST_BYTES: usize = 256 * 1024;
 /// Memory that a publish takes besides its text until it is answered: its command, outcome and acknowledgement.
 const PUBLISH_OVERHEAD_BYTES: usize = 512;
 /// Longest time that [`Inbox::settle`] waits.
@@ -106,6 +108,7 @@ struct Queues {
     rehearsals: Vec<Rehearsal>,
     /// Bytes of the requests, the reads that wait and the rehearsals.
     request_bytes: usize,
+    request_memory: Option<Holding>,
     /// Publishes without a reply subject so far.
     unanswered: u64,
 }
@@ -208,7 +211,7 @@ impl Inbox {
         let mut request = Request::new(kind, message);
         let mut queues = self.queues.lock();
         let count = queues.requests.len() + queues.waiting_reads.len();
-        queues.make_room(count, message)?;
+        queues.make_room(count, message, self.settled.memory.share())?;
         request.after = queues.unanswered;
         queues.requests.push(request);
         let first = queues.requests.len() == 1;
@@ -227,7 +230,7 @@ impl Inbox {
     ) -> Result<(), Overflow> {
         let mut queues = self.queues.lock();
         let count = queues.rehearsals.len();
-        queues.make_room(count, message)?;
+        queues.make_room(count, message, self.settled.memory.share())?;
         let after = queues.unanswered;
         queues.rehearsals.push(Rehearsal {
             message: Publish {
@@ -359,10 +362,24 @@ impl Inbox {
 
 impl Queues {
     /// Counts a request in, if there is room beside `count` others.
-    fn make_room(&mut self, count: usize, message: &Incoming<'_>) -> Result<(), Overflow> {
-        let bytes = self.request_bytes + size(message);
+    fn make_room(
+        &mut self,
+        count: usize,
+        message: &Incoming<'_>,
+        share: &Arc<Share>,
+    ) -> Result<(), Overflow> {
+        let added = size(message) + message.reply.map_or(0, <[u8]>::len);
+        let bytes = self.request_bytes + added;
         if count >= MAX_WAITING_REQUESTS || bytes > MAX_REQUEST_BYTES && self.request_bytes > 0 {
             return Err(Overflow);
+        }
+        if self.request_bytes > FREE_REQUEST_BYTES {
+            let memory = self
+                .request_memory
+                .get_or_insert_with(|| Holding::new(share));
+            if !memory.try_add(added as u64) {
+                return Err(Overflow);
+            }
         }
         self.request_bytes = bytes;
         Ok(())
@@ -371,10 +388,17 @@ impl Queues {
     /// Counts the bytes of what is left when some were taken, which are few.
     fn count_requests(&mut self) {
         let requests = self.requests.iter().chain(&self.waiting_reads);
-        let requests =
-            requests.map(|one| one.subject.len() + one.headers.len() + one.payload.len());
+        let requests = requests.map(|one| {
+            one.subject.len()
+                + one.reply.as_ref().map_or(0, Bytes::len)
+                + one.headers.len()
+                + one.payload.len()
+        });
         let rehearsals = self.rehearsals.iter().map(|one| one.message.size());
         self.request_bytes = requests.chain(rehearsals).sum();
+        if let Some(memory) = &self.request_memory {
+            memory.set(self.request_bytes.saturating_sub(FREE_REQUEST_BYTES) as u64);
+        }
     }
 
     /// Counts a publish into the open batch, or into a new one. A backlog thus grows without being copied.

@@ -185,7 +185,14 @@ impl Delivery {
             .state
             .dead_letters()
             .map_or(0, |dead| 2 * dead.memory_bytes());
-        self.skip_list.memory_bytes() + self.state.pending().len() as u64 * PENDING_BYTES + dead
+        let pulls = match &self.mode {
+            Mode::Pull(pulls) => pulls.memory_bytes() as u64,
+            Mode::Push(_) => 0,
+        };
+        self.skip_list.memory_bytes()
+            + self.state.pending().len() as u64 * PENDING_BYTES
+            + dead
+            + pulls
     }
 
     /// While the server is short of memory, few messages may be unacknowledged whatever the configuration allows.
@@ -274,6 +281,7 @@ impl Delivery {
                     payload,
                     reply,
                     available,
+                    is_short_of_memory: self.is_short_of_memory,
                 };
                 pulls.arrive(now_ns, arrival, &self.config, source, out);
             }

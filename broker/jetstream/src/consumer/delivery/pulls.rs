@@ -20,6 +20,9 @@ const SWEEP_BACKOFF_NS: i64 = 2_000;
 /// Most requests that wait at one consumer, whatever it is configured to.
 const MAX_WAITING: usize = 100_000;
 
+/// While the account is short of memory, no request joins a queue that takes this much.
+const SHORT_OF_MEMORY_BYTES: usize = 4096;
+
 #[derive(Debug)]
 struct Waiting {
     reply: Bytes,
@@ -42,6 +45,7 @@ pub(super) struct Arrival<'a> {
     pub(super) reply: Bytes,
     /// How many messages could be delivered.
     pub(super) available: u64,
+    pub(super) is_short_of_memory: bool,
 }
 
 /// Requests in the order in which they are served: one message each, then the next.
@@ -50,6 +54,7 @@ pub(super) struct Pulls {
     waiting: VecDeque<Waiting>,
     /// How many of them do not wait at the end of the stream.
     no_wait: usize,
+    reply_bytes: usize,
     /// Nothing is due before this time.
     deadline_ns: Option<i64>,
     /// A full queue is not swept before this time.
@@ -117,6 +122,10 @@ impl Pulls {
         waiting.map(|waiting| (&waiting.reply, waiting.expires_ns))
     }
 
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.len() * size_of::<Waiting>() + self.reply_bytes
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -141,6 +150,7 @@ impl Pulls {
             payload,
             reply,
             available,
+            is_short_of_memory,
         } = arrival;
         let request = match PullRequest::parse(payload) {
             Ok(request) => request,
@@ -165,7 +175,10 @@ impl Pulls {
             }
             self.pinning.refresh(now_ns, config);
         }
-        let most = capacity(config);
+        let most = match is_short_of_memory && self.memory_bytes() >= SHORT_OF_MEMORY_BYTES {
+            true => self.len(),
+            false => capacity(config),
+        };
         if self.len() >= most && now_ns >= self.next_sweep_ns {
             self.expire(now_ns, out);
             self.remove_uninterested(source);
@@ -210,6 +223,7 @@ impl Pulls {
             terms,
         };
         self.no_wait += usize::from(waiting.no_wait);
+        self.reply_bytes += waiting.reply.len();
         self.deadline_ns = [self.deadline_ns, waiting.deadline_ns()]
             .into_iter()
             .flatten()
@@ -438,6 +452,7 @@ impl Pulls {
     fn pop(&mut self) -> Option<Waiting> {
         let front = self.waiting.pop_front()?;
         self.no_wait -= usize::from(front.no_wait);
+        self.reply_bytes -= front.reply.len();
         if self.waiting.is_empty() {
             self.deadline_ns = None;
         }
@@ -462,6 +477,7 @@ impl Pulls {
             .iter()
             .filter(|waiting| waiting.no_wait)
             .count();
+        self.reply_bytes -= over.iter().map(|it| it.reply.len()).sum::<usize>();
         over.into_iter().for_each(&mut bury);
         true
     }
