@@ -113,12 +113,16 @@ impl Limiter {
     }
 
     /// Takes the tokens for what cannot be refused, unless they are owed for `debt_max` already.
-    pub fn borrow(&self, cost: Cost, now: Duration, debt_max: Duration) {
+    /// Returns whether the debt is below that.
+    pub fn borrow(&self, cost: Cost, now: Duration, debt_max: Duration) -> bool {
+        let mut is_below = true;
         for (full_at, refill) in self.buckets.lock().charged(cost) {
             *full_at = (now.max(*full_at) + refill)
                 .min(now + debt_max)
                 .max(*full_at);
+            is_below &= *full_at < now + debt_max || refill >= debt_max;
         }
+        is_below
     }
 
     /// Takes the tokens if they are there. A message that is larger than a bucket needs a full one.

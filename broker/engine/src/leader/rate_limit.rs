@@ -43,7 +43,8 @@ impl RateLimit {
         });
     }
 
-    /// A publisher that cannot be told to try again is never refused, and neither is the rest of a batch.
+    /// A publisher that cannot be told to try again is never refused, and neither is the rest of an atomic batch. A fast
+    /// batch has no end, so it goes on only until it is [`DEBT_MAX`] ahead.
     #[inline]
     pub fn admits(&self, message: &Incoming<'_>) -> bool {
         if !self.limiter.is_limited() {
@@ -57,27 +58,26 @@ impl RateLimit {
             },
             self.start.elapsed(),
         );
-        if self.continues_batch(message) {
+        let fast = message.reply.and_then(fast::Place::parse);
+        if fast.is_some_and(|place| place.sequence > 1) {
+            return self.limiter.borrow(cost, now, DEBT_MAX);
+        }
+        if continues_atomic_batch(message) {
             self.limiter.borrow(cost, now, DEBT_MAX);
             return true;
         }
         self.limiter.try_take(cost, now) || message.reply.is_none()
     }
+}
 
-    /// The stream refuses such a message unless its batch has begun.
-    fn continues_batch(&self, message: &Incoming<'_>) -> bool {
-        let header =
-            |name| wire::headers::get(message.headers, name).filter(|value| !value.is_empty());
-        let number = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<u64>().ok();
-        let atomic = header(BATCH_ID)
-            .and(header(BATCH_SEQUENCE))
-            .and_then(number);
-        let fast = message
-            .reply
-            .and_then(fast::Place::parse)
-            .map(|place| place.sequence);
-        fast.or(atomic).is_some_and(|sequence| sequence > 1)
-    }
+/// The stream refuses such a message unless its batch has begun.
+fn continues_atomic_batch(message: &Incoming<'_>) -> bool {
+    let header = |name| wire::headers::get(message.headers, name).filter(|value| !value.is_empty());
+    let number = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<u64>().ok();
+    let sequence = header(BATCH_ID)
+        .and(header(BATCH_SEQUENCE))
+        .and_then(number);
+    sequence.is_some_and(|sequence| sequence > 1)
 }
 
 /// Answers a publish that exceeded the limit. A retry of a stored message is acknowledged all the same.
