@@ -17,5 +17,5 @@ pub use access::{BridgeId, Permissions, STATE_BUCKET, state_stream, state_stream
 pub use destination::Destination;
 pub use endpoints::*;
 pub use pipeline::*;
-pub use status::{LastError, Phase, Report};
+pub use status::{Gap, LastError, MAX_GAPS, Phase, Report};
 pub use validate::{Invalid, parse_duration};

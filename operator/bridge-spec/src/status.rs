@@ -36,6 +36,23 @@ pub struct Report {
     /// Kept after the bridge recovers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<LastError>,
+    /// The latest [`MAX_GAPS`] gaps, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<Gap>,
+}
+
+pub const MAX_GAPS: usize = 16;
+
+/// A range of the source whose messages may be missing at the sink.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Gap {
+    /// `SourceTrimmed`, `SourceReplaced`, `SourceRewound`, `SinkReplaced` or `SinkRewound`.
+    pub reason: String,
+    /// Such as `orders/0: 1000 to 2499`.
+    pub range: String,
+    /// When it was found, in RFC 3339.
+    pub time: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ mod arena;
 mod buffer;
 mod destinations;
 mod endpoint;
+mod history;
 mod http;
 mod jms;
 mod kafka;

@@ -3,6 +3,9 @@
 //! Each message of an attempt is conditional on its predecessor, so a stream holds a prefix of the attempt, at known
 //! sequences. The IDs of those messages name their positions at the source.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::position::{Position, Positions};
@@ -11,6 +14,16 @@ use crate::position::{Position, Positions};
 pub struct Checkpoint {
     pub positions: Positions,
     pub in_doubt: Option<InDoubt>,
+    #[serde(default)]
+    pub receipts: Receipts,
+}
+
+/// Where a stream has stored the last message of each log. They show whether it still has what it confirmed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receipts {
+    pub stream: String,
+    pub stream_created: i64,
+    pub sequences: BTreeMap<Arc<str>, u64>,
 }
 
 /// Messages of the bridge that `positions` lacks may be, or may yet arrive, after `base` and up to `horizon`.

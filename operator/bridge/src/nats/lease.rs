@@ -19,6 +19,7 @@ use super::api::{code, has_code, unless};
 use super::checkpoint::Checkpoint;
 use super::connection::{Connection, Nats};
 use crate::endpoint::nonce;
+use crate::history;
 use crate::position::Positions;
 
 const FORMAT: u32 = 1;
@@ -39,6 +40,9 @@ struct Record {
     checkpoint: Checkpoint,
     #[serde(default)]
     progress: Progress,
+    /// Release 0.1.0 ignores and drops it.
+    #[serde(default)]
+    history: history::Stored,
 }
 
 /// How far a stream has been delivered to a sink that stores no position.
@@ -147,7 +151,7 @@ impl Lease {
     pub async fn save_positions(&self, positions: Positions) -> Result<()> {
         self.save(Checkpoint {
             positions,
-            in_doubt: None,
+            ..Checkpoint::default()
         })
         .await
     }
