@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
@@ -11,6 +12,7 @@ use bridge_spec::{BridgeId, Pipeline, Start};
 use crate::buffer::Buffer;
 use crate::destinations::AllowedDestinations;
 use crate::endpoint::{Endpoints, PEER_TIMEOUT, Sink, Source, within};
+use crate::history::History;
 use crate::message::Message;
 use crate::nats::{Lease, Nats};
 use crate::position::Positions;
@@ -18,11 +20,15 @@ use crate::secrets::Secrets;
 use crate::status::Status;
 use crate::{http, jms, kafka, nats, rabbitmq, redis};
 
+/// How long the last write of the lease may delay an exit.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+
 pub struct Adapters {
     id: BridgeId,
     spec: Pipeline,
     nats: Arc<Nats>,
     lease: Option<Arc<Lease>>,
+    history: Arc<History>,
     dead_letters: Option<nats::DeadLetters>,
     secrets: Arc<Secrets>,
     allowed: AllowedDestinations,
@@ -46,8 +52,11 @@ impl Adapters {
     ) -> Adapters {
         let nats = Arc::new(Nats::new(options, id.clone()));
         let stream = spec.stream().filter(|_| spec.has_state());
+        let history = Arc::new(History::new(status.clone()));
         Adapters {
-            lease: stream.map(|stream| Arc::new(Lease::new(nats.clone(), &id, stream))),
+            lease: stream
+                .map(|stream| Arc::new(Lease::new(nats.clone(), &id, stream, history.clone()))),
+            history,
             dead_letters: spec
                 .dead_letter
                 .clone()
@@ -82,6 +91,31 @@ impl Adapters {
         Ok(())
     }
 
+    /// Stores the latest positions. If that fails, the next instance finds them as after a crash.
+    pub async fn close(&self) {
+        if let Some(lease) = &self.lease
+            && let Err(error) = within(CLOSE_TIMEOUT, lease.flush()).await
+        {
+            tracing::debug!("cannot write the lease: {error:#}");
+        }
+    }
+
+    /// Reports a Kafka topic or Redis key that has lost what it confirmed.
+    fn check_sink(&self, opened: &dyn Sink) {
+        let sink = &self.spec.sink;
+        let kafka = sink.kafka.as_ref().map(|it| {
+            let name = format!("{} {}", it.server.brokers.join(","), it.topic);
+            (name, kafka::OFFSET_RETENTION)
+        });
+        let redis = sink
+            .redis_stream
+            .as_ref()
+            .map(|it| (format!("{} {}", it.server.url, it.key), time::Duration::MAX));
+        if let Some(((name, lifetime), held)) = kafka.or(redis).zip(opened.positions()) {
+            self.history.check_sink(name, !held.is_empty(), lifetime);
+        }
+    }
+
     /// What the source reads. `spec.start` applies again when it changes.
     fn source_name(&self) -> String {
         let source = &self.spec.source;
@@ -104,8 +138,10 @@ impl Adapters {
     ) -> Result<Box<dyn Source>> {
         let (id, source, secrets) = (&self.id, &self.spec.source, &*self.secrets);
         let (buffer, status) = (self.buffer.clone(), self.status.clone());
+        let history = self.history.clone();
         Ok(if let Some(spec) = &source.stream {
-            let opening = nats::StreamSource::open(self.nats.clone(), id, spec, &start, delivered);
+            let opening =
+                nats::StreamSource::open(self.nats.clone(), id, spec, &start, delivered, history);
             Box::new(
                 opening
                     .await
@@ -116,13 +152,14 @@ impl Adapters {
         } else if let Some(spec) = &source.kafka {
             let cluster = kafka::Cluster::new(id, &spec.server, secrets, self.allowed.clone())?;
             Box::new(
-                kafka::KafkaSource::open(cluster, id, spec, start, self.lease.is_some()).await?,
+                kafka::KafkaSource::open(cluster, id, spec, start, delivered.cloned(), history)
+                    .await?,
             )
         } else if let Some(spec) = &source.redis_stream {
             Box::new(
                 connect(
                     &spec.server.url,
-                    redis::StreamSource::open(id, spec, &start, secrets),
+                    redis::StreamSource::open(id, spec, &start, secrets, delivered, history),
                 )
                 .await?,
             )
@@ -182,7 +219,7 @@ impl Endpoints for Adapters {
             None => None,
         };
         let checkpoint_name = epoch.map(|epoch| format!("{}.{epoch}", id.group()));
-        Ok(if let Some(spec) = &sink.stream {
+        let opened: Box<dyn Sink> = if let Some(spec) = &sink.stream {
             let ordered = self.spec.source.http.is_none();
             let opening = nats::StreamSink::open(&self.nats, id, spec, self.lease.clone(), ordered);
             Box::new(
@@ -226,7 +263,9 @@ impl Endpoints for Adapters {
             Box::new(http::Webhook::open(spec, self.secrets.clone()).await?)
         } else {
             bail!("the spec has no sink")
-        })
+        };
+        self.check_sink(&*opened);
+        Ok(opened)
     }
 
     async fn source(&self, delivered: Option<&Positions>) -> Result<Box<dyn Source>> {
@@ -244,7 +283,8 @@ impl Endpoints for Adapters {
             .unwrap_or_default();
         let source = self.open_source(delivered, start).await?;
         self.started.store(true, Ordering::Relaxed);
-        if let Some(lease) = self.lease.as_ref().filter(|_| !started) {
+        // This also stores the names that the source has given its logs.
+        if let Some(lease) = &self.lease {
             lease.mark_started(name).await?;
         }
         Ok(source)

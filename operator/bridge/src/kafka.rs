@@ -1,28 +1,35 @@
 //! Kafka, through librdkafka. Its calls block, so they run on tokio's blocking threads.
 
 mod batch_limit;
+mod logs;
 mod sink;
 mod source;
+mod starts;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use bridge_spec::{BridgeId, Destination, KafkaCluster, SaslMechanism};
 use rdkafka::client::Client;
-use rdkafka::consumer::ConsumerContext;
+use rdkafka::consumer::{BaseConsumer, ConsumerContext, Rebalance};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::metadata::Metadata;
 use rdkafka::producer::{DeliveryResult, ProducerContext};
-use rdkafka::{ClientConfig, ClientContext};
+use rdkafka::{ClientConfig, ClientContext, Message as _};
 use tokio::sync::Semaphore;
 
 pub use self::batch_limit::BatchLimit;
 pub use self::sink::KafkaSink;
 pub use self::source::KafkaSource;
+use self::starts::Starts;
 use crate::destinations::AllowedDestinations;
 use crate::endpoint::{CONFIRM_TIMEOUT, PEER_TIMEOUT};
 use crate::secrets::Secrets;
 use crate::tls::ClientPem;
+
+/// Kafka's default `offsets.retention.minutes`, after which an idle sink's position is gone.
+pub const OFFSET_RETENTION: time::Duration = time::Duration::WEEK;
 
 /// Each keeps a client with its threads and buffers.
 static ABANDONED_CALLS: Semaphore = Semaphore::const_new(8);
@@ -54,6 +61,7 @@ impl Cluster {
             .set("bootstrap.servers", &brokers)
             .set("client.id", id.group())
             .set("security.protocol", protocol)
+            .set("allow.auto.create.topics", "false")
             .set("socket.keepalive.enable", "true")
             .set("socket.nagle.disable", "true")
             .set("reconnect.backoff.max.ms", "2000")
@@ -115,6 +123,9 @@ struct Events {
     last_error: Mutex<Option<String>>,
     /// The records that were not delivered, by index.
     failed: Mutex<Vec<(usize, KafkaError)>>,
+    /// The offset after the last record that was delivered to each topic's first partition.
+    ends: Mutex<BTreeMap<String, i64>>,
+    starts: Starts,
 }
 
 impl Events {
@@ -146,17 +157,32 @@ impl ClientContext for Events {
     }
 }
 
-impl ConsumerContext for Events {}
+impl ConsumerContext for Events {
+    fn pre_rebalance(&self, consumer: &BaseConsumer<Events>, rebalance: &Rebalance<'_>) {
+        if let Rebalance::Assign(partitions) = rebalance {
+            self.starts.apply(consumer, partitions);
+        }
+    }
+}
 
 impl ProducerContext for Events {
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, index: usize) {
-        if let Err((error, _)) = result {
-            self.failed
+        match result {
+            Err((error, _)) => self
+                .failed
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
-                .push((index, error.clone()));
+                .push((index, error.clone())),
+            Ok(record) if record.partition() == 0 => {
+                let mut ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
+                match ends.get_mut(record.topic()) {
+                    Some(end) => *end = record.offset() + 1,
+                    None => drop(ends.insert(record.topic().to_owned(), record.offset() + 1)),
+                }
+            }
+            Ok(_) => {}
         }
     }
 }

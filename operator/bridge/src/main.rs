@@ -171,6 +171,6 @@ async fn run(arguments: Arguments, manifest: Manifest) -> Result<()> {
             tokio::time::sleep(SHUTDOWN_GRACE).await;
         } => {}
     }
-    tokio::time::sleep(SHUTDOWN_LINGER).await;
+    tokio::join!(adapters.close(), tokio::time::sleep(SHUTDOWN_LINGER));
     Ok(())
 }

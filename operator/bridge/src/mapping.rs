@@ -251,7 +251,7 @@ fn add_provenance(headers: &mut Headers, message: &Message) {
     });
     headers.push(header(subject, message.subject.clone()));
     if let Some(position) = &message.position {
-        headers.push(header(stream, copy(&*position.log)));
+        headers.push(header(stream, copy(position.stream())));
         headers.push(header(
             sequence,
             copy(itoa::Buffer::new().format(position.offset)),

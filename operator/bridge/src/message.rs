@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use bridge_spec::template::Values;
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -123,6 +124,11 @@ impl Message {
         }
     }
 
+    /// A hash of the key and the payload. Checkpoints store it.
+    pub fn fingerprint(&self) -> u64 {
+        fingerprint([&self.key, &self.payload].map(|part| part.as_deref().unwrap_or_default()))
+    }
+
     pub fn log(&self) -> Option<&Arc<str>> {
         self.position.as_ref().map(|position| &position.log)
     }
@@ -142,6 +148,16 @@ impl Message {
         let subject = || String::from_utf8_lossy(&self.subject).into_owned();
         self.origin().unwrap_or_else(subject)
     }
+}
+
+pub fn fingerprint<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
+    let mut hash = Context::new(&SHA256);
+    for part in parts {
+        hash.update(&(part.len() as u64).to_be_bytes());
+        hash.update(part);
+    }
+    let first = hash.finish().as_ref().first_chunk().copied();
+    u64::from_be_bytes(first.unwrap_or_default())
 }
 
 pub fn pending(messages: &mut [Message]) -> impl Iterator<Item = &mut Message> {

@@ -8,6 +8,8 @@ mod core;
 mod dead_letter;
 pub mod headers;
 mod lease;
+mod rewind;
+mod stream_log;
 mod stream_sink;
 mod stream_source;
 

@@ -262,7 +262,7 @@ impl<'a> Pipeline<'a> {
             self.status.count(&rest[..count]);
             if let Some(progress) = &mut session.progress {
                 if let Some(last) = &rest[count - 1].position {
-                    progress.advance(last);
+                    progress.follow(last);
                 }
                 self.endpoints.record_progress(progress).await;
             }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    /// One ordered log: a stream, a Kafka partition or a Redis stream. Valid in a header.
+    /// One ordered log: a stream, a Kafka partition or a Redis stream, as [`crate::history`] names it. Valid in a header.
     pub log: Arc<str>,
     pub offset: u128,
     /// The message's timestamp, in the source's unit; 0 if it has none.
@@ -52,6 +52,20 @@ impl Positions {
         is_new
     }
 
+    /// [`Positions::advance`] for a source with one log at a time.
+    pub fn follow(&mut self, position: &Position) -> bool {
+        self.0.retain(|log, _| *log == position.log);
+        self.advance(position)
+    }
+
+    pub fn remove(&mut self, log: &str) {
+        self.0.remove(log);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Records a message that was found in the sink, in any order.
     pub fn include(&mut self, position: &Position) {
         let entry = self.0.entry(position.log.clone()).or_default();
@@ -81,6 +95,11 @@ impl FromIterator<Position> for Positions {
 }
 
 impl Position {
+    /// The stream of a log named `STREAM` or `STREAM.EPOCH`.
+    pub fn stream(&self) -> &str {
+        self.log.split('.').next().unwrap_or_default()
+    }
+
     /// The message ID of a bridge for the message at this position.
     pub fn id(&self, bridge: &str) -> String {
         let (mut offset, mut time) = (itoa::Buffer::new(), itoa::Buffer::new());
@@ -105,6 +124,14 @@ impl Position {
             offset: offset.parse().ok()?,
             time: time.parse().ok()?,
         })
+    }
+}
+
+/// Only the ID of a Redis entry needs more than 64 bits.
+pub fn offset_text(offset: u128) -> String {
+    match offset >> 64 {
+        0 => offset.to_string(),
+        millis => format!("{millis}-{}", offset as u64),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use bridge_spec::{BridgeId, LastError, Phase, Report};
+use bridge_spec::{BridgeId, Gap, LastError, MAX_GAPS, Phase, Report};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -41,6 +41,20 @@ impl Reason {
     ];
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GapReason {
+    /// The source removed messages before the sink had them.
+    SourceTrimmed,
+    /// The source was deleted, with whatever the bridge had not read.
+    SourceReplaced,
+    /// The source went back to an earlier state.
+    SourceRewound,
+    /// The sink was deleted, with what it had confirmed.
+    SinkReplaced,
+    /// The sink went back to a state in which the bridge cannot find its position.
+    SinkRewound,
+}
+
 #[derive(Default)]
 pub struct Status(Mutex<Counts>);
 
@@ -48,6 +62,7 @@ pub struct Status(Mutex<Counts>);
 struct Counts {
     report: Report,
     bytes: u64,
+    gaps: u64,
     errors: BTreeMap<Reason, u64>,
     /// The origin of the last acknowledged message of each log.
     origins: BTreeMap<Arc<str>, String>,
@@ -107,12 +122,38 @@ impl Status {
         {
             tracing::warn!("{reason:?}: {message}");
         }
-        let now = OffsetDateTime::now_utc().truncate_to_second();
         counts.report.last_error = Some(LastError {
             reason: format!("{reason:?}"),
             message,
-            time: now.format(&Rfc3339).unwrap_or_default(),
+            time: now(),
         });
+    }
+
+    pub fn record_gap(&self, reason: GapReason, range: &str) {
+        let range = one_line(range);
+        tracing::warn!("{reason:?}: messages may be missing at the sink: {range}");
+        let mut counts = self.lock();
+        counts.gaps += 1;
+        let gaps = &mut counts.report.gaps;
+        gaps.push(Gap {
+            reason: format!("{reason:?}"),
+            range,
+            time: now(),
+        });
+        gaps.drain(..gaps.len().saturating_sub(MAX_GAPS));
+    }
+
+    pub fn gaps(&self) -> Vec<Gap> {
+        self.lock().report.gaps.clone()
+    }
+
+    /// Adds the gaps that other instances have found.
+    pub fn restore_gaps(&self, mut stored: Vec<Gap>) {
+        let gaps = &mut self.lock().report.gaps;
+        stored.retain(|gap| !gaps.contains(gap));
+        gaps.extend(stored);
+        gaps.sort_by(|a, b| a.time.cmp(&b.time));
+        gaps.drain(..gaps.len().saturating_sub(MAX_GAPS));
     }
 
     pub fn report(&self) -> Report {
@@ -159,6 +200,11 @@ impl Status {
                 "Pub/sub messages that did not fit the buffer.",
                 report.dropped,
             ),
+            (
+                "gaps_total",
+                "Ranges of the source that may be missing at the sink.",
+                counts.gaps,
+            ),
         ] {
             let counter = IntCounter::new(name, help)?;
             counter.inc_by(value);
@@ -174,6 +220,11 @@ impl Status {
                 "lag_messages",
                 "Messages at the source that the sink has not confirmed.",
                 report.lag,
+            ),
+            (
+                "last_gap_timestamp_seconds",
+                "When the latest gap was found, also by an earlier instance.",
+                report.gaps.last().and_then(|gap| unix_seconds(&gap.time)),
             ),
         ] {
             if let Some(value) = value {
@@ -202,6 +253,16 @@ impl Status {
         registry.register(Box::new(errors))?;
         TextEncoder::new().encode_to_string(&registry.gather())
     }
+}
+
+fn now() -> String {
+    let now = OffsetDateTime::now_utc().truncate_to_second();
+    now.format(&Rfc3339).unwrap_or_default()
+}
+
+fn unix_seconds(time: &str) -> Option<u64> {
+    let time = OffsetDateTime::parse(time, &Rfc3339).ok()?;
+    time.unix_timestamp().try_into().ok()
 }
 
 /// The chain of causes, without those that a library has already put in its own text.

@@ -2,6 +2,7 @@
 //! consumer group without members. A new producer fences the one before it.
 
 use std::borrow::Cow;
+use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -16,7 +17,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::{BatchLimit, Blocking, Clients, Cluster, Events};
-use crate::endpoint::{BATCH_MESSAGES, CONFIRM_TIMEOUT, PEER_TIMEOUT, Sink};
+use crate::endpoint::{BATCH_MESSAGES, CONFIRM_TIMEOUT, PEER_TIMEOUT, POLL, Sink};
 use crate::message::{Cause, Message, pending, size_of};
 use crate::position::{Position, Positions};
 
@@ -24,6 +25,8 @@ const MAX_TOPIC_NAME: usize = 249;
 /// Above any NATS message, so that the topic's own limit decides.
 const MAX_RECORD_BYTES: &str = "134217728";
 const REPORT_POLL: Duration = Duration::from_millis(1);
+/// After this long without a transaction, the position is read again. Sooner, the read would wait for the last commit.
+const IDLE: Duration = Duration::from_millis(250);
 
 pub struct KafkaSink {
     writer: Blocking<Writer>,
@@ -35,6 +38,7 @@ pub struct KafkaSink {
     batch_limit: BatchLimit,
     window: usize,
     had_gap: bool,
+    committed_at: Instant,
 }
 
 struct Writer {
@@ -116,7 +120,33 @@ impl KafkaSink {
             batch_limit,
             window: BATCH_MESSAGES,
             had_gap: false,
+            committed_at: Instant::now(),
         })
+    }
+
+    /// Fails if Kafka no longer has the position that this sink committed.
+    async fn verify(&self) -> Result<()> {
+        let (Some(anchor), Some(held)) = (self.anchor.clone(), self.positions.clone()) else {
+            return Ok(());
+        };
+        if self.committed_at.elapsed() < IDLE {
+            return Ok(());
+        }
+        let verifying = move |writer: &Writer| {
+            let mut list = TopicPartitionList::new();
+            list.add_partition(&anchor, 0);
+            let stored: Positions = writer
+                .position(list)?
+                .map(|(_, at)| at)
+                .into_iter()
+                .collect();
+            ensure!(
+                stored.covers_all(&held),
+                "topic {anchor} was recreated or restored, or the position has expired"
+            );
+            Ok(())
+        };
+        self.writer.run(verifying).await
     }
 
     async fn write(
@@ -158,9 +188,9 @@ impl Writer {
         let metadata = self
             .cluster
             .metadata(self.producer.client(), topic.constant())?;
-        let Some(group) = &self.group else {
+        if self.group.is_none() {
             return Ok(None);
-        };
+        }
         self.producer.init_transactions(CONFIRM_TIMEOUT)?;
         let mut candidates = TopicPartitionList::new();
         for found in metadata
@@ -170,9 +200,13 @@ impl Writer {
         {
             candidates.add_partition(found.name(), 0);
         }
-        if candidates.count() == 0 {
+        self.position(candidates)
+    }
+
+    fn position(&self, candidates: TopicPartitionList) -> Result<Option<(String, Position)>> {
+        let Some(group) = self.group.as_ref().filter(|_| candidates.count() > 0) else {
             return Ok(None);
-        }
+        };
         let committed = group
             .committed_offsets(candidates, PEER_TIMEOUT)
             .context("cannot read the position")?;
@@ -219,7 +253,7 @@ impl Writer {
         };
         let mut offsets = TopicPartitionList::new();
         let mut entry = offsets.add_partition(&anchor, 0);
-        entry.set_offset(Offset::Offset(i64::try_from(position.offset)?))?;
+        entry.set_offset(Offset::Offset(self.end_of(&anchor)))?;
         entry.set_metadata(serde_json::to_string(&position)?);
         let group = group.group_metadata().context("the client has no group")?;
         let sent = self
@@ -248,6 +282,18 @@ impl Writer {
         failed.sort_by_key(|(_, error)| is_purged(error));
         self.producer.abort_transaction(PEER_TIMEOUT)?;
         Ok(failed)
+    }
+
+    /// The offset that carries the position. Only lag monitors read it, so it follows the partition's end.
+    fn end_of(&self, topic: &str) -> i64 {
+        let ends = &self.producer.context().ends;
+        let lock = || ends.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = lock().get(topic).copied();
+        known.unwrap_or_else(|| {
+            let watermarks = self.producer.client().fetch_watermarks(topic, 0, POLL);
+            let end = watermarks.map_or(0, |(_, high)| high.max(0));
+            *lock().entry(topic.to_owned()).or_insert(end)
+        })
     }
 
     fn flush(&self) -> Result<Failed> {
@@ -322,6 +368,7 @@ impl Sink for KafkaSink {
         {
             return Ok(());
         }
+        self.verify().await?;
         let failed = self.write(&sending, commit.clone()).await?;
 
         let had_gap = std::mem::take(&mut self.had_gap);
@@ -333,7 +380,8 @@ impl Sink for KafkaSink {
         }
         let Some((_, first_error)) = failed.first() else {
             if let (Some(held), Some((anchor, position))) = (&mut self.positions, commit) {
-                held.advance(&position);
+                held.follow(&position);
+                self.committed_at = Instant::now();
                 self.anchor = Some(anchor);
             }
             self.window = (self.window + self.window.div_ceil(2)).min(BATCH_MESSAGES);
@@ -386,6 +434,7 @@ impl Sink for KafkaSink {
                 .metadata(writer.producer.client(), topic.as_deref())
                 .map(drop)
         };
-        self.writer.run(probing).await
+        self.writer.run(probing).await?;
+        self.verify().await
     }
 }

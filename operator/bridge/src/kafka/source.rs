@@ -1,12 +1,13 @@
-//! Reads topics as a member of a consumer group. After a rebalance or a crash records come again from the committed
-//! offsets, and the pipeline skips those that the sink holds.
+//! Reads topics as a member of a consumer group. It resumes at the sink's positions, or at the group's offsets if the
+//! sink stores none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
@@ -18,12 +19,14 @@ use futures::future::{BoxFuture, ready};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Headers};
-use rdkafka::{Message as _, Offset, TopicPartitionList};
+use rdkafka::{ClientConfig, Message as _, Offset, TopicPartitionList};
 
+use super::logs::{self, Found};
 use super::{Blocking, Clients, Cluster, Events};
 use crate::endpoint::{Batch, PEER_TIMEOUT, POLL, Source};
+use crate::history::{Evidence, History, Log, Mark};
 use crate::message::{Cause, Message, copy};
-use crate::position::Position;
+use crate::position::{Position, Positions};
 
 /// librdkafka fetches while less than this waits in it.
 const QUEUED_KIB: &str = "8192";
@@ -45,12 +48,19 @@ pub struct KafkaSource {
 
 struct Reader {
     consumer: BaseConsumer<Events>,
+    /// Of a consumer that does not join the group.
+    config: ClientConfig,
     cluster: Cluster,
+    history: Arc<History>,
+    /// Whether no other instance reads for the group.
+    exclusive: bool,
+    /// A broker was away, and may have come back with other logs.
+    was_disconnected: AtomicBool,
     topics: Vec<String>,
     /// From the cluster's ID: another cluster has other offsets for the same topic.
     tag: OnceLock<String>,
     /// The partitions for which the group is known to have had an offset.
-    anchored: Mutex<BTreeSet<(String, i32)>>,
+    anchored: Mutex<BTreeSet<Partition>>,
 }
 
 impl Clients for Reader {
@@ -66,20 +76,23 @@ impl Clients for Reader {
 }
 
 impl KafkaSource {
-    /// With `exclusive`, this instance replaces its predecessor in the group at once instead of after a session timeout.
+    /// A sink with positions has one instance, which replaces its predecessor in the group at once instead of after a
+    /// session timeout.
     pub async fn open(
         cluster: Cluster,
         id: &BridgeId,
         spec: &bridge_spec::KafkaSource,
         start: Start,
-        exclusive: bool,
+        held: Option<Positions>,
+        history: Arc<History>,
     ) -> Result<KafkaSource> {
+        let exclusive = held.is_some();
         let fetch_bytes = spec.fetch_bytes.unwrap_or(DEFAULT_FETCH_BYTES).to_string();
         let mut config = cluster.config.clone();
         config
             .set("group.id", spec.group.clone().unwrap_or_else(|| id.group()))
             .set("enable.auto.commit", "false")
-            .set("auto.offset.reset", "earliest")
+            .set("auto.offset.reset", "error")
             .set("isolation.level", "read_committed")
             .set("check.crcs", "true")
             .set("session.timeout.ms", "10000")
@@ -92,18 +105,25 @@ impl KafkaSource {
             .set("message.max.bytes", &fetch_bytes)
             .set("fetch.wait.max.ms", "100")
             .set("fetch.queue.backoff.ms", "10");
+        let mut member = config.clone();
         if exclusive {
-            config.set("group.instance.id", instance_id(&spec.topics));
+            member.set("group.instance.id", instance_id(&spec.topics));
         }
-        let consumer = config.create_with_context(Events::default())?;
+        let consumer = member.create_with_context(Events::default())?;
         let reader = Blocking::new(Reader {
             consumer,
+            config,
             cluster,
+            history,
+            exclusive,
+            was_disconnected: AtomicBool::new(false),
             topics: spec.topics.clone(),
             tag: OnceLock::new(),
             anchored: Mutex::default(),
         });
-        reader.run(move |reader| reader.join(&start)).await?;
+        reader
+            .run(move |reader| reader.join(&start, &held.unwrap_or_default()))
+            .await?;
         Ok(KafkaSource {
             reader,
             unacknowledged: 0,
@@ -137,7 +157,7 @@ fn instance_id(topics: &[String]) -> String {
 }
 
 impl Reader {
-    fn join(&self, start: &Start) -> Result<()> {
+    fn join(&self, start: &Start, held: &Positions) -> Result<()> {
         let partitions = self.partitions()?;
         let cluster_id = self
             .consumer
@@ -159,8 +179,9 @@ impl Reader {
         let mut anchored = self.anchored.lock().unwrap_or_else(PoisonError::into_inner);
         anchored.extend(committed.keys().cloned());
         let latest = (start.position == Some(StartPosition::Latest)).then_some(Offset::End);
+        let mut first = Offsets::new();
         if let Some(time) = latest.or(start.unix_millis().map(Offset::Offset)) {
-            let mut first = self.offsets_at(&partitions, Offset::End)?;
+            first = self.offsets_at(&partitions, Offset::End)?;
             first.extend(self.offsets_at(&partitions, time)?);
             first.retain(|partition, _| !committed.contains_key(partition));
             if !first.is_empty() {
@@ -168,10 +189,118 @@ impl Reader {
                     .commit(&list(&first)?, CommitMode::Sync)
                     .context("cannot commit the start position")?;
             }
-            anchored.extend(first.into_keys());
+            anchored.extend(first.keys().cloned());
         }
+        let next = self.resume(&partitions, held, &committed, &first)?;
+        let shared = (!self.exclusive).then_some(committed);
+        self.consumer.context().starts.set(next, shared);
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         Ok(self.consumer.subscribe(&topics)?)
+    }
+
+    fn first_name(&self, partition: &Partition) -> String {
+        let tag = self.tag.get().map_or("", String::as_str);
+        format!("{}@{tag}", logs::key(partition))
+    }
+
+    /// Names the log of each partition, and returns the offsets to read next.
+    fn resume(
+        &self,
+        partitions: &TopicPartitionList,
+        held: &Positions,
+        committed: &Offsets,
+        starts: &Offsets,
+    ) -> Result<Offsets> {
+        let firsts = self.offsets_at(partitions, Offset::Beginning)?;
+        let ends = self.offsets_at(partitions, Offset::End)?;
+        let known = |partition: &Partition| {
+            let recorded = self.history.log(&logs::key(partition));
+            recorded.or_else(|| Some(Log::at(&held.get(&self.first_name(partition))?, "")))
+        };
+        let mark = |partition: &Partition| {
+            let log = known(partition)?;
+            log.last
+                .or_else(|| held.get(&log.name).as_ref().map(Mark::at))
+        };
+        let evidence = self.examine(&firsts, &ends, mark)?;
+        let mut next = Offsets::new();
+        for partition in ends.keys() {
+            let offset = |offsets: &Offsets| {
+                offsets
+                    .get(partition)
+                    .map(|at| u128::from(at.unsigned_abs()))
+            };
+            let found = Found {
+                name: self.first_name(partition),
+                first: offset(&firsts).unwrap_or(0),
+                end: offset(&ends).unwrap_or(0),
+                committed: offset(committed),
+                start: offset(starts),
+                evidence: evidence
+                    .get(partition)
+                    .copied()
+                    .unwrap_or(Evidence::Unknown),
+            };
+            let (key, mut known) = (logs::key(partition), known(partition));
+            if let Some(log) = known.as_mut().filter(|_| !self.exclusive) {
+                log.next = log.next.max(found.committed.unwrap_or(0));
+            }
+            let position = known.as_ref().and_then(|log| held.get(&log.name));
+            let log = logs::resume(&self.history, &key, known, position.as_ref(), &found);
+            next.insert(partition.clone(), log.next.try_into()?);
+            self.history.set_log(&key, log);
+        }
+        Ok(next)
+    }
+
+    /// Compares each partition with its mark.
+    fn examine(
+        &self,
+        firsts: &Offsets,
+        ends: &Offsets,
+        mark: impl Fn(&Partition) -> Option<Mark>,
+    ) -> Result<BTreeMap<Partition, Evidence>> {
+        let (mut evidence, mut present) = (BTreeMap::new(), BTreeMap::new());
+        for (partition, end) in ends {
+            let Some(mark) = mark(partition) else {
+                continue;
+            };
+            let offset = i64::try_from(mark.offset)?;
+            if offset >= *end {
+                evidence.insert(partition.clone(), Evidence::Different);
+            } else if firsts.get(partition).is_some_and(|first| *first <= offset) {
+                present.insert(partition.clone(), mark);
+            }
+        }
+        evidence.extend(logs::examine(&self.config, &present)?);
+        Ok(evidence)
+    }
+
+    /// Fails if a broker has come back with an earlier state, since librdkafka would go on at its old offset.
+    fn verify_marks(&self) -> Result<()> {
+        let partitions = self.partitions()?;
+        let firsts = self.offsets_at(&partitions, Offset::Beginning)?;
+        let ends = self.offsets_at(&partitions, Offset::End)?;
+        let mark = |partition: &Partition| self.history.log(&logs::key(partition))?.last;
+        for (partition, evidence) in self.examine(&firsts, &ends, mark)? {
+            ensure!(
+                evidence != Evidence::Different,
+                "{} was recreated or restored",
+                logs::key(&partition)
+            );
+        }
+        Ok(())
+    }
+
+    /// A partition that was added since the start is read from its beginning.
+    fn log_name(&self, partition: &Partition, offset: i64) -> Arc<str> {
+        let key = logs::key(partition);
+        let log = self.history.log(&key).unwrap_or_else(|| {
+            let log = Log::new(self.first_name(partition), "", offset.unsigned_abs().into());
+            self.history.set_log(&key, log.clone());
+            log
+        });
+        log.name
     }
 
     fn partitions(&self) -> Result<TopicPartitionList> {
@@ -217,23 +346,30 @@ impl Reader {
                     RDKafkaErrorCode::BrokerTransportFailure
                     | RDKafkaErrorCode::AllBrokersDown
                     | RDKafkaErrorCode::Resolve,
-                ))) => break,
+                ))) => {
+                    self.was_disconnected.store(true, Ordering::Relaxed);
+                    break;
+                }
+                Some(Err(KafkaError::MessageConsumption(RDKafkaErrorCode::AutoOffsetReset))) => {
+                    bail!("a partition no longer has the offset to read next")
+                }
                 Some(Err(error)) => return Err(error.into()),
             };
             let (topic, partition) = (record.topic(), record.partition());
             log.take_if(|log| log.0 != topic || log.1 != partition);
             let (.., name) = log.get_or_insert_with(|| {
-                let tag = self.tag.get().map_or("", String::as_str);
-                (
-                    topic.to_owned(),
-                    partition,
-                    format!("{topic}/{partition}@{tag}").into(),
-                )
+                let name = self.log_name(&(topic.to_owned(), partition), record.offset());
+                (topic.to_owned(), partition, name)
             });
             batch.push(message(&record, name.clone()));
         }
         batch.messages.sort_by(|a, b| a.log().cmp(&b.log()));
         self.verify(&offsets_of(batch.messages.iter().rev(), 0)?)?;
+        if !batch.is_empty() && self.was_disconnected.swap(false, Ordering::Relaxed) {
+            self.verify_marks()?;
+        }
+        let next = offsets_of(batch.messages.iter(), 1)?;
+        self.consumer.context().starts.advance(next);
         Ok(batch)
     }
 
@@ -284,7 +420,19 @@ impl Reader {
             let mut passed = offsets(&self.consumer.position()?);
             passed.retain(|partition, offset| committed.get(partition) != Some(offset));
             self.commit(&passed)?;
+            for (partition, offset) in &passed {
+                self.history
+                    .pass(&logs::key(partition), offset.unsigned_abs().into());
+            }
             committed.extend(passed);
+        }
+        if self.exclusive {
+            let recorded =
+                |partition| i64::try_from(self.history.log(&logs::key(partition))?.next).ok();
+            committed.extend(
+                next.keys()
+                    .filter_map(|partition| Some((partition.clone(), recorded(partition)?))),
+            );
         }
         for (partition, first) in &mut next {
             *first = committed
@@ -303,10 +451,12 @@ fn is_full(batch: &Batch) -> bool {
     batch.is_full() || batch.messages.len() >= POLL_RECORDS
 }
 
-type Offsets = BTreeMap<(String, i32), i64>;
+/// A topic and a number.
+pub type Partition = (String, i32);
+pub type Offsets = BTreeMap<Partition, i64>;
 
 /// The partitions that have a real offset.
-fn offsets(list: &TopicPartitionList) -> Offsets {
+pub fn offsets(list: &TopicPartitionList) -> Offsets {
     let all = list.to_topic_map().into_iter();
     all.filter_map(|(partition, offset)| match offset {
         Offset::Offset(offset) => Some((partition, offset)),
@@ -341,7 +491,7 @@ fn list(offsets: &Offsets) -> Result<TopicPartitionList> {
     Ok(list)
 }
 
-fn message(record: &BorrowedMessage<'_>, log: Arc<str>) -> Message {
+pub fn message(record: &BorrowedMessage<'_>, log: Arc<str>) -> Message {
     let mut message = Message {
         subject: copy(record.topic()),
         key: record.key().map(copy),
@@ -392,6 +542,13 @@ impl Source for KafkaSource {
 
     async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
         self.unacknowledged -= messages.len();
+        for run in messages.chunk_by(|a, b| a.log() == b.log()) {
+            if let Some(last) = run.last()
+                && let Some((key, _)) = last.log().and_then(|log| log.rsplit_once('@'))
+            {
+                self.reader.get()?.history.acknowledge(key, last);
+            }
+        }
         let next = offsets_of(messages.iter(), 1)?;
         self.reader.run(move |reader| reader.commit(&next)).await
     }

@@ -111,11 +111,14 @@ pub struct StreamConfig {
     pub retention: String,
     pub max_msg_size: i64,
     pub max_bytes: i64,
+    pub max_msgs_per_subject: i64,
     pub num_replicas: u64,
 }
 
 #[derive(Deserialize)]
 pub struct StreamState {
+    #[serde(default)]
+    pub first_seq: u64,
     pub last_seq: u64,
 }
 

@@ -40,6 +40,11 @@ pub struct InDoubt {
 }
 
 impl Checkpoint {
+    pub fn forget(&mut self, log: &str) {
+        self.positions.remove(log);
+        self.receipts.sequences.remove(log);
+    }
+
     /// Records an attempt to publish `positions`. The `runs` of `attempt` are filled in here.
     pub fn begin<'a>(
         &mut self,

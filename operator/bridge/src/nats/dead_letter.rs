@@ -87,7 +87,7 @@ impl DeadLetters {
         }
         if let Some(position) = message.position.as_ref().filter(|_| self.from_nats) {
             let time = OffsetDateTime::from_unix_timestamp_nanos(position.time.into()).ok();
-            add("Stream", &position.log);
+            add("Stream", position.stream());
             add("Sequence", &position.offset.to_string());
             add(
                 "Time",

@@ -19,7 +19,7 @@ use super::api::{code, has_code, unless};
 use super::checkpoint::Checkpoint;
 use super::connection::{Connection, Nats};
 use crate::endpoint::nonce;
-use crate::history;
+use crate::history::{self, History};
 use crate::position::Positions;
 
 const FORMAT: u32 = 1;
@@ -70,6 +70,7 @@ pub struct Lease {
     /// The bucket gets as many replicas as this stream.
     stream: String,
     instance: String,
+    history: Arc<History>,
     state: Mutex<State>,
 }
 
@@ -85,12 +86,13 @@ struct State {
 }
 
 impl Lease {
-    pub fn new(nats: Arc<Nats>, id: &BridgeId, stream: &str) -> Lease {
+    pub fn new(nats: Arc<Nats>, id: &BridgeId, stream: &str, history: Arc<History>) -> Lease {
         Lease {
             nats,
             subject: id.state_subject(),
             stream: stream.to_owned(),
             instance: nonce(),
+            history,
             state: Mutex::default(),
         }
     }
@@ -107,7 +109,11 @@ impl Lease {
             if state.has_held && since.elapsed() < EXPIRY {
                 return Ok(false);
             }
+            self.history.restore(record.history.clone());
             state.record = record;
+        }
+        for log in self.history.take_retired() {
+            state.record.checkpoint.forget(&log);
         }
         if state.record.epoch.is_empty() {
             state.record.epoch = nonce();
@@ -134,6 +140,18 @@ impl Lease {
     /// Returns the epoch.
     pub async fn renew(&self) -> Result<String> {
         self.update(|record| record.epoch.clone()).await
+    }
+
+    /// Writes what was left to the next renewal.
+    pub async fn flush(&self) -> Result<()> {
+        if self.state.lock().await.revision.is_some() {
+            self.renew().await?;
+        }
+        Ok(())
+    }
+
+    pub fn history(&self) -> &History {
+        &self.history
     }
 
     pub async fn has_started(&self, source: &str) -> bool {
@@ -212,6 +230,7 @@ impl Lease {
         revision: u64,
     ) -> Result<bool> {
         state.revision = None;
+        state.record.history = self.history.snapshot();
         let mut headers = HeaderMap::new();
         headers.insert("Nats-Expected-Last-Subject-Sequence", revision.to_string());
         let record = serde_json::to_vec(&state.record)?;

@@ -16,10 +16,10 @@ use super::api::{self, ApiError, PublishAck, StreamInfo, code};
 use super::chain::Chain;
 use super::checkpoint::{Checkpoint, InDoubt};
 use super::connection::{Connection, Nats};
-use super::headers;
 use super::lease::Lease;
+use super::rewind::{CONCURRENT_READS, Written};
 use crate::endpoint::{Sink, nonce};
-use crate::message::{Cause, Message, Receipt, State, find_header, pending};
+use crate::message::{Cause, Message, Receipt, State, pending};
 use crate::position::{Position, Positions};
 
 const MAX_WINDOW: usize = 4096;
@@ -29,7 +29,6 @@ const MIN_WINDOW: usize = 16;
 const MAX_CONFLICTS: u32 = 3;
 /// How many of their messages may come before such a window for a successor still to find it.
 const UNFENCED_SLACK: u64 = 4096;
-const CONCURRENT_READS: usize = 16;
 
 pub struct StreamSink {
     connection: Connection,
@@ -83,8 +82,45 @@ impl StreamSink {
             window: MAX_WINDOW,
             conflicts: 0,
         };
-        sink.resolve_doubt().await?;
+        sink.recover().await?;
         Ok(sink)
+    }
+
+    fn written(&self) -> Written<'_> {
+        Written {
+            connection: &self.connection,
+            bridge: &self.bridge,
+            stream: &self.stream,
+            info: &self.info,
+        }
+    }
+
+    /// Makes the checkpoint agree with the stream.
+    async fn recover(&mut self) -> Result<()> {
+        let Some(lease) = self.lease.clone() else {
+            return Ok(());
+        };
+        let mut checkpoint = self.checkpoint.clone();
+        if checkpoint.receipts.stream != self.stream {
+            checkpoint.receipts.stream.clone_from(&self.stream);
+            checkpoint.receipts.sequences.clear();
+        }
+        if self.written().went_back(&checkpoint.receipts).await? {
+            tracing::warn!("stream {} has lost messages that it confirmed", self.stream);
+            self.written()
+                .rewind(&mut checkpoint, lease.history())
+                .await?;
+        }
+        checkpoint.receipts.stream_created = self.info.created;
+        self.checkpoint = checkpoint;
+        self.resolve_doubt().await?;
+        let mut checkpoint = self.checkpoint.clone();
+        self.written()
+            .catch_up(&mut checkpoint, lease.history().names())
+            .await?;
+        self.checkpoint = checkpoint;
+        self.remember().await;
+        Ok(())
     }
 
     fn is_sequential(&self) -> bool {
@@ -92,7 +128,15 @@ impl StreamSink {
     }
 
     async fn refresh(&mut self) -> Result<()> {
-        self.info = self.connection.stream_info(&self.stream).await?;
+        let info = self.connection.stream_info(&self.stream).await?;
+        // Other publishers only make it longer. A read for each of their messages would cause the next conflict.
+        let has_changed =
+            info.created != self.info.created || info.state.last_seq < self.info.state.last_seq;
+        self.info = info;
+        ensure!(
+            !has_changed || !self.written().went_back(&self.checkpoint.receipts).await?,
+            "it was recreated or restored"
+        );
         self.resolve_doubt().await
     }
 
@@ -117,9 +161,9 @@ impl StreamSink {
             None
         };
         if !newest.is_some_and(|position| self.checkpoint.found(&position)) {
-            let this = &*self;
+            let written = self.written();
             let reads = futures::stream::iter(base + 1..=last.min(horizon))
-                .map(|sequence| this.position_at(sequence));
+                .map(|sequence| written.position_at(sequence));
             let found: Vec<_> = reads.buffered(CONCURRENT_READS).try_collect().await?;
             for position in found.iter().flatten() {
                 self.checkpoint.found(position);
@@ -152,15 +196,28 @@ impl StreamSink {
         Ok(id.and_then(|(_, id)| Position::from_id(id, &self.bridge)))
     }
 
-    async fn position_at(&self, sequence: u64) -> Result<Option<Position>> {
-        let stored = self.connection.get_sequence(&self.stream, sequence).await?;
-        Ok(stored.and_then(|stored| {
-            let headers = headers::from_block(&stored.hdrs);
-            Position::from_id(
-                str::from_utf8(find_header(&headers, api::MESSAGE_ID)?).ok()?,
-                &self.bridge,
-            )
-        }))
+    /// Notes where the settled messages at the start of a window are. A dead letter moves the position too, since the
+    /// source resumes there.
+    async fn record(&mut self, messages: &[Message]) {
+        let is_open =
+            |message: &Message| matches!(message.state, State::Pending | State::Refused(_));
+        let settled = &messages[..messages.iter().position(is_open).unwrap_or(messages.len())];
+        for run in settled.chunk_by(|a, b| a.log() == b.log()) {
+            let passed = run
+                .iter()
+                .filter(|it| !matches!(it.state, State::Confirmed(_)));
+            for position in passed.filter_map(|message| message.position.as_ref()) {
+                self.checkpoint.positions.include(position);
+            }
+            let receipt = run.iter().rev().find_map(|message| match &message.state {
+                State::Confirmed(Some(receipt)) if !receipt.duplicate => {
+                    Some((message.log()?.clone(), receipt.sequence))
+                }
+                _ => None,
+            });
+            self.checkpoint.receipts.sequences.extend(receipt);
+        }
+        self.remember().await;
     }
 
     async fn remember(&self) {
@@ -374,9 +431,11 @@ impl Sink for StreamSink {
     }
 
     async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
-        self.attempt(messages)
-            .await
-            .with_context(|| format!("stream {}", self.stream))
+        let result = self.attempt(messages).await;
+        if self.lease.is_some() {
+            self.record(messages).await;
+        }
+        result.with_context(|| format!("stream {}", self.stream))
     }
 
     async fn probe(&mut self) -> Result<()> {

@@ -19,7 +19,9 @@ use tokio::task::JoinHandle;
 use super::api::{self, Stored, StreamInfo, code, unless};
 use super::connection::{Connection, Nats};
 use super::headers;
+use super::stream_log::{Consumer, StreamLog};
 use crate::endpoint::{BATCH_BYTES, BATCH_MESSAGES, Batch, POLL, Source, within};
+use crate::history::History;
 use crate::message::Message;
 use crate::position::{Position, Positions};
 
@@ -37,6 +39,7 @@ pub struct StreamSource {
     /// Only for deliveries, since a malformed header ends it.
     connection: Connection,
     stream: Arc<str>,
+    log: StreamLog,
     /// `STREAM.CONSUMER`.
     consumer: String,
     filters: Vec<String>,
@@ -80,6 +83,7 @@ impl StreamSource {
         spec: &bridge_spec::StreamSource,
         start: &Start,
         delivered: Option<&Positions>,
+        history: Arc<History>,
     ) -> Result<StreamSource> {
         let connection = nats.connect().await?;
         let info = connection.stream_info(&spec.name).await?;
@@ -88,13 +92,18 @@ impl StreamSource {
         // One acknowledgement for a whole window is safe if the sink's position can undo that of a displaced instance.
         let can_rewind = delivered.is_some() && info.config.retention == "limits";
         config["ack_policy"] = if can_rewind { "all" } else { "explicit" }.into();
-        let config = declare(&connection, &consumer, id, spec, config).await?;
+        let (config, is_new) = declare(&connection, &consumer, id, spec, config).await?;
+        // Messages that the sink holds and that are not acknowledged come again, or a work queue would keep them.
+        let next = reset(&connection, &consumer, None).await?;
+        let found = Consumer { next, is_new };
+        let log = StreamLog::open(&connection, history, spec, &info, delivered, found).await?;
         let inbox = connection.client.new_inbox();
         let mut source = StreamSource {
             deliveries: connection.client.subscribe(format!("{inbox}.*")).await?,
             nats,
             connection,
             stream: spec.name.as_str().into(),
+            log,
             consumer,
             filters: spec.subjects.clone(),
             inbox,
@@ -107,13 +116,12 @@ impl StreamSource {
             acknowledging: None,
             acks_all: config["ack_policy"] == "all",
         };
-        // Messages that the sink holds and that are not acknowledged come again, or a work queue would keep them.
-        let next = source.reset(None).await?;
-        if let Some(position) = delivered.and_then(|positions| positions.get(&spec.name))
+        source.find_malformed(next).await?;
+        if let Some(position) = delivered.and_then(|positions| positions.get(&source.log.name))
             && position.offset + 1 < next.into()
             && let Some(sequence) = source.sequence_after(&position, &info).await?
         {
-            source.reset(Some(sequence)).await?;
+            source.reset(sequence).await?;
         }
         Ok(source)
     }
@@ -128,25 +136,21 @@ impl StreamSource {
         Ok(is_same.then_some(sequence + 1))
     }
 
-    /// Delivers from `sequence` on, or from the first unacknowledged message. Returns where that is.
-    async fn reset(&mut self, sequence: Option<u64>) -> Result<u64> {
-        const BELOW_START: u32 = 10204;
-        let operation = format!("CONSUMER.RESET.{}", self.consumer);
-        let reset = |body| {
-            self.connection
-                .call::<ConsumerInfo>(operation.clone(), body)
-        };
-        let info = match sequence {
-            Some(sequence) => unless(BELOW_START, reset(json!({"seq": sequence})).await)?,
-            None => None,
-        };
-        let info = match info {
-            Some(info) => info,
-            None => reset(Value::Null)
-                .await
-                .context("cannot reset the consumer, which needs Weir or nats-server 2.14")?,
-        };
+    async fn reset(&mut self, sequence: u64) -> Result<()> {
+        let next = reset(&self.connection, &self.consumer, Some(sequence)).await?;
         self.delivered = 0;
+        self.log.expect(None);
+        self.find_malformed(next).await
+    }
+
+    async fn find_malformed(&mut self, next: u64) -> Result<()> {
+        let first = self.first_from(next).await?;
+        self.malformed = first.filter(|stored| !headers::is_receivable(&stored.hdrs));
+        Ok(())
+    }
+
+    /// The first message at or after `sequence` that the filters select.
+    async fn first_from(&self, sequence: u64) -> Result<Option<Stored>> {
         let mut first: Option<Stored> = None;
         let all = [">".to_owned()];
         for filter in if self.filters.is_empty() {
@@ -154,27 +158,50 @@ impl StreamSource {
         } else {
             &self.filters
         } {
-            let selector = json!({"seq": info.reset_seq.max(1), "next_by_subj": filter});
+            let selector = json!({"seq": sequence.max(1), "next_by_subj": filter});
             let next = self.connection.get_message(&self.stream, selector).await?;
             first = first
                 .into_iter()
                 .chain(next)
                 .min_by_key(|stored| stored.seq);
         }
-        self.malformed = first.filter(|stored| !headers::is_receivable(&stored.hdrs));
-        Ok(info.reset_seq)
+        Ok(first)
     }
 
     fn locate(&self, message: Message, sequence: u64, time: i64) -> Message {
         Message {
-            notation: Some(|_, at| format!("{}:{}", at.log, at.offset)),
+            notation: Some(|_, at| format!("{}:{}", at.stream(), at.offset)),
             position: Some(Position {
-                log: self.stream.clone(),
+                log: self.log.name.clone(),
                 offset: sequence.into(),
                 time,
             }),
             ..message
         }
+    }
+
+    /// Returns the lag, and looks for gaps.
+    async fn measure(&mut self) -> Result<u64> {
+        let connection = self.nats.shared().await?;
+        let stream = connection.stream_info(&self.stream).await?;
+        ensure!(
+            stream.state.last_seq >= self.newest,
+            "it was recreated or restored"
+        );
+        let operation = format!("CONSUMER.INFO.{}", self.consumer);
+        let info: ConsumerInfo = connection.call(operation, Value::Null).await?;
+        let lag = info.num_pending + info.num_ack_pending;
+        self.log
+            .check(&stream, lag == 0 && self.unacknowledged.is_empty());
+        if info.num_pending > 0
+            && self.newest > 0
+            && self.failure.is_none()
+            && self.log.needs_expectation()
+        {
+            let next = self.first_from(self.newest + 1).await?;
+            self.log.expect(next.map(|stored| stored.seq));
+        }
+        Ok(lag)
     }
 
     async fn request(&mut self) -> Result<()> {
@@ -258,6 +285,7 @@ impl StreamSource {
             return Ok(());
         }
         self.newest = sequence;
+        self.log.delivered(sequence);
         self.unacknowledged.push_back((sequence, reply));
         let message = headers::incoming(
             &delivery.subject,
@@ -267,6 +295,23 @@ impl StreamSource {
         batch.push(self.locate(message, sequence, i64::try_from(time)?));
         Ok(())
     }
+}
+
+/// Delivers from `sequence` on, or from the first unacknowledged message. Returns where that is.
+async fn reset(connection: &Connection, consumer: &str, sequence: Option<u64>) -> Result<u64> {
+    const BELOW_START: u32 = 10204;
+    let reset = |body| connection.call::<ConsumerInfo>(format!("CONSUMER.RESET.{consumer}"), body);
+    let info = match sequence {
+        Some(sequence) => unless(BELOW_START, reset(json!({"seq": sequence})).await)?,
+        None => None,
+    };
+    let info = match info {
+        Some(info) => info,
+        None => reset(Value::Null)
+            .await
+            .context("cannot reset the consumer, which needs Weir or nats-server 2.14")?,
+    };
+    Ok(info.reset_seq)
 }
 
 /// The stream sequence, consumer sequence and timestamp in the reply subject of a delivery.
@@ -295,24 +340,26 @@ fn start_policy(start: &Start, info: &StreamInfo) -> Value {
     }
 }
 
-/// Creates the consumer, or updates its filters. Returns its configuration.
+/// Creates the consumer, or updates its filters. Returns its configuration, and whether it is new.
 async fn declare(
     connection: &Connection,
     consumer: &str,
     id: &BridgeId,
     spec: &bridge_spec::StreamSource,
     mut config: Value,
-) -> Result<Value> {
+) -> Result<(Value, bool)> {
     let existing = connection
         .call::<ConsumerInfo>(format!("CONSUMER.INFO.{consumer}"), Value::Null)
         .await;
-    match unless(code::CONSUMER_NOT_FOUND, existing)? {
+    let existing = unless(code::CONSUMER_NOT_FOUND, existing)?;
+    let is_new = existing.is_none();
+    match existing {
         Some(existing) => {
             config = existing.config.into();
             if Vec::<String>::deserialize(&config["filter_subjects"]).unwrap_or_default()
                 == spec.subjects
             {
-                return Ok(config);
+                return Ok((config, is_new));
             }
         }
         None => {
@@ -335,7 +382,7 @@ async fn declare(
         config["max_ack_pending"] = 0.into();
         create(&config).await?;
     }
-    Ok(config)
+    Ok((config, is_new))
 }
 
 #[async_trait]
@@ -375,9 +422,10 @@ impl Source for StreamSource {
     }
 
     async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
+        self.log.acknowledge(messages);
         if self.unacknowledged.is_empty() {
             // It was a malformed message, which the consumer has not delivered.
-            return self.reset(Some(self.newest + 1)).await.map(drop);
+            return self.reset(self.newest + 1).await;
         }
         let connection = self.nats.shared().await?;
         let implied = if self.acks_all { messages.len() - 1 } else { 0 };
@@ -401,12 +449,9 @@ impl Source for StreamSource {
     }
 
     async fn probe(&mut self) -> Result<Option<u64>> {
-        let connection = self.nats.shared().await?;
-        let info = connection
-            .call::<ConsumerInfo>(format!("CONSUMER.INFO.{}", self.consumer), Value::Null)
-            .await;
-        let info = info.with_context(|| format!("stream {}", self.stream))?;
-        Ok(Some(info.num_pending + info.num_ack_pending))
+        let lag = self.measure().await;
+        lag.map(Some)
+            .with_context(|| format!("stream {}", self.stream))
     }
 }
 

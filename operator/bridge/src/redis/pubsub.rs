@@ -97,7 +97,7 @@ impl Sink for ChannelSink {
             && let Some(last) = messages
                 .last()
                 .and_then(|message| message.position.as_ref())
-            && positions.advance(last)
+            && positions.follow(last)
         {
             lease.save_positions(positions.clone()).await?;
         }

@@ -16,10 +16,12 @@ use crate::secrets::Secrets;
 /// Redis serves nobody else while a transaction runs.
 const WINDOW: usize = 8192;
 
-/// Fences earlier writers and returns the position. Argument: the writer.
+/// Fences earlier writers and returns the position, which a deleted stream has lost. Keys: the stream and the checkpoint.
+/// Argument: the writer.
 const CLAIM: &str = r"
-redis.call('HSET', KEYS[1], 'writer', ARGV[1])
-return redis.call('HGET', KEYS[1], 'position')";
+redis.call('HSET', KEYS[2], 'writer', ARGV[1])
+if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('HDEL', KEYS[2], 'position') end
+return redis.call('HGET', KEYS[2], 'position')";
 
 /// A transaction continues after a command has failed. So these two scripts enclose the entries, and the position moves only
 /// if all were added. Keys: the stream and the checkpoint.
@@ -43,6 +45,15 @@ struct Checkpoint {
     key: String,
     writer: String,
     positions: Positions,
+    /// Whether the stream is known to have been created.
+    has_stream: bool,
+}
+
+impl Checkpoint {
+    fn verify(&self, stream_exists: bool) -> Result<()> {
+        ensure!(stream_exists || !self.has_stream, "it was deleted");
+        Ok(())
+    }
 }
 
 impl StreamSink {
@@ -62,7 +73,7 @@ impl StreamSink {
         checked.with_context(|| format!("Redis stream {}", spec.key))?;
         if let Some(name) = name {
             let (key, writer) = (format!("{}:{name}", spec.key), nonce());
-            let stored: Option<String> = script(CLAIM, &[&key])
+            let stored: Option<String> = script(CLAIM, &[&spec.key, &key])
                 .arg(&writer)
                 .query_async(&mut sink.connection)
                 .await?;
@@ -78,6 +89,7 @@ impl StreamSink {
                 key,
                 writer,
                 positions,
+                has_stream: stored.is_some(),
             });
         }
         Ok(sink)
@@ -90,13 +102,15 @@ impl StreamSink {
         let mut transaction = redis::pipe();
         let mut commit = None;
         if let Some(checkpoint) = &self.checkpoint {
-            let (writer,): (Option<String>,) = redis::pipe()
+            let (writer, exists): (Option<String>, bool) = redis::pipe()
                 .add_command(redis::cmd("WATCH").arg(&checkpoint.key).take())
                 .ignore()
                 .hget(&checkpoint.key, "writer")
+                .exists(&self.spec.key)
                 .query_async(&mut self.connection)
                 .await?;
             ensure!(writer.as_ref() == Some(&checkpoint.writer), FENCED);
+            checkpoint.verify(exists)?;
             if let Some(last) = last {
                 let keys = [&*self.spec.key, &checkpoint.key];
                 let position = serde_json::to_string(last)?;
@@ -189,18 +203,29 @@ impl Sink for StreamSink {
         let last = last.filter(|last| self.positions().is_some_and(|held| !held.covers(last)));
         let appended = self.append(messages, last.as_ref()).await;
         appended.with_context(|| format!("Redis stream {}", self.spec.key))?;
+        let has_added = messages.iter().any(Message::is_pending);
         pending(messages).for_each(Message::confirm);
         if let (Some(checkpoint), Some(last)) = (&mut self.checkpoint, last) {
-            checkpoint.positions.advance(&last);
+            checkpoint.positions.follow(&last);
+            checkpoint.has_stream |= has_added;
         }
         Ok(())
     }
 
     async fn probe(&mut self) -> Result<()> {
-        let length = redis::cmd("XLEN")
-            .arg(&self.spec.key)
-            .exec_async(&mut self.connection)
-            .await;
-        length.with_context(|| format!("Redis stream {}", self.spec.key))
+        let probing = async {
+            let (exists,): (bool,) = redis::pipe()
+                .cmd("XLEN")
+                .arg(&self.spec.key)
+                .ignore()
+                .exists(&self.spec.key)
+                .query_async(&mut self.connection)
+                .await?;
+            self.checkpoint
+                .as_ref()
+                .map_or(Ok(()), |it| it.verify(exists))
+        };
+        let result: Result<()> = probing.await;
+        result.with_context(|| format!("Redis stream {}", self.spec.key))
     }
 }
