@@ -37,6 +37,7 @@ pub struct Adapters {
     buffer: Arc<Buffer>,
     endpoint: Option<http::Endpoint>,
     kafka_batch_limit: kafka::BatchLimit,
+    requeued: rabbitmq::Requeued,
     /// Stands in for the lease's record of a first start.
     started: AtomicBool,
 }
@@ -70,6 +71,7 @@ impl Adapters {
             buffer: Arc::default(),
             endpoint: None,
             kafka_batch_limit: kafka::BatchLimit::default(),
+            requeued: rabbitmq::Requeued::default(),
             started: AtomicBool::new(false),
         }
     }
@@ -175,7 +177,7 @@ impl Adapters {
             Box::new(
                 connect(
                     &spec.server.url,
-                    rabbitmq::QueueSource::open(id, spec, secrets),
+                    rabbitmq::QueueSource::open(id, spec, secrets, self.requeued.clone()),
                 )
                 .await?,
             )

@@ -157,6 +157,8 @@ impl JmsSource {
     ) -> Result<JmsSource> {
         let mut source = messaging::Source::builder()
             .address(&spec.destination)
+            // What the bridge holds when its connection ends must not count against the delivery limit.
+            .default_outcome(Outcome::Released(messaging::Released {}))
             .capabilities(capabilities(spec.destination_type));
         let mut container = id.group();
         if spec.destination_type == Some(DestinationType::Topic) {

@@ -1,28 +1,26 @@
 //! RabbitMQ, over AMQP 0.9.1. The bridge declares nothing: queues, exchanges and bindings are their owner's.
 
 mod properties;
+mod source;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::future::ready;
 use std::task::Poll;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use async_trait::async_trait;
 use bridge_spec::template::{SAME_SUBJECT, Template};
-use bridge_spec::{BridgeId, RabbitMqSink, RabbitMqSource, Server};
-use futures::{FutureExt, StreamExt};
-use lapin::options::{
-    BasicAckOptions, BasicPublishOptions, ExchangeDeclareOptions, QueueDeclareOptions,
-};
+use bridge_spec::{BridgeId, RabbitMqSink, Server};
+use futures::FutureExt;
+use lapin::options::{BasicPublishOptions, ExchangeDeclareOptions};
 use lapin::tcp::{OwnedIdentity, OwnedTLSConfig};
 use lapin::types::ShortString;
 use lapin::uri::AMQPUri;
-use lapin::{Channel, Connection, ConnectionProperties, Consumer, ExchangeKind};
+use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 
-use crate::endpoint::{
-    Batch, CONFIRM_TIMEOUT, DEFAULT_PREFETCH, PEER_TIMEOUT, POLL, Sink, Source, within,
-};
-use crate::message::{Cause, Message, copy, pending};
+pub use self::source::{QueueSource, Requeued};
+use crate::endpoint::{CONFIRM_TIMEOUT, PEER_TIMEOUT, Sink, within};
+use crate::message::{Cause, Message, pending};
 use crate::secrets::Secrets;
 use crate::tls::ClientPem;
 
@@ -63,99 +61,6 @@ async fn connect(
     .await?;
     let channel = connection.create_channel().await?;
     Ok((connection, channel))
-}
-
-pub struct QueueSource {
-    _connection: Connection,
-    channel: Channel,
-    queue: ShortString,
-    consumer: Consumer,
-    unacknowledged: VecDeque<u64>,
-}
-
-impl QueueSource {
-    pub async fn open(
-        id: &BridgeId,
-        spec: &RabbitMqSource,
-        secrets: &Secrets,
-    ) -> Result<QueueSource> {
-        let (connection, channel) = connect(id, &spec.server, secrets).await?;
-        let prefetch = spec.prefetch.map_or(Ok(DEFAULT_PREFETCH), u16::try_from)?;
-        channel.basic_qos(prefetch, Default::default()).await?;
-        let queue = ShortString::try_new(&spec.queue)?;
-        let consumer = channel
-            .basic_consume(
-                queue.clone(),
-                "".into(),
-                Default::default(),
-                Default::default(),
-            )
-            .await?;
-        Ok(QueueSource {
-            _connection: connection,
-            channel,
-            queue,
-            consumer,
-            unacknowledged: VecDeque::new(),
-        })
-    }
-}
-
-#[async_trait]
-impl Source for QueueSource {
-    async fn receive(&mut self) -> Result<Vec<Message>> {
-        let mut batch = Batch::default();
-        let mut next = tokio::time::timeout(POLL, self.consumer.next()).await.ok();
-        while let Some(delivery) = next {
-            let delivery = delivery.with_context(|| {
-                format!("queue {} was deleted, or its node stopped", self.queue)
-            })??;
-            self.unacknowledged.push_back(delivery.delivery_tag);
-            batch.push(Message {
-                subject: copy(delivery.routing_key.as_str()),
-                headers: properties::read(&delivery.properties),
-                payload: Some(delivery.data.into()),
-                ..Message::default()
-            });
-            next = if batch.is_full() {
-                None
-            } else {
-                self.consumer.next().now_or_never()
-            };
-        }
-        Ok(batch.messages)
-    }
-
-    async fn acknowledge(&mut self, messages: &mut [Message]) -> Result<()> {
-        let last = self
-            .unacknowledged
-            .drain(..messages.len())
-            .next_back()
-            .unwrap_or_default();
-        within(
-            PEER_TIMEOUT,
-            self.channel
-                .basic_ack(last, BasicAckOptions { multiple: true }),
-        )
-        .await
-        .context("RabbitMQ")
-    }
-
-    async fn probe(&mut self) -> Result<Option<u64>> {
-        let passive = QueueDeclareOptions {
-            passive: true,
-            ..Default::default()
-        };
-        let queue = within(
-            PEER_TIMEOUT,
-            self.channel
-                .queue_declare(self.queue.clone(), passive, Default::default()),
-        );
-        Ok(Some(
-            u64::from(queue.await.context("RabbitMQ")?.message_count())
-                + self.unacknowledged.len() as u64,
-        ))
-    }
 }
 
 pub struct ExchangeSink {
