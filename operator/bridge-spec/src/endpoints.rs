@@ -274,7 +274,7 @@ pub struct RedisPubSubSink {
 pub struct RabbitMqSource {
     #[serde(flatten)]
     pub server: Server,
-    /// Name of an existing queue.
+    /// Name of an existing classic or quorum queue.
     #[schemars(length(min = 1, max = 255))]
     pub queue: String,
     /// Unacknowledged messages that the bridge holds in memory. Default: 100.
@@ -297,6 +297,10 @@ pub struct RabbitMqSink {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub routing_key: Option<String>,
+    /// Unconfirmed messages at a time. 1 keeps the order even when a full queue rejects messages. Default: 1024.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 4096))]
+    pub max_in_flight: Option<i32>,
 }
 
 /// Messages of a JMS queue, or of a durable subscription to a topic.
@@ -332,6 +336,10 @@ pub struct JmsSink {
     /// `text`, `bytes`, or `auto`: text if `Content-Type` is text, JSON or XML. Default: `auto`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message_type: Option<MessageType>,
+    /// Unconfirmed messages at a time. 1 keeps the order even when a full queue rejects messages. Default: 4096.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 4096))]
+    pub max_in_flight: Option<i32>,
 }
 
 /// A kind of JMS destination.

@@ -320,6 +320,18 @@ impl Pipeline {
             65_535,
         );
         found.range(
+            "sink.rabbitmq.maxInFlight",
+            sink.rabbitmq.as_ref().and_then(|it| it.max_in_flight),
+            1,
+            4096,
+        );
+        found.range(
+            "sink.jms.maxInFlight",
+            sink.jms.as_ref().and_then(|it| it.max_in_flight),
+            1,
+            4096,
+        );
+        found.range(
             "sink.http.concurrency",
             sink.http.as_ref().and_then(|it| it.concurrency),
             1,

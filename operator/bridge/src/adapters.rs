@@ -18,6 +18,7 @@ use crate::nats::{Lease, Nats};
 use crate::position::Positions;
 use crate::secrets::Secrets;
 use crate::status::Status;
+use crate::window::Window;
 use crate::{http, jms, kafka, nats, rabbitmq, redis};
 
 /// How long the last write of the lease may delay an exit.
@@ -38,6 +39,7 @@ pub struct Adapters {
     endpoint: Option<http::Endpoint>,
     kafka_batch_limit: kafka::BatchLimit,
     requeued: rabbitmq::Requeued,
+    window: Window,
     /// Stands in for the lease's record of a first start.
     started: AtomicBool,
 }
@@ -72,6 +74,7 @@ impl Adapters {
             endpoint: None,
             kafka_batch_limit: kafka::BatchLimit::default(),
             requeued: rabbitmq::Requeued::default(),
+            window: Window::default(),
             started: AtomicBool::new(false),
         }
     }
@@ -255,12 +258,18 @@ impl Endpoints for Adapters {
             Box::new(
                 connect(
                     &spec.server.url,
-                    rabbitmq::ExchangeSink::open(id, spec, secrets),
+                    rabbitmq::ExchangeSink::open(id, spec, secrets, self.window.clone()),
                 )
                 .await?,
             )
         } else if let Some(spec) = &sink.jms {
-            Box::new(connect(&spec.server.url, jms::JmsSink::open(id, spec, secrets)).await?)
+            Box::new(
+                connect(
+                    &spec.server.url,
+                    jms::JmsSink::open(id, spec, secrets, self.window.clone()),
+                )
+                .await?,
+            )
         } else if let Some(spec) = &sink.http {
             Box::new(http::Webhook::open(spec, self.secrets.clone()).await?)
         } else {

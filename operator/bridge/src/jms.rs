@@ -32,9 +32,10 @@ use crate::endpoint::{
 use crate::message::{Cause, Message, pending};
 use crate::secrets::Secrets;
 use crate::tls::ClientPem;
+use crate::window::Window;
 
 /// What a failure can repeat.
-const WINDOW: usize = 4096;
+const DEFAULT_MAX_IN_FLIGHT: usize = 4096;
 const IDLE_TIMEOUT_MILLIS: u32 = 30_000;
 const PIPE_BYTES: usize = 256 << 10;
 const MAX_FRAME_BYTES: u32 = 128 << 10;
@@ -240,6 +241,8 @@ pub struct JmsSink {
     sender: Sender,
     destination: String,
     message_type: MessageType,
+    window: Window,
+    max_in_flight: usize,
 }
 
 impl JmsSink {
@@ -247,6 +250,7 @@ impl JmsSink {
         id: &BridgeId,
         spec: &bridge_spec::JmsSink,
         secrets: &Secrets,
+        window: Window,
     ) -> Result<JmsSink> {
         let mut peer =
             Peer::connect(format!("{}.{}", id.group(), nonce()), &spec.server, secrets).await?;
@@ -262,6 +266,10 @@ impl JmsSink {
         Ok(JmsSink {
             peer,
             sender,
+            window,
+            max_in_flight: spec
+                .max_in_flight
+                .map_or(Ok(DEFAULT_MAX_IN_FLIGHT), usize::try_from)?,
             destination: spec.destination.clone(),
             message_type: spec.message_type.unwrap_or_default(),
         })
@@ -293,7 +301,10 @@ impl JmsSink {
         let mut failure = None;
         for (outcome, message) in sent {
             match outcome.await? {
-                Outcome::Accepted(_) => message.confirm(),
+                Outcome::Accepted(_) => {
+                    self.window.confirmed();
+                    message.confirm();
+                }
                 Outcome::Rejected(messaging::Rejected { error: Some(error) }) => {
                     match refusal(&error.condition) {
                         Some(cause) => message.refuse(cause, &error),
@@ -303,7 +314,9 @@ impl JmsSink {
                 other => failure = Some(anyhow!("the broker did not accept a message: {other:?}")),
             }
         }
-        failure.map_or(Ok(()), Err)
+        failure
+            .inspect(|_| self.window.rejected())
+            .map_or(Ok(()), Err)
     }
 }
 
@@ -321,7 +334,7 @@ fn refusal(condition: &ErrorCondition) -> Option<Cause> {
 #[async_trait]
 impl Sink for JmsSink {
     fn window(&self) -> usize {
-        WINDOW
+        self.window.size(self.max_in_flight)
     }
 
     async fn send(&mut self, messages: &mut [Message]) -> Result<()> {

@@ -23,6 +23,7 @@ mod secrets;
 mod status;
 mod subscription;
 mod tls;
+mod window;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

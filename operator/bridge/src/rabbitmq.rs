@@ -23,9 +23,10 @@ use crate::endpoint::{CONFIRM_TIMEOUT, PEER_TIMEOUT, Sink, within};
 use crate::message::{Cause, Message, pending};
 use crate::secrets::Secrets;
 use crate::tls::ClientPem;
+use crate::window::Window;
 
 /// What a failure can repeat.
-const WINDOW: usize = 1024;
+const DEFAULT_MAX_IN_FLIGHT: usize = 1024;
 const HEARTBEAT_SECONDS: u16 = 10;
 
 async fn connect(
@@ -69,6 +70,8 @@ pub struct ExchangeSink {
     exchange: ShortString,
     /// Then an unroutable message means a missing binding, which a person can add.
     fixed_routing_key: bool,
+    window: Window,
+    max_in_flight: usize,
 }
 
 impl ExchangeSink {
@@ -76,6 +79,7 @@ impl ExchangeSink {
         id: &BridgeId,
         spec: &RabbitMqSink,
         secrets: &Secrets,
+        window: Window,
     ) -> Result<ExchangeSink> {
         let (connection, channel) = connect(id, &spec.server, secrets).await?;
         channel.confirm_select(Default::default()).await?;
@@ -84,6 +88,10 @@ impl ExchangeSink {
             _connection: connection,
             channel,
             exchange: ShortString::try_new(spec.exchange.clone().unwrap_or_default())?,
+            window,
+            max_in_flight: spec
+                .max_in_flight
+                .map_or(Ok(DEFAULT_MAX_IN_FLIGHT), usize::try_from)?,
             fixed_routing_key: routing_key.is_ok_and(|template| template.constant().is_some()),
         };
         sink.probe().await?;
@@ -127,8 +135,10 @@ impl ExchangeSink {
             match confirm.await {
                 Ok(confirmation) => {
                     if confirmation.is_ack() {
+                        self.window.confirmed();
                         acknowledged.push((message, id));
                     } else {
+                        self.window.rejected();
                         failure.get_or_insert_with(|| anyhow!("a queue is full or unavailable"));
                     }
                     returned.extend(
@@ -172,7 +182,7 @@ fn size_limit(error: &anyhow::Error) -> Option<usize> {
 #[async_trait]
 impl Sink for ExchangeSink {
     fn window(&self) -> usize {
-        WINDOW
+        self.window.size(self.max_in_flight)
     }
 
     async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
