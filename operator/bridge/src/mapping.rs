@@ -8,7 +8,8 @@ use bytes::Bytes;
 
 use crate::endpoint::nonce;
 use crate::message::{
-    Cause, Headers, KEY_HEADER, Message, Outgoing, TOMBSTONE_HEADER, copy, has_prefix, header,
+    Cause, Headers, KEY_HEADER, Message, Outgoing, TIMESTAMP_HEADER, TOMBSTONE_HEADER, copy,
+    has_prefix, header,
 };
 
 /// Servers close a connection whose protocol line is longer than 4,096 bytes.
@@ -85,6 +86,9 @@ pub struct Mapping {
     target: Target,
     rules: HeaderRules,
     set: Vec<(Bytes, Template)>,
+    copies_timestamp: bool,
+    /// The sink has no property for it.
+    has_timestamp_header: bool,
     /// With `next`, makes the IDs of messages without a position.
     instance: String,
     next: u64,
@@ -135,6 +139,8 @@ impl Mapping {
             bridge: id.to_string().into(),
             target,
             set: set.collect::<Result<_, String>>()?,
+            copies_timestamp: !is_listed(TIMESTAMP_HEADER.as_bytes(), &rules.exclude),
+            has_timestamp_header: spec.sink.redis_stream.is_some() || spec.sink.http.is_some(),
             rules,
             instance: nonce(),
             next: 0,
@@ -166,6 +172,7 @@ impl Mapping {
         headers.extend_from_slice(&message.headers);
         let mut outgoing = Outgoing {
             key: message.key.clone(),
+            timestamp: message.timestamp.filter(|_| self.copies_timestamp),
             headers,
             ..Outgoing::default()
         };
@@ -185,6 +192,10 @@ impl Mapping {
                 outgoing
                     .headers
                     .extend(message.key.clone().map(|key| header(KEY_HEADER, key)));
+                if let Some(time) = outgoing.timestamp.filter(|_| self.has_timestamp_header) {
+                    let value = copy(itoa::Buffer::new().format(time));
+                    outgoing.headers.push(header(TIMESTAMP_HEADER, value));
+                }
                 if message.payload.is_none() {
                     outgoing.headers.push(header(TOMBSTONE_HEADER, "true"));
                 }

@@ -1,6 +1,7 @@
 //! A message on its way from a source to a sink.
 
 use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
@@ -16,6 +17,15 @@ pub type Headers = Vec<(Bytes, Bytes)>;
 
 pub const KEY_HEADER: &str = "Weir-Key";
 pub const TOMBSTONE_HEADER: &str = "Weir-Tombstone";
+/// Unix milliseconds.
+pub const TIMESTAMP_HEADER: &str = "Weir-Timestamp";
+pub const CONTENT_ENCODING: &str = "Content-Encoding";
+pub const MESSAGE_ID: &str = "Message-Id";
+pub const PRIORITY: &str = "Message-Priority";
+/// Milliseconds.
+pub const TIME_TO_LIVE: &str = "Message-Ttl";
+pub const REPLY_TO: &str = "Reply-To";
+pub const TYPE: &str = "Type";
 pub const CONTENT_TYPE: &str = "Content-Type";
 pub const CORRELATION_ID: &str = "Correlation-Id";
 /// Put before the name of a header that the receiving system would act on.
@@ -27,6 +37,8 @@ pub struct Message {
     pub subject: Bytes,
     pub key: Option<Bytes>,
     pub partition: Option<i32>,
+    /// When the message was created, in Unix milliseconds.
+    pub timestamp: Option<i64>,
     pub headers: Headers,
     /// `None` is a tombstone.
     pub payload: Option<Bytes>,
@@ -48,6 +60,7 @@ pub struct Outgoing {
     /// The subject, topic, channel or routing key.
     pub target: Arc<str>,
     pub key: Option<Bytes>,
+    pub timestamp: Option<i64>,
     pub headers: Headers,
 }
 
@@ -143,10 +156,26 @@ impl Message {
         self.size() + self.headers.len() * std::mem::size_of::<(Bytes, Bytes)>()
     }
 
-    /// Names the message in errors and dead letters.
-    pub fn describe(&self) -> String {
+    /// Where the message comes from.
+    pub fn place(&self) -> String {
         let subject = || String::from_utf8_lossy(&self.subject).into_owned();
         self.origin().unwrap_or_else(subject)
+    }
+
+    /// Names the message in errors. A queue has no positions, so its messages are named by what they carry.
+    pub fn describe(&self) -> String {
+        self.origin().unwrap_or_else(|| {
+            let id = [MESSAGE_ID, CORRELATION_ID].into_iter().find_map(|name| {
+                let value = find_header(&self.headers, name)?;
+                Some(format!(" with {name} {}", String::from_utf8_lossy(value)))
+            });
+            format!(
+                "a message of {} bytes from {}{}",
+                self.body().len(),
+                self.place(),
+                id.unwrap_or_default()
+            )
+        })
     }
 }
 
@@ -173,6 +202,32 @@ pub fn find_header<'a>(headers: &'a Headers, name: &str) -> Option<&'a Bytes> {
         .iter()
         .find(|(own, _)| own.eq_ignore_ascii_case(name.as_bytes()));
     found.map(|(_, value)| value)
+}
+
+/// The value of a header that holds a number.
+pub fn parse_header<T: FromStr>(headers: &Headers, name: &str) -> Option<T> {
+    str::from_utf8(find_header(headers, name)?)
+        .ok()?
+        .parse()
+        .ok()
+}
+
+/// A message's standard properties as headers, and then its own headers without those that only repeat a property.
+pub fn with_properties(
+    properties: impl IntoIterator<Item = (&'static str, Option<Bytes>)>,
+    own: impl Iterator<Item = (Bytes, Bytes)>,
+) -> Headers {
+    let present = properties
+        .into_iter()
+        .filter_map(|(name, value)| Some(header(name, value?)));
+    let mut headers: Headers = present.collect();
+    let count = headers.len();
+    for header in own {
+        if !headers[..count].contains(&header) {
+            headers.push(header);
+        }
+    }
+    headers
 }
 
 pub fn size_of(headers: &Headers) -> usize {

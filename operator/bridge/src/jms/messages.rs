@@ -7,13 +7,14 @@ use bytes::Bytes;
 use fe2o3_amqp::types::messaging::annotations::OwnedKey;
 use fe2o3_amqp::types::messaging::{
     AmqpValue, ApplicationProperties, Body, Data, Header, Message as AmqpMessage,
-    MessageAnnotations, MessageId, Properties,
+    MessageAnnotations, MessageId, Priority, Properties,
 };
-use fe2o3_amqp::types::primitives::{OrderedMap, SimpleValue, Value};
+use fe2o3_amqp::types::primitives::{OrderedMap, SimpleValue, Timestamp, Value};
 
 use crate::message::{
-    CONTENT_TYPE, CORRELATION_ID, Cause, ESCAPED_HEADER_PREFIX, Message, copy, find_header,
-    has_prefix, header,
+    CONTENT_ENCODING, CONTENT_TYPE, CORRELATION_ID, Cause, ESCAPED_HEADER_PREFIX, MESSAGE_ID,
+    Message, PRIORITY, REPLY_TO, TIME_TO_LIVE, TYPE, copy, find_header, has_prefix, parse_header,
+    with_properties,
 };
 use crate::nats::headers::encode_value;
 
@@ -30,6 +31,12 @@ pub fn read(destination: &str, incoming: AmqpMessage<Body<Value>>) -> Message {
     };
     let properties = incoming.properties.unwrap_or_default();
     message.key = properties.group_id.map(Bytes::from);
+    message.timestamp = properties
+        .creation_time
+        .map(Timestamp::into_inner)
+        .filter(|time| *time > 0);
+    let delivery = incoming.header.unwrap_or_default();
+    let priority = Some(delivery.priority).filter(|it| *it != Priority::default());
     let (payload, default_type) = match incoming.body {
         Body::Data(sections) => (
             Ok(sections
@@ -71,22 +78,22 @@ pub fn read(destination: &str, incoming: AmqpMessage<Body<Value>>) -> Message {
                 .map(Bytes::from),
         ),
         (CORRELATION_ID, properties.correlation_id.map(id_text)),
-        ("Message-Id", properties.message_id.map(id_text)),
-        ("Reply-To", properties.reply_to.map(Bytes::from)),
-        ("Type", properties.subject.map(Bytes::from)),
+        (MESSAGE_ID, properties.message_id.map(id_text)),
+        (REPLY_TO, properties.reply_to.map(Bytes::from)),
+        (TYPE, properties.subject.map(Bytes::from)),
+        (
+            CONTENT_ENCODING,
+            properties.content_encoding.map(|it| it.0.into()),
+        ),
+        (PRIORITY, priority.map(|it| it.0.to_string().into())),
+        (TIME_TO_LIVE, delivery.ttl.map(|it| it.to_string().into())),
     ];
-    message.headers.extend(
-        standard
-            .into_iter()
-            .filter_map(|(name, value)| Some(header(name, value?))),
-    );
     let own = incoming
         .application_properties
         .into_iter()
         .flat_map(|properties| properties.0);
-    message
-        .headers
-        .extend(own.map(|(name, value)| (name.into(), property_text(value))));
+    let own = own.map(|(name, value)| (name.into(), property_text(value)));
+    message.headers = with_properties(standard, own);
     message
 }
 
@@ -159,17 +166,32 @@ pub fn write(
         TEXT_MESSAGE => content_type.filter(|value| is_textual(value)),
         _ => Some("application/octet-stream".into()),
     };
+    let standard = |name| find_header(headers, name).map(|value| encode_value(value).into_owned());
     Ok(AmqpMessage {
         header: Some(Header {
             durable: true,
+            priority: parse_header(headers, PRIORITY)
+                .map(Priority)
+                .unwrap_or_default(),
+            ttl: parse_header(headers, TIME_TO_LIVE),
             ..Header::default()
         }),
         delivery_annotations: None,
         message_annotations: Some(MessageAnnotations(annotations)),
         properties: Some(Properties {
             message_id: Some(MessageId::String(format!("ID:{}", message.id()))),
-            correlation_id: find_header(headers, CORRELATION_ID)
-                .map(|id| MessageId::String(encode_value(id).into_owned())),
+            correlation_id: standard(CORRELATION_ID).map(MessageId::String),
+            reply_to: standard(REPLY_TO),
+            subject: standard(TYPE),
+            content_encoding: standard(CONTENT_ENCODING)
+                .filter(|it| it.is_ascii())
+                .map(Into::into),
+            creation_time: message.outgoing.timestamp.map(Timestamp::from_milliseconds),
+            group_id: message
+                .outgoing
+                .key
+                .as_ref()
+                .map(|key| encode_value(key).into_owned()),
             content_type: content_type.map(|value| value.into_owned().into()),
             ..Properties::default()
         }),
@@ -211,6 +233,7 @@ fn property_name(name: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::message::header;
 
     #[test]
     fn property_names_are_identifiers_that_no_broker_acts_on() {

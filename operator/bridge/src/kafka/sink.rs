@@ -236,6 +236,7 @@ impl Writer {
         let mut record = BaseRecord::<[u8], [u8], usize>::with_opaque_to(&outgoing.target, index)
             .headers(headers);
         record.key = outgoing.key.as_deref();
+        record.timestamp = outgoing.timestamp;
         record.payload = message.payload.as_deref();
         self.producer.send(record).map_err(|(error, _)| error)
     }

@@ -496,6 +496,7 @@ pub fn message(record: &BorrowedMessage<'_>, log: Arc<str>) -> Message {
         subject: copy(record.topic()),
         key: record.key().map(copy),
         partition: Some(record.partition()),
+        timestamp: record.timestamp().to_millis(),
         payload: record.payload().map(copy),
         notation: Some(|_, at| {
             let partition = at.log.rsplit_once('@').unwrap_or_default().0;

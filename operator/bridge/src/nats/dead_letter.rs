@@ -65,6 +65,7 @@ impl DeadLetters {
             headers::encode_foreign(&message.headers)
         };
         headers::add_key_and_tombstone(&mut original, message);
+        headers::add_timestamp(&mut original, message.timestamp);
         for (headers, part) in letters(original, self.cause(message), message, limit)? {
             connection
                 .store(self.target.subject.clone(), headers, part)
@@ -80,7 +81,7 @@ impl DeadLetters {
             map.insert(format!("Weir-Dead-Letter-{name}"), one_line(value))
         };
         add("Bridge", &self.bridge);
-        add("Origin", &message.describe());
+        add("Origin", &message.place());
         if let State::Refused(refusal) = &message.state {
             add("Reason", refusal.cause.as_str());
             add("Detail", &refusal.detail);

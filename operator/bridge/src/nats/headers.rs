@@ -9,7 +9,8 @@ use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use crate::message::{
-    Headers, KEY_HEADER, Message, TOMBSTONE_HEADER, copy, find_header, has_prefix,
+    Headers, KEY_HEADER, Message, TIMESTAMP_HEADER, TOMBSTONE_HEADER, copy, find_header,
+    has_prefix, parse_header,
 };
 
 const ORIGIN_HEADER: &str = "Weir-Origin";
@@ -105,10 +106,20 @@ pub fn add_key_and_tombstone(map: &mut HeaderMap, message: &Message) {
     }
 }
 
+pub fn add_timestamp(map: &mut HeaderMap, timestamp: Option<i64>) {
+    if let Some(time) = timestamp {
+        map.insert(
+            const { HeaderName::from_static(TIMESTAMP_HEADER) },
+            time.to_string(),
+        );
+    }
+}
+
 /// The headers with which a mapped message is published.
 pub fn outgoing(message: &Message) -> HeaderMap {
     let mut map = encode_foreign(&message.outgoing.headers);
     add_key_and_tombstone(&mut map, message);
+    add_timestamp(&mut map, message.outgoing.timestamp);
     if let Some(origin) = message.origin() {
         map.insert(
             const { HeaderName::from_static(ORIGIN_HEADER) },
@@ -180,22 +191,27 @@ pub fn is_receivable(block: &[u8]) -> bool {
         && lines.filter(|line| !line.is_empty()).all(is_field)
 }
 
-/// A message from NATS, with its key and tombstone taken from the headers.
+/// A message from NATS, with its key, timestamp and tombstone taken from the headers.
 pub fn incoming(subject: &str, mut headers: Headers, payload: Bytes) -> Message {
     for (_, value) in &mut headers {
         *value = decode_value(std::mem::take(value));
     }
     let key = find_header(&headers, KEY_HEADER).cloned();
+    let timestamp = parse_header(&headers, TIMESTAMP_HEADER).filter(|time| *time > 0);
     let deleted = [TOMBSTONE_HEADER, KV_OPERATION]
         .iter()
         .any(|name| find_header(&headers, name).is_some());
     headers.retain(|(name, _)| {
         let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
-        !has_prefix(name, &PUBLISH_CONDITIONS) && !is(KEY_HEADER) && !is(TOMBSTONE_HEADER)
+        !has_prefix(name, &PUBLISH_CONDITIONS)
+            && !is(KEY_HEADER)
+            && !is(TOMBSTONE_HEADER)
+            && !is(TIMESTAMP_HEADER)
     });
     Message {
         subject: copy(subject),
         key,
+        timestamp,
         headers,
         payload: Some(payload).filter(|payload| !deleted || !payload.is_empty()),
         ..Message::default()

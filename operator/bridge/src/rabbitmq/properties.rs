@@ -9,10 +9,14 @@ use lapin::types::{AMQPValue, FieldTable, ShortString};
 use serde_json::{Value, json};
 
 use crate::message::{
-    CONTENT_TYPE, CORRELATION_ID, ESCAPED_HEADER_PREFIX, Headers, Message, copy, has_prefix,
-    header, size_of,
+    CONTENT_ENCODING, CONTENT_TYPE, CORRELATION_ID, ESCAPED_HEADER_PREFIX, Headers, MESSAGE_ID,
+    Message, PRIORITY, REPLY_TO, TIME_TO_LIVE, TYPE, copy, find_header, has_prefix, parse_header,
+    size_of, with_properties,
 };
 
+const APP_ID: &str = "App-Id";
+/// RabbitMQ closes the channel of a publisher that names it without consuming from it.
+const DIRECT_REPLY_TO: &str = "amq.rabbitmq.reply-to";
 const PERSISTENT: u8 = 2;
 /// Properties must fit one frame, which is 128 KiB by default.
 const MAX_HEADER_BYTES: usize = 96 << 10;
@@ -22,19 +26,61 @@ const FIELD_OVERHEAD: usize = 18;
 pub fn read(properties: &BasicProperties) -> Headers {
     let standard = [
         (CONTENT_TYPE, properties.content_type()),
-        ("Content-Encoding", properties.content_encoding()),
+        (CONTENT_ENCODING, properties.content_encoding()),
         (CORRELATION_ID, properties.correlation_id()),
-        ("Message-Id", properties.message_id()),
-        ("Reply-To", properties.reply_to()),
-        ("Type", properties.kind()),
+        (MESSAGE_ID, properties.message_id()),
+        (REPLY_TO, properties.reply_to()),
+        (TYPE, properties.kind()),
+        (APP_ID, properties.app_id()),
+        (TIME_TO_LIVE, properties.expiration()),
     ];
-    let standard = standard
-        .into_iter()
-        .filter_map(|(name, value)| Some(header(name, copy(value.as_ref()?.as_str()))));
+    let standard = standard.map(|(name, value)| (name, value.as_ref().map(|it| copy(it.as_str()))));
+    let priority = (
+        PRIORITY,
+        properties.priority().map(|it| it.to_string().into()),
+    );
     let fields = properties.headers().iter().flat_map(FieldTable::inner);
-    standard
-        .chain(fields.map(|(name, value)| (copy(name.as_str()), text(value))))
-        .collect()
+    with_properties(
+        standard.into_iter().chain([priority]),
+        fields.map(|(name, value)| (copy(name.as_str()), text(value))),
+    )
+}
+
+pub fn timestamp(properties: &BasicProperties) -> Option<i64> {
+    i64::try_from((*properties.timestamp())?)
+        .ok()?
+        .checked_mul(1000)
+}
+
+/// These stay in the headers too, where consumers of release 0.1.0 read them.
+fn add_standard(mut properties: BasicProperties, message: &Message) -> BasicProperties {
+    type Setter = fn(BasicProperties, ShortString) -> BasicProperties;
+    let headers = &message.outgoing.headers;
+    for (name, set) in [
+        (
+            CONTENT_ENCODING,
+            BasicProperties::with_content_encoding as Setter,
+        ),
+        (REPLY_TO, BasicProperties::with_reply_to),
+        (TYPE, BasicProperties::with_type),
+        (APP_ID, BasicProperties::with_app_id),
+    ] {
+        let value = find_header(headers, name).and_then(|value| str::from_utf8(value).ok());
+        let value = value.filter(|value| name != REPLY_TO || *value != DIRECT_REPLY_TO);
+        if let Some(value) = value.and_then(|value| ShortString::try_new(value).ok()) {
+            properties = set(properties, value);
+        }
+    }
+    if let Some(priority) = parse_header(headers, PRIORITY) {
+        properties = properties.with_priority(priority);
+    }
+    if let Some(millis) = parse_header::<u32>(headers, TIME_TO_LIVE) {
+        properties = properties.with_expiration(millis.to_string().into());
+    }
+    if let Some(millis) = message.outgoing.timestamp {
+        properties = properties.with_timestamp(millis.unsigned_abs() / 1000);
+    }
+    properties
 }
 
 fn text(value: &AMQPValue) -> Bytes {
@@ -113,13 +159,14 @@ pub fn write(message: &Message) -> Result<(ShortString, BasicProperties), String
     }
     Ok((
         short("the routing key", message.outgoing.target.to_string())?,
-        properties.with_headers(table),
+        add_standard(properties, message).with_headers(table),
     ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::message::header;
 
     #[test]
     fn headers_cannot_route_a_message() {

@@ -128,6 +128,7 @@ impl QueueSource {
             Ok(delivery) => {
                 let mut message = Message {
                     subject: copy(delivery.routing_key.as_str()),
+                    timestamp: properties::timestamp(&delivery.properties),
                     headers: properties::read(&delivery.properties),
                     payload: Some(delivery.data.into()),
                     ..Message::default()
