@@ -332,6 +332,12 @@ impl Pipeline {
             4096,
         );
         found.range(
+            "sink.http.maxAttempts",
+            sink.http.as_ref().and_then(|it| it.max_attempts),
+            1,
+            1_000_000,
+        );
+        found.range(
             "sink.http.concurrency",
             sink.http.as_ref().and_then(|it| it.concurrency),
             1,

@@ -2,6 +2,7 @@
 
 mod endpoint;
 mod headers;
+mod idempotency;
 pub mod monitor;
 mod server;
 mod webhook;

@@ -50,6 +50,8 @@ pub struct Message {
     pub local_id: String,
     pub outgoing: Outgoing,
     pub state: State,
+    /// How often the sink has failed at this message in particular.
+    pub failures: u32,
     /// A caller that waits for the final state. Its message is never dead-lettered.
     pub caller: Option<oneshot::Sender<State>>,
 }

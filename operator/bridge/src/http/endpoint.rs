@@ -24,6 +24,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::timeout;
 
 use super::headers;
+use super::idempotency::{Keyed, Requests};
 use super::server::{self, Transport};
 use crate::buffer::Buffer;
 use crate::endpoint::{PEER_TIMEOUT, Source};
@@ -39,6 +40,7 @@ const MAX_TOTAL_BYTES: usize = 32 << 20;
 /// A body of unknown length may be this long, so that such requests can run side by side.
 const MAX_CHUNKED_BYTES: usize = 1 << 20;
 const MAX_IDEMPOTENCY_KEY: usize = 256;
+const QUERY_HEADER: &str = "Http-Query";
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -54,6 +56,7 @@ struct Inner {
     keys: RwLock<Keys>,
     buffer: Buffer,
     body_bytes: Semaphore,
+    stored: Requests,
 }
 
 /// Empty while a Secret is missing, which refuses everybody.
@@ -112,6 +115,7 @@ impl Endpoint {
             keys: RwLock::default(),
             buffer: Buffer::default(),
             body_bytes: Semaphore::new(MAX_TOTAL_BYTES),
+            stored: Requests::default(),
         })))
     }
 
@@ -123,6 +127,9 @@ impl Endpoint {
             .route("/publish/{*subject}", post(publish))
             .route("/request", post(request))
             .route("/request/{*subject}", post(request))
+            .method_not_allowed_fallback(async || {
+                problem(StatusCode::METHOD_NOT_ALLOWED, "use POST")
+            })
             .fallback(async || {
                 problem(
                     StatusCode::NOT_FOUND,
@@ -241,6 +248,10 @@ impl Inner {
             .iter()
             .position(|(name, _)| name == KEY_HEADER)
             .map(|index| headers.remove(index).1);
+        if let Some(query) = head.uri.query() {
+            headers.retain(|(name, _)| name != QUERY_HEADER);
+            headers.push((QUERY_HEADER.into(), copy(query)));
+        }
         let message = Message {
             subject: percent_decode_str(&path).collect(),
             key,
@@ -255,7 +266,9 @@ impl Inner {
 }
 
 async fn publish(Shared(inner): Shared<Arc<Inner>>, request: Request) -> Result<Response, Problem> {
+    let uri = request.uri().clone();
     let (mut message, _permit) = inner.read(request).await?;
+    let keyed = Keyed::of(&message, uri.query().unwrap_or_default());
     let (caller, answer) = oneshot::channel();
     message.caller = Some(caller);
     if !inner.buffer.push(message) {
@@ -266,12 +279,23 @@ async fn publish(Shared(inner): Shared<Arc<Inner>>, request: Request) -> Result<
     }
     match timeout(PEER_TIMEOUT, answer).await {
         Ok(Ok(State::Confirmed(Some(receipt)))) => {
+            if keyed.is_some_and(|request| !inner.stored.admit(request, &receipt)) {
+                let text = "this Idempotency-Key was used for another path or body";
+                return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, text));
+            }
             Ok(Json(json!({"stream": inner.stream, "sequence": receipt.sequence, "duplicate": receipt.duplicate})).into_response())
         }
         Ok(Ok(State::Confirmed(None))) => Ok(StatusCode::ACCEPTED.into_response()),
-        Ok(Ok(State::Refused(refusal))) if refusal.cause == Cause::TooLarge => Err(problem(StatusCode::PAYLOAD_TOO_LARGE, refusal.detail)),
-        Ok(Ok(State::Refused(refusal))) => Err(problem(StatusCode::UNPROCESSABLE_ENTITY, refusal.detail)),
-        _ => Err(problem(StatusCode::SERVICE_UNAVAILABLE, "the message was not confirmed; repeat it with the same Idempotency-Key")),
+        Ok(Ok(State::Refused(refusal))) if refusal.cause == Cause::TooLarge => {
+            Err(problem(StatusCode::PAYLOAD_TOO_LARGE, refusal.detail))
+        }
+        Ok(Ok(State::Refused(refusal))) => {
+            Err(problem(StatusCode::UNPROCESSABLE_ENTITY, refusal.detail))
+        }
+        _ => Err(problem(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the message was not confirmed; repeat it with the same Idempotency-Key",
+        )),
     }
 }
 

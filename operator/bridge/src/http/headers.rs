@@ -6,27 +6,37 @@ use bytes::Bytes;
 use crate::message::{ESCAPED_HEADER_PREFIX, Headers, copy, has_prefix};
 use crate::nats::headers::{encode_name, encode_value};
 
-/// Prefixes of the names that concern one HTTP exchange or its credentials, and not the message.
-const TRANSPORT: [&str; 15] = [
+/// The names that concern one HTTP exchange or its credentials, and not the message.
+const TRANSPORT: [&str; 22] = [
     "accept",
+    "accept-charset",
+    "accept-encoding",
+    "accept-language",
     "authorization",
     "connection",
     "content-length",
     "cookie",
     "expect",
+    "host",
+    "http2-settings",
     "idempotency-key",
     "keep-alive",
-    "proxy-",
+    "proxy-authenticate",
+    "proxy-authorization",
+    "proxy-connection",
     "set-cookie",
+    "te",
     "trailer",
     "transfer-encoding",
     "upgrade",
     "user-agent",
-    "webhook-",
 ];
+/// A webhook sink sets them.
+const SIGNED: [&str; 3] = ["webhook-id", "webhook-signature", "webhook-timestamp"];
 /// Prefixes of the names by which proxies and servers route or trust a request.
-const ROUTING: [&str; 8] = [
+const ROUTING: [&str; 9] = [
     "forwarded",
+    "proxy-",
     "x-forwarded-",
     "x-real-ip",
     "x-original-",
@@ -36,15 +46,17 @@ const ROUTING: [&str; 8] = [
     "x-envoy-",
 ];
 
-fn is_transport(name: &[u8]) -> bool {
-    has_prefix(name, &TRANSPORT)
-        || name.eq_ignore_ascii_case(b"host")
-        || name.eq_ignore_ascii_case(b"te")
+fn is_one_of(name: &[u8], names: &[&str]) -> bool {
+    names
+        .iter()
+        .any(|other| name.eq_ignore_ascii_case(other.as_bytes()))
 }
 
 /// With names in the usual spelling, since NATS headers are case-sensitive.
 pub fn read(map: &HeaderMap) -> Headers {
-    let kept = map.iter().filter(|(name, _)| !is_transport(name.as_ref()));
+    let kept = map
+        .iter()
+        .filter(|(name, _)| !is_one_of(name.as_ref(), &TRANSPORT));
     kept.map(|(name, value)| (title_case(name.as_ref()), copy(value)))
         .collect()
 }
@@ -60,7 +72,10 @@ fn title_case(name: &[u8]) -> Bytes {
 pub fn write(headers: &Headers) -> Result<HeaderMap, String> {
     let mut map = HeaderMap::new();
     for (name, value) in headers {
-        let escape = if is_transport(name) || has_prefix(name, &ROUTING) {
+        let escape = if is_one_of(name, &TRANSPORT)
+            || is_one_of(name, &SIGNED)
+            || has_prefix(name, &ROUTING)
+        {
             ESCAPED_HEADER_PREFIX
         } else {
             ""
@@ -87,6 +102,7 @@ mod tests {
             ("Authorization", "b"),
             ("Webhook-Id", "c"),
             ("X-Forwarded-For", "d"),
+            ("Expected-Version", "7"),
             ("team", "e\r\n"),
         ];
         let map = write(&headers.map(|(name, value)| header(name, value)).into()).unwrap();
@@ -95,6 +111,7 @@ mod tests {
             ("Weir-Header-Authorization", "b"),
             ("Weir-Header-Webhook-Id", "c"),
             ("Weir-Header-X-Forwarded-For", "d"),
+            ("Expected-Version", "7"),
             ("Team", "=?binary?B?ZQ0K?="),
         ];
         assert_eq!(

@@ -27,6 +27,11 @@ const WINDOW: usize = 512;
 /// A longer response costs the connection instead of memory.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
 const SECRET_RELOAD: Duration = Duration::from_secs(5);
+const DEFAULT_MAX_ATTEMPTS: u32 = 20;
+/// How often an idle sink checks that the server accepts connections.
+const CONNECT_INTERVAL: Duration = Duration::from_secs(60);
+/// Standard Webhooks asks a sender to stop at status 410.
+const PAUSE_WHEN_GONE: Duration = Duration::from_secs(3600);
 
 pub struct Webhook {
     spec: HttpSink,
@@ -38,6 +43,8 @@ pub struct Webhook {
     signing_keys: Vec<hmac::Key>,
     authorization: Option<HeaderValue>,
     loaded: Instant,
+    connected: Option<Instant>,
+    max_attempts: u32,
 }
 
 impl Webhook {
@@ -66,6 +73,10 @@ impl Webhook {
             signing_keys: Vec::new(),
             authorization: None,
             loaded: Instant::now(),
+            connected: None,
+            max_attempts: spec
+                .max_attempts
+                .map_or(Ok(DEFAULT_MAX_ATTEMPTS), u32::try_from)?,
         };
         webhook.probe().await?;
         Ok(webhook)
@@ -89,6 +100,19 @@ impl Webhook {
         }
         self.loaded = Instant::now();
         Ok(())
+    }
+
+    /// Without the query, which may hold a token, and without a path that repeats the secret one of the spec.
+    fn describe_redirect(&self, location: &HeaderValue) -> Option<String> {
+        let target = self.url.join(location.to_str().ok()?).ok()?;
+        let path = match self.url.path() {
+            "/" => target.path().to_owned(),
+            own => target.path().replace(own, "/PATH"),
+        };
+        let origin = target.origin().ascii_serialization();
+        Some(format!(
+            ", with Location {origin}{path}; redirects are not followed"
+        ))
     }
 
     async fn post(&self, message: &mut Message) -> Result<()> {
@@ -133,7 +157,13 @@ impl Webhook {
         let retry_after = response
             .headers()
             .get(header::RETRY_AFTER)
-            .and_then(retry_after);
+            .and_then(retry_after)
+            .or((status == StatusCode::GONE).then_some(PAUSE_WHEN_GONE));
+        let redirect = response
+            .headers()
+            .get(header::LOCATION)
+            .filter(|_| status.is_redirection());
+        let redirect = redirect.and_then(|location| self.describe_redirect(location));
         let mut read = 0;
         while read < MAX_RESPONSE_BYTES
             && let Ok(Some(chunk)) = response.chunk().await
@@ -141,16 +171,35 @@ impl Webhook {
             read += chunk.len();
         }
         // The body stays out of errors: it would show a Bridge's author the pages of any server that the pod can reach.
-        let detail = || format!("it answered {status}");
+        let detail = |message: &Message| {
+            format!(
+                "it answered {status} to {}{}",
+                message.describe(),
+                redirect.unwrap_or_default()
+            )
+        };
+        let may_be_permanent = retry_after.is_none()
+            && matches!(
+                status,
+                StatusCode::CONFLICT | StatusCode::INTERNAL_SERVER_ERROR
+            );
+        message.failures = message.failures.saturating_add(may_be_permanent.into());
         match refusal(status) {
             _ if status.is_success() => message.confirm(),
             Some(cause) if retry_after.is_none() => {
                 message.refuse(cause, format_args!("the webhook answered {status}"))
             }
+            _ if may_be_permanent && message.failures >= self.max_attempts => {
+                let detail = format!(
+                    "the webhook answered {status} in {} attempts",
+                    message.failures
+                );
+                message.refuse(Cause::Refused, detail);
+            }
             _ => {
                 return Err(retry_after
                     .into_iter()
-                    .fold(anyhow!(detail()), |error, delay| {
+                    .fold(anyhow!(detail(message)), |error, delay| {
                         error.context(RetryAfter(delay))
                     }));
             }
@@ -163,7 +212,7 @@ impl Webhook {
 fn refusal(status: StatusCode) -> Option<Cause> {
     match status.as_u16() {
         413 | 414 | 431 => Some(Cause::TooLarge),
-        400 | 406 | 409 | 415 | 422 => Some(Cause::Refused),
+        400 | 406 | 415 | 422 => Some(Cause::Refused),
         _ => None,
     }
 }
@@ -250,6 +299,13 @@ impl Sink for Webhook {
 
     async fn probe(&mut self) -> Result<()> {
         self.load_secrets()?;
+        if self
+            .connected
+            .is_some_and(|at| at.elapsed() < CONNECT_INTERVAL)
+        {
+            return Ok(());
+        }
+        self.connected = Some(Instant::now());
         let connecting =
             TcpStream::connect((self.destination.host.as_str(), self.destination.port));
         within(PEER_TIMEOUT, connecting)
