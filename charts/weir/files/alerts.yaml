@@ -168,6 +168,13 @@ groups:
           summary: Bridge {{ $labels.bridge }} dead-lettered or dropped messages
           description: weir_bridge_dead_letters_total and weir_bridge_dropped_total show which. Each dead letter names its cause.
           runbook_url: docs/troubleshooting.md#weirbridgeundelivered
+      - alert: WeirBridgeGap
+        expr: time() - max by (bridge) (weir_bridge_last_gap_timestamp_seconds) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: Messages may be missing at the sink of bridge {{ $labels.bridge }}
+          description: One side was trimmed, recreated or restored. status.gaps of the Bridge has the ranges.
+          runbook_url: docs/troubleshooting.md#weirbridgegap
   - name: weir-operator
     rules:
       - alert: WeirOperatorAbsent

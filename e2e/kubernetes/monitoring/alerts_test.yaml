@@ -34,6 +34,16 @@ tests:
           - {labels: '{alertname="WeirBridgeDown", bridge="a_podless"}', value: 1}
           - {labels: '{alertname="WeirBridgeDown", bridge="a_failing"}', value: 1}
           - {labels: '{alertname="WeirBridgeUndelivered", bridge="a_rolling"}', value: 1}
+  - name: a gap that a bridge finds before its first scrape is reported for an hour
+    interval: 1m
+    input_series:
+      - {series: 'weir_bridge_last_gap_timestamp_seconds{bridge="a_late", pod="p"}', values: "1x70"}
+    promql_expr_test:
+      - expr: 'count by (bridge) (ALERTS{alertname="WeirBridgeGap", alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{bridge="a_late"}', value: 1}
+      - {expr: 'count(ALERTS{alertname="WeirBridgeGap"})', eval_time: 65m, exp_samples: []}
   - name: a replica far behind for five minutes
     interval: 15s
     input_series:

@@ -95,7 +95,7 @@ pub const MONITOR_PORT: u16 = 9090;
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct BridgeSpec {
-    /// The Account whose streams and subjects the bridge uses. Immutable.
+    /// The Account whose streams and subjects the bridge uses.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "accountRef is immutable: the bridge's position is stored in the account; create a new Bridge"
     ))]
@@ -220,6 +220,9 @@ pub struct BridgeStatus {
     /// The most recent error. It stays after the bridge has recovered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<BridgeError>,
+    /// The latest 16 ranges of the source whose messages may be missing at the sink, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<BridgeGap>,
     /// When this status was written. Numbers are refreshed about every 30 seconds, less often above 60 Bridges.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_update_time: Option<Time>,
@@ -234,6 +237,19 @@ pub struct BridgeError {
     /// The error, as the client library or the far system worded it.
     pub message: String,
     /// When it last occurred.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<Time>,
+}
+
+/// A range of the source whose messages may be missing at the sink.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BridgeGap {
+    /// `SourceTrimmed`, `SourceReplaced`, `SourceRewound`, `SinkReplaced` or `SinkRewound`.
+    pub reason: String,
+    /// The log and its offsets, such as `orders/0: 1000 to 2499`.
+    pub range: String,
+    /// When the bridge found it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
 }

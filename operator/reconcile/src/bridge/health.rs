@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use api::bridge::BridgeError;
-use bridge_spec::{Phase, Report};
+use api::bridge::{BridgeError, BridgeGap};
+use bridge_spec::{MAX_GAPS, Phase, Report};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
@@ -80,6 +80,7 @@ pub struct Reading {
     pub delivered: u64,
     pub dead_letters: u64,
     pub last_error: Option<BridgeError>,
+    pub gaps: Vec<BridgeGap>,
 }
 
 /// Asks a `weir-bridge` for its report.
@@ -107,6 +108,11 @@ impl From<Report> for Reading {
         };
         // Integers of the Kubernetes API are signed.
         let signed = |number: u64| number.min(i64::MAX.unsigned_abs());
+        let gaps = report.gaps.iter().take(MAX_GAPS).map(|gap| BridgeGap {
+            reason: line(&gap.reason),
+            range: line(&gap.range),
+            time: whole_seconds(&gap.time),
+        });
         Reading {
             health,
             position: report.position.as_deref().map(line),
@@ -118,6 +124,7 @@ impl From<Report> for Reading {
                 message: line(&error.message),
                 time: whole_seconds(&error.time),
             }),
+            gaps: gaps.collect(),
         }
     }
 }

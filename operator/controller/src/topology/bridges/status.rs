@@ -48,6 +48,8 @@ pub fn build(
     );
     let http = bridge.spec.pipeline.source.http.as_ref();
     let reading = reading.as_ref();
+    // A pod that has not read its lease yet knows none.
+    let gaps = reading.map(|it| &it.gaps).filter(|gaps| !gaps.is_empty());
     BridgeStatus {
         observed_generation: generation,
         conditions: conditions::merge(&old.conditions, claims.into(), generation, now),
@@ -59,6 +61,7 @@ pub fn build(
         delivered: reading.map(|it| it.delivered),
         dead_letters: reading.map(|it| it.dead_letters),
         last_error: (reading.and_then(|it| it.last_error.clone())).or(old.last_error),
+        gaps: gaps.cloned().unwrap_or(old.gaps),
         last_update_time: Some(Time(now)),
     }
 }

@@ -85,6 +85,7 @@ fn numbers_are_written_once_a_period_and_reasons_at_once() {
             delivered,
             dead_letters: 0,
             last_error: None,
+            gaps: Vec::new(),
         };
         let now = Timestamp::from_second(second).expect("a time");
         status::build(bridge, &health, Some(reading), now)
