@@ -72,6 +72,7 @@ public class JmsClient {
         switch (verb) {
             case "create" -> core.createQueue(QueueConfiguration.of(name).setAddress(name).setAutoCreateAddress(true)
                     .setRoutingType(topic ? RoutingType.MULTICAST : RoutingType.ANYCAST));
+            case "delete" -> core.deleteQueue(name);
             case "count" -> {
                 return core.queueQuery(SimpleString.of(name)).getMessageCount();
             }

@@ -3,7 +3,7 @@
 import re
 import subprocess
 from base64 import b64decode, b64encode
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from rig.pki import PASSWORD, USER, Pki
@@ -65,6 +65,9 @@ class Artemis(Server):
         self.client.kill()
         self.client.wait()
 
+    def back_up(self) -> Callable[[], None]:
+        return self.process.back_up(self.process.log.parent / "instance/data", self.kill, self.start)
+
     def place(self, kind: str = "queue") -> "Destination":
         return Destination(self, kind)
 
@@ -76,6 +79,10 @@ class Destination(Place):
 
     def __init__(self, server: Artemis, kind: str) -> None:
         self.server, self.kind, self.name = server, kind, unique_name()
+        self.call("create")
+
+    def recreate(self) -> None:
+        self.call("delete")
         self.call("create")
 
     def call(self, verb: str, *arguments: object) -> list[str]:

@@ -54,6 +54,10 @@ class Bridge(Process):
 
         return str(until(f"the bridge is {phase} with {' or '.join(reasons)}", error)["message"])
 
+    def gaps(self) -> list[tuple[str, str]]:
+        """The reason and the range of each."""
+        return [(gap["reason"], gap["range"]) for gap in self.status().get("gaps", [])]
+
     def metric(self, name: str) -> float:
         """The sum over all labels."""
         return sum(float(line.split()[-1]) for line in self.get("/metrics").splitlines() if line.startswith(f"weir_bridge_{name}{{"))

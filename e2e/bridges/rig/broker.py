@@ -104,6 +104,28 @@ class Broker(Server):
         wait(self.client.subscribe(subject, cb=handle))
         wait(self.client.flush())
 
+    def snapshot(self, stream: str) -> Callable[[], None]:
+        """Backs up a stream with its consumers. The result replaces the stream with that backup."""
+        chunks: list[bytes] = []
+        client, inbox = self.client, f"snapshot.{unique_name()}"
+
+        async def collect(message: Msg) -> None:
+            chunks.append(message.data)
+            if message.reply:
+                await client.publish(message.reply, b"")
+
+        self.subscribe(inbox, collect)
+        described = self.api(f"STREAM.SNAPSHOT.{stream}", {"deliver_subject": inbox})
+        until("the snapshot is complete", lambda: chunks and not chunks[-1])
+
+        def restore() -> None:
+            self.api(f"STREAM.DELETE.{stream}")
+            subject = self.api(f"STREAM.RESTORE.{stream}", {name: described[name] for name in ["config", "state"]})["deliver_subject"]
+            answers = [wait(self.client.request(subject, chunk, timeout=DEADLINE)).data for chunk in chunks]
+            assert "error" not in json.loads(answers[-1]), answers[-1]
+
+        return restore
+
     def place(self, **config: object) -> "Stream":
         return Stream(self, config)
 
@@ -127,6 +149,19 @@ class Stream(Place):
     def recreate(self) -> None:
         self.server.api(f"STREAM.DELETE.{self.name}")
         self.create()
+
+    def back_up(self) -> Callable[[], None]:
+        return self.server.snapshot(self.name)
+
+    def read_again(self) -> None:
+        self.next_sequence = 1
+
+    def rewind(self, bridge: str) -> None:
+        self.server.api(f"CONSUMER.RESET.{self.name}.bridge_{bridge}", {"seq": 1})
+
+    def trim(self) -> None:
+        self.server.api(f"STREAM.PURGE.{self.name}")
+        self.next_sequence = self.progress() + 1
 
     def update(self, **config: object) -> None:
         self.config |= config

@@ -4,7 +4,7 @@ import os
 import time
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from rig.broker import Stream
 from rig.place import PAYLOAD_BYTES, Place, Record, Spec
@@ -51,6 +51,8 @@ class Flow:
     sink: Place
     size: int = PAYLOAD_BYTES
     sent: int = 0
+    # Of Kafka records. The producer's clock by default.
+    timestamp: int = 0
     expected: set[int] = field(default_factory=set)
     # Number and partition, in the order of arrival.
     arrived: list[tuple[int, str]] = field(default_factory=list)
@@ -78,7 +80,7 @@ class Flow:
 
     def send(self, count: int) -> None:
         numbers = range(self.sent, self.sent + count)
-        self.source.write([numbered(number, self.size) for number in numbers])
+        self.source.write([replace(numbered(number, self.size), timestamp=self.timestamp) for number in numbers])
         self.expected.update(numbers)
         self.sent += count
 

@@ -2,11 +2,11 @@
 
 import struct
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewPartitions, NewTopic
 
@@ -27,6 +27,7 @@ class Kafka(Server):
         self.ports = {name: free_port() for name in [*PROTOCOLS, "CONTROLLER"]}
         self.address, self.tls_address = self.listener("PLAINTEXT"), self.listener("SSL")
         self.client: dict[str, Any] = {"bootstrap.servers": self.address, "log_level": 0, "reconnect.backoff.max.ms": 500}
+        self.client["allow.auto.create.topics"] = False
         security = "org.apache.kafka.common.security"
         settings = {
             "process.roles": "broker,controller",
@@ -36,7 +37,6 @@ class Kafka(Server):
             "controller.listener.names": "CONTROLLER",
             "listeners": ",".join(f"{name}://{self.listener(name)}" for name in self.ports),
             "listener.security.protocol.map": ",".join(f"{name}:{name}" for name in PROTOCOLS) + ",CONTROLLER:PLAINTEXT",
-            "auto.create.topics.enable": "false",
             "group.initial.rebalance.delay.ms": 0,
             "offsets.topic.replication.factor": 1,
             "offsets.topic.num.partitions": 1,
@@ -71,6 +71,9 @@ class Kafka(Server):
 
     def kill(self) -> None:
         self.process.kill()
+
+    def back_up(self) -> Callable[[], None]:
+        return self.process.back_up(self.process.log.parent / "data", self.kill, self.start)
 
     def place(self, config: dict[str, str] | None = None) -> "Topic":
         return Topic(self, config or {})
@@ -109,6 +112,23 @@ class Topic(Place):
         self.server.admin.delete_topics([self.name])[self.name].result()
         self.create()
 
+    def read_again(self) -> None:
+        self.close()
+        self.consumer = self.new_consumer()
+        self.progress()
+
+    def at(self, offset: int) -> list[TopicPartition]:
+        return [TopicPartition(self.name, number, offset) for number in range(self.partitions)]
+
+    def rewind(self, bridge: str) -> None:
+        outsider = Consumer(self.server.client | {"group.id": f"weir-bridge.{bridge}"})
+        until("the bridge has left its group", lambda: outsider.commit(offsets=self.at(0), asynchronous=False), (KafkaException,))
+        outsider.close()
+
+    def trim(self) -> None:
+        for deletion in self.server.admin.delete_records(self.at(OFFSET_END)).values():
+            deletion.result()
+
     def add_partitions(self, count: int) -> None:
         self.partitions += count
         self.server.admin.create_partitions([NewPartitions(self.name, self.partitions)])[self.name].result()
@@ -132,6 +152,7 @@ class Topic(Place):
                 self.name,
                 record.payload,
                 record.key,
+                timestamp=record.timestamp,
                 headers=list(record.headers.items()),
                 on_delivery=lambda error, _: errors.append(error),
             )
@@ -146,7 +167,8 @@ class Topic(Place):
             for message in messages:
                 if not message.error():
                     headers: Any = message.headers() or []
-                    records.append(Record(message.value(), dict(headers), message.key(), str(message.partition())))
+                    partition, timestamp = str(message.partition()), message.timestamp()[1]
+                    records.append(Record(message.value(), dict(headers), message.key(), partition, timestamp=timestamp))
         return records
 
     def progress(self) -> int:

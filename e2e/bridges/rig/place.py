@@ -2,7 +2,7 @@
 
 import uuid
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -28,6 +28,8 @@ class Record:
     key: bytes | None = None
     partition: str = ""
     is_text: bool = False
+    # Unix milliseconds, for Kafka.
+    timestamp: int = 0
 
     def header(self, name: str) -> bytes | None:
         return next((value for it, value in self.headers.items() if it.lower() == name.lower()), None)
@@ -55,6 +57,10 @@ class Server(ABC):
 
     def close(self) -> None:
         self.kill()
+
+    def back_up(self) -> Callable[[], None]:
+        """Copies the server's files. The result restarts it from that copy."""
+        raise NotImplementedError
 
     @abstractmethod
     def place(self) -> "Place":
@@ -90,6 +96,26 @@ class Place(ABC):
     def recreate(self) -> None:
         """Deletes the place and creates it again under the same name."""
         raise NotImplementedError
+
+    def back_up(self) -> Callable[[], None]:
+        """The result restores the place."""
+        return self.server.back_up()
+
+    def read_again(self) -> None:
+        """Makes the next read start at the beginning, unless reading removes messages."""
+
+    def rewind(self, bridge: str) -> None:
+        """Moves the bridge's consumer or group to the beginning."""
+        raise NotImplementedError
+
+    def trim(self) -> None:
+        """Removes all messages, as retention would."""
+        while self.read():
+            pass
+
+    def renamed(self) -> "Place":
+        """The place that takes over under another name. It is empty unless the system can rename."""
+        return self.server.place()
 
     def rates(self, count: int) -> Rates:
         """Times the system's own client."""

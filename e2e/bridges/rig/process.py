@@ -3,9 +3,11 @@
 import contextlib
 import os
 import random
+import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -107,6 +109,23 @@ class Process:
 
     def resume(self) -> None:
         self.send(signal.SIGCONT)
+
+    def back_up(self, data: Path, kill: Callable[[], None], start: Callable[[], None]) -> Callable[[], None]:
+        """Copies a directory as a volume snapshot does. The result restarts the program from that copy."""
+        copy = Path(tempfile.mkdtemp(dir=data.parent)) / data.name
+        self.freeze()
+        try:
+            output("cp", "--archive", "--sparse=always", data, copy)
+        finally:
+            self.resume()
+
+        def restore() -> None:
+            kill()
+            shutil.rmtree(data)
+            copy.rename(data)
+            start()
+
+        return restore
 
     def peak_mib(self) -> float:
         assert self.child

@@ -2,7 +2,7 @@
 
 import contextlib
 import itertools
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -23,6 +23,8 @@ class RabbitMq(Server):
         self.address, self.tls_address = f"amqp://{HOST}:{self.port}", f"amqps://{HOST}:{tls_port}"
         self.login_url = f"amqp://{USER}:{quote(PASSWORD, safe='')}@{HOST}:{self.port}/%2F"
         (directory / "plugins").write_text("[].\n")
+        # It looks for overdue acknowledgements this often, instead of every minute.
+        (directory / "advanced.config").write_text("[{rabbit, [{channel_tick_interval, 300}]}].\n")
         settings = {
             "listeners.tcp.1": f"{HOST}:{self.port}",
             "listeners.ssl.1": f"{HOST}:{tls_port}",
@@ -46,6 +48,7 @@ class RabbitMq(Server):
             "RABBITMQ_NODENAME": "bridges@localhost",
             "RABBITMQ_DIST_PORT": str(free_port()),
             "RABBITMQ_CONFIG_FILE": str(directory / "rabbitmq.conf"),
+            "RABBITMQ_ADVANCED_CONFIG_FILE": str(directory / "advanced.config"),
             "RABBITMQ_MNESIA_BASE": str(directory / "data"),
             "RABBITMQ_LOG_BASE": str(directory / "log"),
             "RABBITMQ_ENABLED_PLUGINS_FILE": str(directory / "plugins"),
@@ -76,18 +79,28 @@ class RabbitMq(Server):
         self.kill()
         self.mapper.kill()
 
-    def place(self) -> "Queue":
-        return Queue(self)
+    def back_up(self) -> Callable[[], None]:
+        return self.process.back_up(self.process.log.parent / "data", self.kill, self.start)
+
+    def place(self, arguments: Spec | None = None) -> "Queue":
+        return Queue(self, arguments or {})
 
 
 class Queue(Place):
-    """A durable classic queue. A lone node that is killed soon after it creates a quorum queue forgets that queue's messages."""
+    """A durable queue, classic by default. A lone node that is killed soon after it creates a quorum queue forgets that queue's messages."""
 
     server: RabbitMq
 
-    def __init__(self, server: RabbitMq) -> None:
-        self.server, self.name = server, unique_name()
-        server.channel.queue_declare(self.name, durable=True)
+    def __init__(self, server: RabbitMq, arguments: Spec) -> None:
+        self.server, self.name, self.arguments = server, unique_name(), arguments
+        server.channel.queue_declare(self.name, durable=True, arguments=arguments)
+
+    def recreate(self) -> None:
+        self.server.channel.queue_delete(self.name)
+        self.server.channel.queue_declare(self.name, durable=True, arguments=self.arguments)
+
+    def consumers(self) -> int:
+        return int(self.server.channel.queue_declare(self.name, passive=True).method.consumer_count)
 
     def source(self, **fields: object) -> Spec:
         return {"rabbitmq": {"url": self.server.address, "credentials": LOGIN, "queue": self.name, **fields}}

@@ -1,7 +1,7 @@
 """Valkey, a Redis server, through redis-py."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +43,9 @@ class Valkey(Server):
     def kill(self) -> None:
         self.process.kill()
 
+    def back_up(self) -> Callable[[], None]:
+        return self.process.back_up(self.process.log.parent / "appendonlydir", self.kill, self.start)
+
     def place(self) -> "RedisStream":
         return RedisStream(self)
 
@@ -56,7 +59,22 @@ class RedisStream(Place):
 
     def recreate(self) -> None:
         self.server.client.delete(self.name)
+        self.read_again()
+
+    def read_again(self) -> None:
         self.last_id = b"0-0"
+
+    def rewind(self, bridge: str) -> None:
+        self.server.client.xgroup_setid(self.name, f"weir-bridge.{bridge}", "0")
+
+    def trim(self) -> None:
+        self.server.client.xtrim(self.name, 0, approximate=False)
+
+    def renamed(self) -> "RedisStream":
+        other = RedisStream(self.server)
+        self.server.client.rename(self.name, other.name)
+        other.last_id = self.last_id
+        return other
 
     def source(self, **fields: object) -> Spec:
         return {"redisStream": {"url": self.server.address, "credentials": LOGIN, "key": self.name, **fields}}

@@ -113,3 +113,16 @@ def test_endpoint_core_publish_and_request(rig: Rig) -> None:
     assert endpoint.post("/request/shout", token="wrong").status == 401
     assert endpoint.post("/request/nobody").status == 503
     assert endpoint.post("/request/silent").status == 504
+
+
+def test_endpoint_keeps_application_headers_and_the_query(rig: Rig) -> None:
+    stream, names = rig.stream(), ["Expected-Version", "Connection-Id", "Accepted-At", "Upgrade-Plan", "Webhook-Id"]
+    assert Endpoint(rig, stream.sink()).post("/publish/a?b=c%20d", headers=dict.fromkeys(names, "1")).status == 200
+    [record] = collect(stream, 1)
+    assert [record.header(name) for name in [*names, "Http-Query", "Accept-Encoding"]] == [*[b"1"] * len(names), b"b=c%20d", None]
+
+
+def test_endpoint_refuses_a_reused_idempotency_key(rig: Rig) -> None:
+    endpoint = Endpoint(rig, rig.stream().sink())
+    requests = [("/publish/a", b"1"), ("/publish/a", b"2"), ("/publish/b", b"1"), ("/publish/a", b"1")]
+    assert [endpoint.post(path, body, {"Idempotency-Key": "k"}).status for path, body in requests] == [200, 422, 422, 200]

@@ -136,3 +136,11 @@ def test_sasl(rig: Rig, direction: str, mechanism: str, protocol: str) -> None:
     until("the status names the cause", lambda: "authentication" in bridge.status()["lastError"]["message"].lower())
     rig.secret("login", {"password": PASSWORD})
     flow.finish()
+
+
+def test_a_sink_creates_no_topic(rig: Rig) -> None:
+    kafka, stream, dead = rig.far.get(Kafka), rig.stream(), rig.stream()
+    stream.write([Record(b"x", key=b"new")])
+    rig.bridge(stream.source(), {"kafka": {"brokers": [kafka.address], "topic": rig.name + ".{subject[2]}"}}, deadLetter=dead.dead_letter())
+    collect(dead, 1)
+    assert f"{rig.name}.new" not in kafka.admin.list_topics(timeout=DEADLINE).topics

@@ -122,3 +122,23 @@ def test_webhook_blocked(rig: Rig) -> None:
     answers[:] = []
     until("the next message has arrived", lambda: receiver.requests[-1].body == b"good")
     bridge.reaches("Running")
+
+
+@pytest.mark.parametrize("status", [409, 500])
+def test_webhook_attempt_limit(rig: Rig, status: int) -> None:
+    """An outage does not count."""
+    stream, dead, receiver = rig.stream(), rig.stream(), Receiver(rig, [(status, {}), (503, {}), (status, {}), (status, {})])
+    stream.write([Record(b"bad"), Record(b"good")])
+    rig.bridge(stream.source(), {"http": {"url": receiver.url, "maxAttempts": 3}}, deadLetter=dead.dead_letter())
+    assert collect(dead, 1)[0].payload == b"bad"
+    assert [request.body for request in receiver.first(5)] == [b"bad"] * 4 + [b"good"]
+
+
+@pytest.mark.parametrize(
+    ("answer", "text"), [((410, {}), "asked to wait 3600 s"), ((308, {"Location": "/v2/hook?token=secret"}), "/v2/PATH; redirects")]
+)
+def test_webhook_errors_say_what_to_change(rig: Rig, answer: Answer, text: str) -> None:
+    stream, receiver = rig.stream(), Receiver(rig, [answer] * 100)
+    stream.write([Record(b"first")])
+    error = rig.bridge(stream.source(), {"http": {"url": receiver.url}}).fails_with("Retrying", "SinkUnavailable")
+    assert text in error and f"{stream.name}:1" in error and "secret" not in error

@@ -1,0 +1,75 @@
+"""What RabbitMQ and Artemis do to messages that a bridge holds, or that a full queue rejects."""
+
+import pytest
+
+from rig.flow import Flow, collect, number_of
+from rig.place import Record, Spec
+from rig.process import until
+from rig.rabbitmq import Queue, RabbitMq
+from rig.setup import Rig
+
+# RabbitMQ's defaults are 30 minutes and 20 deliveries.
+IMPATIENT = {"x-queue-type": "quorum", "x-consumer-timeout": 1000, "x-delivery-limit": 2}
+ARTEMIS_DELIVERY_LIMIT = 10
+
+
+def queue(rig: Rig, arguments: Spec) -> Queue:
+    return rig.own(rig.far.get(RabbitMq).place(arguments))
+
+
+def test_a_slow_sink_outlasts_the_delivery_limit(rig: Rig) -> None:
+    """Each time the consumer has timed out, the sink takes a little more than the bridge holds."""
+    source = queue(rig, IMPATIENT)
+    flow = Flow(source, rig.stream(max_msgs=5, discard="new"))
+    flow.send(100)
+    bridge = rig.bridge(*flow.ends(prefetch=10))
+    for limit in [5, 20, 35, 50]:
+        flow.stream.update(max_msgs=limit)
+        until("the stream is full", lambda: (it := flow.stream.info())["state"]["messages"] == it["config"]["max_msgs"])
+        until("the consumer has timed out", lambda: not source.consumers() and "lag" not in bridge.status())
+    flow.stream.update(max_msgs=-1)
+    flow.finish()
+
+
+def test_restarts_of_a_blocked_bridge_spare_the_other_messages(rig: Rig) -> None:
+    flow = Flow(queue(rig, {"x-queue-type": "quorum", "x-delivery-limit": 3}), rig.stream(max_msg_size=4096))
+    flow.source.write([Record(b"-" * 5000, {"Message-Id": b"large"})])
+    flow.send(50)
+    bridge = rig.bridge(*flow.ends())
+    for _ in range(4):
+        assert "Message-Id large" in bridge.fails_with("Blocked", "MessageRefused")
+        bridge.kill()
+        bridge.start()
+    flow.finish()
+
+
+def test_restarts_do_not_count_against_the_delivery_limit_of_artemis(rig: Rig) -> None:
+    flow = rig.flow("jms-in", max_msg_size=64)
+    flow.send(50)
+    bridge = rig.bridge(*flow.ends())
+    for _ in range(ARTEMIS_DELIVERY_LIMIT + 2):
+        bridge.fails_with("Blocked", "MessageRefused")
+        bridge.kill()
+        bridge.start()
+    flow.stream.update(max_msg_size=-1)
+    flow.finish(exactly_once=False)
+
+
+def test_a_stream_queue_is_refused(rig: Rig) -> None:
+    flow = Flow(queue(rig, {"x-queue-type": "stream"}), rig.stream())
+    assert "is a stream" in rig.bridge(*flow.ends()).fails_with("Retrying", "SourceUnavailable")
+
+
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_single_active_consumer(rig: Rig, kind: str) -> None:
+    flow = Flow(queue(rig, {"x-queue-type": kind, "x-single-active-consumer": True}), rig.stream())
+    flow.send(300)
+    rig.connect(flow)
+    flow.finish()
+
+
+def test_one_message_in_flight_keeps_the_order_of_a_full_queue(rig: Rig) -> None:
+    flow = Flow(rig.stream(), queue(rig, {"x-max-length": 50, "x-overflow": "reject-publish"}))
+    flow.send(400)
+    rig.bridge(*flow.ends(maxInFlight=1)).fails_with("Retrying", "SinkUnavailable")
+    assert list(map(number_of, collect(flow.sink, 400))) == list(range(400))
