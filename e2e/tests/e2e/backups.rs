@@ -338,8 +338,8 @@ async fn a_corrupt_or_incomplete_backup_is_refused_by_name() {
         ),
         (
             &manifest,
-            edited("\"version\":1", "\"version\":2"),
-            "format version 2",
+            edited("\"version\":1", "\"version\":3"),
+            "format version 3",
         ),
         (&manifest, None, "incomplete"),
     ] {

@@ -9,6 +9,8 @@
 //! A manifest names every object that its backup needs, so no backup depends on another's manifest. Objects are never
 //! changed.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, Result, ensure};
 use backup::SequenceSet;
 use base64::Engine as _;
@@ -20,6 +22,8 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 const VERSION: u64 = 1;
+/// Of a manifest with [`Missing`] parts, which a release that reads only version 1 would take for complete.
+const VERSION_INCOMPLETE: u64 = 2;
 /// The largest message, or the largest state of a consumer.
 pub(crate) const ENTRY_BYTES_MAX: u64 = 64 * 1024 * 1024 + 64 * 1024;
 /// Entries of a snapshot that are not messages.
@@ -35,6 +39,14 @@ pub struct Manifest {
     /// Tells a series from a later one of the same name, so that a new, empty cluster never expires the backups of
     /// the one that was lost.
     pub source: String,
+    /// Shared by the backups of streams that continue each other, even across a restore. `source` if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<String>,
+    /// Absent in backups of release 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selection: Option<Selection>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<Missing>,
     pub started_ns: i64,
     pub finished_ns: i64,
     /// Bytes that this backup added to the repository.
@@ -42,6 +54,28 @@ pub struct Manifest {
     /// The encrypted [`Bundle`](crate::keys::Bundle).
     pub keys: Option<Object>,
     pub streams: Vec<Stream>,
+}
+
+/// The data that a backup was asked to hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Selection {
+    /// All if absent.
+    pub accounts: Option<BTreeSet<String>>,
+    /// All if absent.
+    pub streams: Option<BTreeSet<String>>,
+    /// Whether it includes accounts of other namespaces, which are called `NAMESPACE/NAME`.
+    pub tenants: bool,
+    pub keys: bool,
+}
+
+/// A part of the selection that could not be read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Missing {
+    /// Absent for a selected stream that no account has.
+    pub account: Option<String>,
+    /// Absent for a whole account.
+    pub stream: Option<String>,
+    pub reason: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -101,7 +135,10 @@ impl Manifest {
     pub(crate) fn encode(&self) -> Result<Vec<u8>> {
         let manifest = serde_json::value::to_raw_value(self)?;
         Ok(serde_json::to_vec(&Envelope {
-            version: VERSION,
+            version: match self.missing.is_empty() {
+                true => VERSION,
+                false => VERSION_INCOMPLETE,
+            },
             checksum: &checksum(manifest.get().as_bytes()),
             manifest: &manifest,
         })?)
@@ -115,8 +152,8 @@ impl Manifest {
         const CORRUPT: &str = "its manifest is corrupt";
         let Versioned { version } = serde_json::from_slice(bytes).context(CORRUPT)?;
         ensure!(
-            version == VERSION,
-            "it has format version {version}, but this release reads version {VERSION}; upgrade Weir"
+            (VERSION..=VERSION_INCOMPLETE).contains(&version),
+            "it has format version {version}, but this release reads up to version {VERSION_INCOMPLETE}; upgrade Weir"
         );
         let envelope: Envelope<'_> = serde_json::from_slice(bytes).context(CORRUPT)?;
         let text = envelope.manifest.get();
