@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use object_store::RetryConfig;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 
 use crate::client::Connector;
 
-/// How long one operation may take, with all its retries and the content.
+/// How long one operation, or one page of a listing, may take, with all its retries and the content.
 pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRIES_MAX: usize = 3;
 
@@ -27,6 +27,10 @@ pub struct Options {
     /// PEM certificates to trust besides the system's. Default: `AWS_CA_BUNDLE`.
     pub ca_file: Option<PathBuf>,
     pub environment: Environment,
+    /// Retry transient errors for this long. Default: three times, for callers that try again themselves.
+    pub retry_for: Option<Duration>,
+    /// Send a SHA-256 checksum with each upload, as a bucket with Object Lock requires.
+    pub sends_checksums: bool,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -48,6 +52,8 @@ impl Options {
             keys: None,
             ca_file: None,
             environment: Environment::of_process(),
+            retry_for: None,
+            sends_checksums: false,
         }
     }
 
@@ -68,6 +74,10 @@ impl Options {
                     }
                 }
             }
+        }
+        let algorithm = self.environment.get("AWS_CHECKSUM_ALGORITHM");
+        if self.sends_checksums || algorithm.is_some_and(|it| it.eq_ignore_ascii_case("sha256")) {
+            s3 = s3.with_checksum_algorithm(Checksum::SHA256);
         }
         if let Some(region) = &self.region {
             s3 = s3.with_region(region);
@@ -90,8 +100,8 @@ impl Options {
             // Not every service can delete many objects at once.
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig {
-                max_retries: RETRIES_MAX,
-                retry_timeout: OPERATION_TIMEOUT,
+                max_retries: self.retry_for.map_or(RETRIES_MAX, |_| usize::MAX),
+                retry_timeout: self.retry_for.unwrap_or(OPERATION_TIMEOUT),
                 ..RetryConfig::default()
             })
             .build()

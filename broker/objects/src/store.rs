@@ -137,20 +137,17 @@ impl Store {
 
     /// All objects below a folder, at any depth, sorted by name. `""` lists the whole store.
     pub async fn list(&self, folder: &str) -> io::Result<Vec<Object>> {
-        in_time(async {
-            let mut sizes = BTreeMap::new();
-            for root in self.roots().await? {
-                let mut listed = self.objects.list(Some(&below(root, folder)));
-                while let Some(object) = listed.try_next().await? {
-                    if let Some(name) = name_below(root, &object.location) {
-                        sizes.entry(name).or_insert(object.size);
-                    }
+        let mut sizes = BTreeMap::new();
+        for root in in_time(self.roots()).await? {
+            let mut listed = self.objects.list(Some(&below(root, folder)));
+            while let Some(object) = in_time(listed.try_next()).await? {
+                if let Some(name) = name_below(root, &object.location) {
+                    sizes.entry(name).or_insert(object.size);
                 }
             }
-            let objects = sizes.into_iter().map(|(name, size)| Object { name, size });
-            Ok(objects.collect())
-        })
-        .await
+        }
+        let objects = sizes.into_iter().map(|(name, size)| Object { name, size });
+        Ok(objects.collect())
     }
 
     /// The sorted names of the folders directly below a folder, without their parents.

@@ -26,6 +26,8 @@ fn options(prefix: &str, endpoint: &str) -> Options {
         }),
         ca_file: None,
         environment: Environment::default(),
+        retry_for: None,
+        sends_checksums: false,
     }
 }
 
