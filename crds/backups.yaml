@@ -67,6 +67,10 @@ spec:
                 default: false
                 description: Copy everything, and reuse nothing of earlier backups.
                 type: boolean
+              includeTenants:
+                default: false
+                description: 'With `clusterRef`: also back up the streams of its Accounts in other namespaces, without their keys.'
+                type: boolean
               passphraseSecretRef:
                 description: |-
                   The passphrase, of at least 12 bytes, that encrypts the keys in the backup. Keep a copy outside Kubernetes.
@@ -286,7 +290,7 @@ spec:
                 - message: set exactly one of s3 and volume
                   rule: has(self.s3) != has(self.volume)
               retention:
-                description: 'Which backups of the series stay after a successful one. Default: all.'
+                description: 'Which backups of the series, with the same source and selection, stay after a successful one. Default: all.'
                 properties:
                   keepLast:
                     description: Number of backups to keep.
@@ -323,11 +327,15 @@ spec:
               rule: has(self.clusterRef) != has(self.accountRef)
             - message: a backup of a Cluster includes its keys, so it needs passphraseSecretRef
               rule: '!has(self.clusterRef) || has(self.passphraseSecretRef)'
+            - message: includeTenants needs clusterRef
+              rule: has(self.clusterRef) || !has(self.includeTenants) || !self.includeTenants
           status:
             description: Progress and outcome.
             properties:
               approval:
-                description: 'Restore only: the value of the annotation `weir.dev/approve` that lets it replace existing streams.'
+                description: |-
+                  Restore only: the value of the annotation `weir.dev/approve` that lets it replace existing streams, or accepts
+                  the loss that its conditions state.
                 type: string
               backupId:
                 description: ID of the backup in the repository.
@@ -376,6 +384,11 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              excludedAccounts:
+                description: 'Backup only: Accounts of the Cluster that it leaves out, as `NAMESPACE/NAME`; at most 100. See `includeTenants`.'
+                items:
+                  type: string
+                type: array
               job:
                 description: The Job that does the work. Its log shows the progress.
                 type: string
@@ -399,6 +412,12 @@ spec:
                 - AwaitingApproval
                 - Completed
                 - Failed
+                type: string
+              problem:
+                description: Why the Job's pod does not start, or why its last attempt failed.
+                type: string
+              safetyBackupId:
+                description: 'Restore only: ID of the backup that holds the streams that it replaced.'
                 type: string
               streams:
                 description: Number of streams.

@@ -16,6 +16,8 @@ pub const RESTORED_ANNOTATION: &str = "weir.dev/restored";
 
 const ONE_TARGET: &str = "has(self.clusterRef) != has(self.accountRef)";
 const CLUSTER_HAS_KEYS: &str = "!has(self.clusterRef) || has(self.passphraseSecretRef)";
+const TENANTS_NEED_CLUSTER: &str =
+    "has(self.clusterRef) || !has(self.includeTenants) || !self.includeTenants";
 
 /// What to back up, and where to. Changes after the Job has started have no effect.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -42,6 +44,7 @@ const CLUSTER_HAS_KEYS: &str = "!has(self.clusterRef) || has(self.passphraseSecr
 #[x_kube(validation = Rule::new(CLUSTER_HAS_KEYS).message(
     "a backup of a Cluster includes its keys, so it needs passphraseSecretRef"
 ))]
+#[x_kube(validation = Rule::new(TENANTS_NEED_CLUSTER).message("includeTenants needs clusterRef"))]
 #[serde(rename_all = "camelCase")]
 pub struct BackupSpec {
     #[serde(flatten)]
@@ -81,6 +84,7 @@ pub struct BackupSpec {
 #[x_kube(validation = Rule::new(CLUSTER_HAS_KEYS).message(
     "a backup of a Cluster includes its keys, so it needs passphraseSecretRef"
 ))]
+#[x_kube(validation = Rule::new(TENANTS_NEED_CLUSTER).message("includeTenants needs clusterRef"))]
 #[serde(rename_all = "camelCase")]
 pub struct ScheduledBackupSpec {
     /// A cron pattern of five fields, or six with seconds first; `@hourly`, `@daily`, `@weekly`, or `@every 30m`.
@@ -114,7 +118,10 @@ pub struct BackupSettings {
     /// Copy everything, and reuse nothing of earlier backups.
     #[serde(default)]
     pub full: bool,
-    /// Which backups of the series stay after a successful one. Default: all.
+    /// With `clusterRef`: also back up the streams of its Accounts in other namespaces, without their keys.
+    #[serde(default)]
+    pub include_tenants: bool,
+    /// Which backups of the series, with the same source and selection, stay after a successful one. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
 }
@@ -160,6 +167,9 @@ pub struct Retention {
 #[x_kube(validation = Rule::new("!has(self.fromAccount) || (has(self.accountRef) && !has(self.passphraseSecretRef))").message(
     "fromAccount needs accountRef, and keys cannot be restored under another name"
 ))]
+#[x_kube(validation = Rule::new("has(self.clusterRef) || !has(self.namespaces)").message(
+    "namespaces needs clusterRef"
+))]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreSpec {
     #[serde(flatten)]
@@ -176,7 +186,19 @@ pub struct RestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub from_account: Option<String>,
-    /// Leave out the messages after this time.
+    /// With `clusterRef`: restore the Accounts of these namespaces, from a backup with `includeTenants`. Default: this
+    /// namespace.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
+    pub namespaces: Vec<String>,
+    /// Streams to leave out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256))]
+    pub skip_streams: Vec<String>,
+    /// Replace streams without backing them up first, as a read-only repository requires.
+    #[serde(default)]
+    pub skip_safety_backup: bool,
+    /// Leave out the messages after this time. If the state at that time cannot be reproduced, the Restore asks for approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_time: Option<Time>,
     /// Leave out the messages after this sequence. Needs a single stream.
@@ -250,16 +272,27 @@ pub struct RunStatus {
     /// Restore only: whether the Secrets of the backup are in place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys_restored: Option<bool>,
-    /// Restore only: the value of the annotation `weir.dev/approve` that lets it replace existing streams.
+    /// Restore only: the value of the annotation `weir.dev/approve` that lets it replace existing streams, or accepts
+    /// the loss that its conditions state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<String>,
+    /// Restore only: ID of the backup that holds the streams that it replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub safety_backup_id: Option<String>,
+    /// Backup only: Accounts of the Cluster that it leaves out, as `NAMESPACE/NAME`; at most 100. See `includeTenants`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excluded_accounts: Vec<String>,
+    /// Why the Job's pod does not start, or why its last attempt failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 /// The last good backup, and the next one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScheduledBackupStatus {
-    /// Conditions: `Ready`, which is false if the last backup failed or a good one is overdue, `Reconciling` and `Stalled`.
+    /// Conditions: `Ready`, which is false if backups cannot run, the last one failed or a good one is overdue,
+    /// `Reconciling` and `Stalled`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -281,4 +314,7 @@ pub struct ScheduledBackupStatus {
     /// When the last good backup will be too old.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overdue_time: Option<Time>,
+    /// Accounts of the Cluster that the last good backup leaves out, as `NAMESPACE/NAME`; at most 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excluded_accounts: Vec<String>,
 }

@@ -267,7 +267,8 @@ pub struct ClusterSpec {
     /// Stop all brokers and keep their volumes. Set to false to start them again.
     #[serde(default)]
     pub hibernated: bool,
-    /// Block deletion of the Cluster, its PVCs and its keys Secret. Deleting the namespace still stops the brokers and
+    /// Block deletion of the Cluster, its PVCs, and the Secrets in its namespace that they need: its keys, ledgers and
+    /// encryption key, and its Accounts' keys. Deleting the namespace still stops the brokers and
     /// leaves the namespace stuck in Terminating; label it `weir.dev/protected: "true"` so that the chart's admission
     /// policy protects it too.
     #[serde(default)]

@@ -22,6 +22,8 @@ pub const CONFLICT: &str = "Conflict";
 pub const MQTT_AVAILABLE: &str = "MqttAvailable";
 /// A Consumer's dead-letter stream can take its dead letters. Absent unless it has one.
 pub const DEAD_LETTER_READY: &str = "DeadLetterReady";
+/// A Stream's mirror, or each of its sources, reports no error. Absent unless it has any.
+pub const REPLICATING: &str = "Replicating";
 
 /// The part of the status that every kind has.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -31,7 +33,7 @@ pub struct SyncStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`. An Account whose Cluster
-    /// stores MQTT sessions also has `MqttAvailable`.
+    /// stores MQTT sessions also has `MqttAvailable`, and a Stream with a mirror or sources `Replicating`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

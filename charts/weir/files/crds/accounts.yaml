@@ -536,7 +536,7 @@ spec:
                 description: Connection, subscription and payload limits. Omitted limits are unlimited.
                 properties:
                   connections:
-                    description: Maximum number of client connections. The operator uses one while the account has JetStream enabled.
+                    description: Maximum number of client connections. With JetStream, brokers admit two more, for the operator and a backup.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
@@ -693,7 +693,7 @@ spec:
               conditions:
                 description: |-
                   Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`. An Account whose Cluster
-                  stores MQTT sessions also has `MqttAvailable`.
+                  stores MQTT sessions also has `MqttAvailable`, and a Stream with a mirror or sources `Replicating`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

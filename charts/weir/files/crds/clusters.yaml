@@ -97,7 +97,8 @@ spec:
               deletionProtection:
                 default: false
                 description: |-
-                  Block deletion of the Cluster, its PVCs and its keys Secret. Deleting the namespace still stops the brokers and
+                  Block deletion of the Cluster, its PVCs, and the Secrets in its namespace that they need: its keys, ledgers and
+                  encryption key, and its Accounts' keys. Deleting the namespace still stops the brokers and
                   leaves the namespace stuck in Terminating; label it `weir.dev/protected: "true"` so that the chart's admission
                   policy protects it too.
                 type: boolean

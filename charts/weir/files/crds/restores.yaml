@@ -73,6 +73,16 @@ spec:
                 maxLength: 253
                 minLength: 1
                 type: string
+              namespaces:
+                description: |-
+                  With `clusterRef`: restore the Accounts of these namespaces, from a backup with `includeTenants`. Default: this
+                  namespace.
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  type: string
+                maxItems: 256
+                type: array
               passphraseSecretRef:
                 description: |-
                   The passphrase, of at least 12 bytes, that encrypts the keys in the backup. Keep a copy outside Kubernetes.
@@ -301,6 +311,16 @@ spec:
                 maxLength: 253
                 minLength: 1
                 type: string
+              skipSafetyBackup:
+                default: false
+                description: Replace streams without backing them up first, as a read-only repository requires.
+                type: boolean
+              skipStreams:
+                description: Streams to leave out.
+                items:
+                  type: string
+                maxItems: 256
+                type: array
               streams:
                 description: 'Only these streams, by their names on the server; buckets are `KV_name`, object stores `OBJ_name`. Default: all.'
                 items:
@@ -317,7 +337,7 @@ spec:
                 minimum: 0.0
                 type: integer
               untilTime:
-                description: Leave out the messages after this time.
+                description: Leave out the messages after this time. If the state at that time cannot be reproduced, the Restore asks for approval.
                 format: date-time
                 type: string
             required:
@@ -330,11 +350,15 @@ spec:
               rule: '!has(self.untilTime) || !has(self.untilSequence)'
             - message: fromAccount needs accountRef, and keys cannot be restored under another name
               rule: '!has(self.fromAccount) || (has(self.accountRef) && !has(self.passphraseSecretRef))'
+            - message: namespaces needs clusterRef
+              rule: has(self.clusterRef) || !has(self.namespaces)
           status:
             description: Progress and outcome.
             properties:
               approval:
-                description: 'Restore only: the value of the annotation `weir.dev/approve` that lets it replace existing streams.'
+                description: |-
+                  Restore only: the value of the annotation `weir.dev/approve` that lets it replace existing streams, or accepts
+                  the loss that its conditions state.
                 type: string
               backupId:
                 description: ID of the backup in the repository.
@@ -383,6 +407,11 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              excludedAccounts:
+                description: 'Backup only: Accounts of the Cluster that it leaves out, as `NAMESPACE/NAME`; at most 100. See `includeTenants`.'
+                items:
+                  type: string
+                type: array
               job:
                 description: The Job that does the work. Its log shows the progress.
                 type: string
@@ -406,6 +435,12 @@ spec:
                 - AwaitingApproval
                 - Completed
                 - Failed
+                type: string
+              problem:
+                description: Why the Job's pod does not start, or why its last attempt failed.
+                type: string
+              safetyBackupId:
+                description: 'Restore only: ID of the backup that holds the streams that it replaced.'
                 type: string
               streams:
                 description: Number of streams.

@@ -71,6 +71,10 @@ spec:
                 default: false
                 description: Take the first backup at once.
                 type: boolean
+              includeTenants:
+                default: false
+                description: 'With `clusterRef`: also back up the streams of its Accounts in other namespaces, without their keys.'
+                type: boolean
               overdueAfter:
                 description: 'Age of the last good backup at which it is overdue. Default: when the second backup after it is due.'
                 maxLength: 64
@@ -295,7 +299,7 @@ spec:
                 - message: set exactly one of s3 and volume
                   rule: has(self.s3) != has(self.volume)
               retention:
-                description: 'Which backups of the series stay after a successful one. Default: all.'
+                description: 'Which backups of the series, with the same source and selection, stay after a successful one. Default: all.'
                 properties:
                   keepLast:
                     description: Number of backups to keep.
@@ -345,11 +349,15 @@ spec:
               rule: has(self.clusterRef) != has(self.accountRef)
             - message: a backup of a Cluster includes its keys, so it needs passphraseSecretRef
               rule: '!has(self.clusterRef) || has(self.passphraseSecretRef)'
+            - message: includeTenants needs clusterRef
+              rule: has(self.clusterRef) || !has(self.includeTenants) || !self.includeTenants
           status:
             description: The last good backup, and the next one.
             properties:
               conditions:
-                description: 'Conditions: `Ready`, which is false if the last backup failed or a good one is overdue, `Reconciling` and `Stalled`.'
+                description: |-
+                  Conditions: `Ready`, which is false if backups cannot run, the last one failed or a good one is overdue,
+                  `Reconciling` and `Stalled`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -384,6 +392,11 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              excludedAccounts:
+                description: Accounts of the Cluster that the last good backup leaves out, as `NAMESPACE/NAME`; at most 100.
+                items:
+                  type: string
+                type: array
               lastBackupId:
                 description: ID of the last good backup.
                 type: string
