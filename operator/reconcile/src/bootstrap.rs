@@ -193,7 +193,7 @@ pub fn backup_creds(
     let now_s = environment.now().as_second();
     let mut claims = UserClaims::new(&key.public_key());
     claims.name = "backup".to_owned();
-    claims.body.limits = jwt::UserLimits::unlimited();
+    claims.body.limits = crate::broker::own_limits();
     claims.expires_at_s = Some(now_s.saturating_add_unsigned(lifetime.as_secs()));
     let jwt = claims
         .encode(&account, now_s)

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use identity::Creds;
+use identity::jwt::UserLimits;
 use identity::nkey::{KeyPair, Kind};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -75,6 +76,14 @@ pub(crate) fn own_user(account: &KeyPair) -> KeyPair {
     hasher.update("weir user of ");
     hasher.update(account.seed());
     KeyPair::from_entropy(Kind::User, hasher.finalize().into())
+}
+
+/// The limits of [`own_user`]. A user without explicit permissions would get the account's default ones.
+pub(crate) fn own_limits() -> UserLimits {
+    let mut limits = UserLimits::unlimited();
+    limits.publish.allow = vec![">".to_owned()];
+    limits.subscribe.allow = vec![">".to_owned()];
+    limits
 }
 
 /// Why a request failed.

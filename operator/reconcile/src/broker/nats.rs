@@ -268,7 +268,7 @@ impl Signer {
         let mut claims = UserClaims::new(&self.user.public_key());
         claims.name = USER_NAME.to_owned();
         claims.expires_at_s = Some(now_s + TOKEN_LIFE_S);
-        claims.body.limits = jwt::UserLimits::unlimited();
+        claims.body.limits = super::own_limits();
         let mut auth = Auth::new();
         auth.jwt = Some(claims.encode(&self.account, now_s)?);
         auth.signature = Some(self.user.sign(nonce));
