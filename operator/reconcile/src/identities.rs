@@ -13,6 +13,7 @@ pub(crate) mod mqtt;
 mod passwords;
 mod permissions;
 mod quota;
+pub(crate) mod reserve;
 mod resolver;
 mod retained;
 mod revocations;
