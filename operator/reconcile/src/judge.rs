@@ -13,7 +13,7 @@ use crate::owner::OwnerId;
 use crate::plan::History;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
-use crate::status::{Verdict, dead_letter_condition, mqtt_condition, sync_status};
+use crate::status::{Verdict, dead_letter_condition, mqtt_condition, replication, sync_status};
 use crate::validate::{Approval, Validated, ValidatedAccount, ValidatedAsset, validate};
 
 /// What judging a resource needs.
@@ -108,6 +108,9 @@ fn outcome(
         let error = dead_letter.error.clone();
         let condition = dead_letter_condition(error, generation, before, environment.now());
         consumer.sync.conditions.push(condition);
+    }
+    if let Status::Stream(stream) = &mut status {
+        replication::report(stream, before, environment.now());
     }
     let outcome = Outcome {
         id: resource.id(),

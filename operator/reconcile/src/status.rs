@@ -1,5 +1,6 @@
 //! Step 5: the conditions that tell how far a resource has got. Pure.
 
+pub(crate) mod replication;
 #[cfg(test)]
 mod tests;
 
